@@ -1,7 +1,7 @@
 """
-The references in `provisioner/README.md` and `inventory/README.md`, made from the commands and the fields themselves.
+Generate the references in `provisioner/README.md` and `inventory/README.md` from the commands and fields.
 
-`python -m tests.docs.reference` writes them; test_reference.py holds them equal.
+`python -m tests.docs.reference` writes them, and test_reference.py checks that they are current.
 """
 
 import json
@@ -17,11 +17,11 @@ from provisioner.cli import provision
 ROOT = pathlib.Path(__file__).parents[2]
 BEGIN, END = "<!-- reference: made by tests/docs/reference.py -->", "<!-- end of the reference -->"
 COMMON = 5
-"""An option that so many commands have is described once."""
+"""An option shared by at least this many commands is documented only once."""
 
 
 def with_reference(page: str, reference: str) -> str:
-    """The page with this reference between its two marks."""
+    """Return the page with the reference inserted between its two markers."""
     before, _, rest = page.partition(BEGIN)
     _, _, after = rest.partition(END)
     return f"{before}{BEGIN}\n\n{reference}\n\n{END}{after}"
@@ -43,7 +43,7 @@ def _commands(group: click.Group, path: str) -> Iterator[tuple[str, click.Comman
 
 
 def _options(command: click.Command) -> Iterator[tuple[str, str]]:
-    """As they are typed, and what they are for."""
+    """Yield each option's syntax and help text."""
     context = click.Context(command)
     for parameter in command.params:
         if isinstance(parameter, click.Option) and (record := parameter.get_help_record(context)):
@@ -57,7 +57,7 @@ def _usage(path: str, command: click.Command) -> str:
 
 
 def _paragraphs(text: str) -> str:
-    """Help as it is written in the code, a paragraph a line."""
+    """Format help text with one paragraph per line."""
     return "\n\n".join(" ".join(part.split()) for part in (text or "").replace("\b", "").strip().split("\n\n"))
 
 

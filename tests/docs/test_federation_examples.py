@@ -1,4 +1,4 @@
-"""The examples of a federation are accepted, and do what their first lines say."""
+"""The federation examples are valid and behave as their header comments describe."""
 
 import datetime as dt
 import pathlib
@@ -46,7 +46,7 @@ def planned(name: str, *members: Member, replicas: int = 4, situation: PlanInput
     return {one.cluster: one.replicas or 0 for one in found.assignments}
 
 
-def test_every_example_begins_with_what_it_does() -> None:
+def test_every_example_starts_with_a_comment() -> None:
     assert len(EXAMPLES) >= 6
     for path in FOLDER.glob("*.yaml"):
         assert path.read_text().startswith("# "), path.name
@@ -75,7 +75,7 @@ def test_two_regions_get_one_cluster_each() -> None:
     assert len(found) == 2
 
 
-def test_weights_divide_three_to_one_up_to_a_limit() -> None:
+def test_weights_split_replicas_three_to_one_up_to_a_limit() -> None:
     assert planned("weights.yaml") == {"east": 3, "west": 1}
     assert planned("weights.yaml", replicas=20) == {"east": 18, "west": 2}
 
@@ -86,19 +86,19 @@ def test_the_spare_cluster_is_used_when_the_first_is_lost() -> None:
     assert planned("spare_cluster.yaml", replace(EAST, phase="Unreachable"), WEST, situation=lost) == {"west": 4}
 
 
-def test_as_much_as_fits_follows_room_and_leaves_test_clusters_out() -> None:
+def test_replicas_follow_capacity_and_skip_test_clusters() -> None:
     roomy, tight = replace(EAST, capacity=Capacity(pods=30)), replace(WEST, capacity=Capacity(pods=10))
     found = planned("as_much_as_fits.yaml", roomy, tight, replace(NORTH, capacity=Capacity(pods=50)))
     assert found == {"east": 3, "west": 1}
 
 
-def test_east_is_filled_first_and_west_has_the_rest() -> None:
+def test_east_is_filled_first_and_west_gets_the_rest() -> None:
     tight, roomy = replace(EAST, capacity=Capacity(pods=3)), replace(WEST, capacity=Capacity(pods=9))
     assert planned("fill_east_first.yaml", tight, roomy, replicas=3) == {"east": 3}
     assert planned("fill_east_first.yaml", tight, roomy, replicas=5) == {"east": 3, "west": 2}
 
 
-def test_replicas_keep_office_hours() -> None:
+def test_replicas_follow_the_office_hours_schedule() -> None:
     [schedule] = EXAMPLES["office_hours.yaml"]
     monday = dt.datetime(2026, 1, 5, tzinfo=dt.UTC)
     made = {**schedule, "metadata": {**schedule["metadata"], "creationTimestamp": "2026-01-05T00:00:00Z"}}
@@ -108,7 +108,7 @@ def test_replicas_keep_office_hours() -> None:
         assert change(found.rule or {}, WEB) == {"replicas": replicas}
 
 
-def test_a_cluster_without_names_is_spared_until_it_has_them() -> None:
+def test_cluster_without_dns_is_excluded_until_it_recovers() -> None:
     now = dt.datetime(2026, 1, 5, 0, 2, tzinfo=dt.UTC)
     condition = {"type": "NamesResolve", "status": "False", "lastTransitionTime": "2026-01-05T00:00:00Z"}
     cluster = {"metadata": {"name": "east"}, "status": {"conditions": [condition]}}
@@ -118,7 +118,7 @@ def test_a_cluster_without_names_is_spared_until_it_has_them() -> None:
     assert in_force({**cluster, "status": well}, EXAMPLES["remedy.yaml"], now).entries == ()
 
 
-def test_images_come_from_a_registry_near_by() -> None:
+def test_images_come_from_the_regional_registry() -> None:
     [policy] = [override_policy_of(one) for one in EXAMPLES["images_by_region.yaml"]]
     [container] = override(WEB, NORTH, [policy]).obj["spec"]["template"]["spec"]["containers"]
     assert container["image"] == "registry.eu.example.com/web:1"
@@ -126,7 +126,7 @@ def test_images_come_from_a_registry_near_by() -> None:
     assert override(WEB, EAST, [policy]).obj == WEB
 
 
-def test_each_service_has_the_strategy_that_is_said() -> None:
+def test_each_service_has_the_documented_dns_strategy() -> None:
     policies = EXAMPLES["dns.yaml"]
     found = {}
     for name in ("web", "api", "other"):

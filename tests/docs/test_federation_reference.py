@@ -1,4 +1,4 @@
-"""The federation's README names every command and every kind that there is."""
+"""The federation README mentions every command and kind."""
 
 import pathlib
 import re

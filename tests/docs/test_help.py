@@ -1,4 +1,4 @@
-"""What `--help` lists can be read to its end on a terminal of 80 columns."""
+"""The command lists in `--help` are not truncated on an 80-column terminal."""
 
 from collections.abc import Iterator
 
@@ -18,7 +18,7 @@ def groups(command: click.Command, path: tuple[str, ...] = ()) -> Iterator[tuple
 
 
 @pytest.mark.parametrize("program", [provision, federate], ids=["provision", "federate"])
-def test_no_line_of_a_list_is_cut_off(program: click.Group) -> None:
+def test_command_summaries_are_not_truncated(program: click.Group) -> None:
     for path in groups(program):
         text = CliRunner().invoke(program, [*path, "--help"], terminal_width=80).output
         listed = text.partition("Commands:")[2]

@@ -1,4 +1,4 @@
-"""The maps in README.md and in the rooms' own are true: every place they name exists."""
+"""Every path and symbol in the READMEs' code maps exists."""
 
 import ast
 import pathlib
@@ -18,7 +18,7 @@ FILES = sorted(
 )
 
 
-def test_the_maps_name_places() -> None:
+def test_code_maps_list_paths_and_symbols() -> None:
     assert len(SYMBOLS) >= 3
     assert len(FILES) >= 10
 
@@ -33,5 +33,5 @@ def test_symbol_exists(readme: str, path: str, symbol: str) -> None:
 
 
 @pytest.mark.parametrize(("readme", "path"), FILES)
-def test_place_exists(readme: str, path: str) -> None:
+def test_path_exists(readme: str, path: str) -> None:
     assert list(ROOT.glob(path.rstrip("/"))), f"{readme} names {path}, which does not exist"

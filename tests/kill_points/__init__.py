@@ -1,1 +1,1 @@
-"""Verbs that are killed, interrupted and cut off anywhere, and have to converge all the same."""
+"""Kill or interrupt commands at arbitrary points and check that they still converge."""

@@ -1,4 +1,4 @@
-"""Two releases that differ in one file: the one at hand, and another one."""
+"""Two releases that differ in one file."""
 
 import hashlib
 import io
@@ -12,7 +12,7 @@ from tests.kill_points.site import Site
 
 
 def two_releases(site: Site) -> tuple[str, str]:
-    """Digests; the first is what the cluster runs, the second was imported."""
+    """Return the digests of the running release and of an imported variant."""
     running = {host["release"] for host in site.status()["hosts"]}
     assert len(running) == 1, running
     [first] = running

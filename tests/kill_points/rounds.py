@@ -1,4 +1,4 @@
-"""A cluster's life from `create` to `destroy`, each verb struck several times and then left to converge."""
+"""A cluster lifecycle from `create` to `destroy`, in which each command is killed several times and then completed."""
 
 import itertools
 import json
@@ -8,23 +8,23 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.kill_points.blows import blows, one_by_one
 from tests.kill_points.releases import two_releases
 from tests.kill_points.site import Site
+from tests.kill_points.terminations import one_by_one, random_terminations
 from tests.kill_points.verbs import VERBS, Verb, World
 
-MOST_BLOWS = 6
-"""In a row, to one verb."""
+MAX_TERMINATIONS = 6
+"""Maximum consecutive terminations of one command."""
 
 
 @dataclass(slots=True)
 class Report:
-    """What happened."""
+    """The results of all rounds."""
 
     points: int = 0
     findings: list[str] = field(default_factory=list)
     edges: dict[str, tuple[list[str], float]] = field(default_factory=dict)
-    """Verb -> names of the edges, and seconds, of an undisturbed run."""
+    """Command -> the failpoint names and duration of an uninterrupted run."""
 
     def lines(self) -> list[str]:
         known = [f"{verb}: {len(edges)} edges, {seconds:.1f} s" for verb, (edges, seconds) in self.edges.items()]
@@ -39,18 +39,18 @@ def play(
     masters: int = 1,
     wanted: Sequence[str] = (),
     seconds: float = 0.0,
-    most: int = MOST_BLOWS,
+    most: int = MAX_TERMINATIONS,
 ) -> Report:
     """
-    The first round of a home is undisturbed: it says how many edges each verb has, and that nothing is found without
-    blows. What it says is kept in the home.
+    Run the rounds. The first round in a home is an uninterrupted baseline, which counts each command's failpoints and
+    must have no findings. Its results are stored in the home.
 
     Args:
-        home: The operator's; its cache is used again.
-        rounds: Lives beside the first one.
-        wanted: Verbs that are struck; all when empty.
-        seconds: No new life begins after that many; 0: no limit.
-        most: Blows to one verb in a row, at random; 0: one at each of its edges, in order.
+        home: The operator's home, whose cache is reused.
+        rounds: The number of rounds after the baseline.
+        wanted: The commands to kill; all if empty.
+        seconds: No new round starts after this time; 0 for no limit.
+        most: Maximum random terminations per command; 0 terminates it at each failpoint in order.
     """
     home.mkdir(parents=True, exist_ok=True)
     site, report = Site(home, f"kp{masters}"), Report()
@@ -77,7 +77,7 @@ def play(
 def _live(
     world: World, rng: random.Random | None, wanted: Sequence[str], most: int, report: Report, title: str
 ) -> bool:
-    """Whether nothing was found."""
+    """Run one lifecycle and return whether it had no findings."""
     for verb in VERBS:
         verb.before(world)
         where = f"{title}, {verb.name}"
@@ -89,7 +89,7 @@ def _live(
         if faults:
             report.findings += [f"{where}: {fault}" for fault in faults]
             return False
-        print(f"{where}: well", flush=True)
+        print(f"{where}: ok", flush=True)
         if verb.name == "create":
             world.releases = two_releases(world.site)
             world.runs = world.releases[0]
@@ -106,13 +106,15 @@ def _trace(world: World, verb: Verb, report: Report) -> None:
 
 
 def _strike(world: World, verb: Verb, rng: random.Random, most: int, report: Report) -> str:
-    """Returns what was done, in words."""
+    """Terminate a command repeatedly and return a summary."""
     edges, seconds = report.edges[verb.name]
     arguments, said = verb.arguments(world), []
     if edges and not most:
         planned = one_by_one(rng, edges)
     else:
-        planned = itertools.islice(blows(rng, len(edges), seconds), rng.randint(1, most or MOST_BLOWS))
+        planned = itertools.islice(
+            random_terminations(rng, len(edges), seconds), rng.randint(1, most or MAX_TERMINATIONS)
+        )
     for blow in planned:
         if verb.gone and not world.site.state.read_record():
             break
@@ -125,22 +127,22 @@ def _strike(world: World, verb: Verb, rng: random.Random, most: int, report: Rep
 
 
 def _converge(world: World, verb: Verb) -> list[str]:
-    """The same command again, and what is wrong then. Faults of the harness's own questions are findings, too."""
+    """Repeat the command and return the remaining problems. Errors in the harness's own queries count as findings."""
     site = world.site
     if verb.gone:
         site.provision(*verb.arguments(world))
         there = [str(path) for path in (site.state.path,) if path.exists()]
-        return [f"{one} is there" for one in there] + site.left_here()
+        return [f"{one} still exists" for one in there] + site.left_here()
     if not _is_done(world, verb):
         done = site.provision(*verb.arguments(world))
         if done.code != 0:
-            return [f"the same command ends with {done.code}: {done.err}{done.out}"]
+            return [f"the same command exited with {done.code}: {done.err}{done.out}"]
     verb.after(world)
     return world.faults()
 
 
 def _is_done(world: World, verb: Verb) -> bool:
-    """`nodes add` and `nodes remove` that have come to their end would do more, or find nothing, when run again."""
+    """Return whether `nodes add` or `nodes remove` has finished. These two cannot be repeated once they have."""
     there = len(world.site.status().get("hosts") or ())
     if verb.name == "add":
         return there == world.masters + 2 and not (world.site.state.path / "joining.json").exists()

@@ -1,4 +1,4 @@
-"""An operator's machine and one small cluster: commands, and what is asked of the world after them."""
+"""An operator's machine and one small cluster, with helpers to run commands and inspect the result."""
 
 import json
 import os
@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any
 
 from provisioner.state import ClusterHome
-from tests.kill_points.blows import Blow, Ended, run_until
+from tests.kill_points.terminations import RunResult, Termination, run_until
 
 ROOT = Path(__file__).parents[2]
-SETTLING = 60.0  # seconds that a cluster may take to be well after a verb
+SETTLING = 60.0  # seconds for a cluster to become healthy after a command
 _LEFT_ON_HOSTS = r"""
 find /opt/hanse /etc/kubernetes /etc/systemd/system /var/lib/hanse /etc/cni /etc/containerd -xdev \
   \( -name '*.partial' -o -name '*.part' -o -name '*.new' -o -name '*.tmp' -o -name '.ansible*' -o -name '.hanse*' \
@@ -28,7 +28,7 @@ true
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """Where it lies, and what it is called."""
+    """The cluster's home directory and name."""
 
     home: Path
     name: str
@@ -47,11 +47,11 @@ class Site:
             "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",
         }
 
-    def provision(self, *arguments: str, blow: Blow | None = None, trace: Path | None = None) -> Ended:
+    def provision(self, *arguments: str, blow: Termination | None = None, trace: Path | None = None) -> RunResult:
         env = {**self.env, **({"PROVISION_FAILPOINT": f"trace={trace}"} if trace else {})}
         return run_until([sys.executable, "-m", "provisioner", *arguments], env, blow, self.home)
 
-    def must(self, *arguments: str) -> Ended:
+    def must(self, *arguments: str) -> RunResult:
         done = self.provision(*arguments)
         assert done.code == 0, f"provision {' '.join(arguments)} ended with {done.code}: {done.err}{done.out}"
         return done
@@ -72,7 +72,7 @@ class Site:
         return dict(json.loads(done.out.splitlines()[-1])) if done.out else {"healthy": False, "why": done.err}
 
     def settled_status(self) -> dict[str, Any]:
-        """The first healthy one, or the last: on a busy machine a host may answer late."""
+        """Return the first healthy status, or the last one on timeout. Hosts may respond slowly on a busy machine."""
         deadline = time.monotonic() + SETTLING
         while not (status := self.status())["healthy"] and time.monotonic() < deadline:
             time.sleep(1)
@@ -100,7 +100,7 @@ class Site:
         ]
 
     def left_here(self) -> list[str]:
-        """Half-written files, and processes and folders of runs that are over."""
+        """Return the partial files, processes and directories left by finished runs."""
         folders = [self.state.path, self.home / "cache"]
         skipped = ("machines", "releases", "layers") if self.state.path.exists() else ("layers",)
         found = [
@@ -110,19 +110,21 @@ class Site:
             for path in _below(folder, skipped)
             if _is_half(path)
         ]
-        return found + [str(path) for path in Path("/dev/shm").glob("hanse-ansible-*") if self._left_by_ours(path)]
+        return found + [
+            str(path) for path in Path("/dev/shm").glob("hanse-ansible-*") if self._is_from_finished_run(path)
+        ]
 
-    def _left_by_ours(self, folder: Path) -> bool:
-        """A folder of Ansible's whose run is over. Other clusters may be worked on meanwhile."""
+    def _is_from_finished_run(self, folder: Path) -> bool:
+        """Return whether an Ansible directory belongs to a finished run on this cluster, not to another cluster."""
         hosts = folder / "hosts.json"
         try:
-            ours = f'"{self.name}-1"' in hosts.read_text()
+            is_this_cluster = f'"{self.name}-1"' in hosts.read_text()
         except OSError:
             return False
-        return ours and not Path("/proc", folder.name.split("-")[2]).exists()
+        return is_this_cluster and not Path("/proc", folder.name.split("-")[2]).exists()
 
     def members(self) -> list[tuple[str, bool]]:
-        """Name of each member of etcd, and whether it is a learner."""
+        """Return each etcd member's name and whether it is a learner."""
         host = next(host for host in self.status()["hosts"] if "etcd" in host["roles"])
         pki = "/etc/kubernetes/pki/etcd"
         said = self.on_host(

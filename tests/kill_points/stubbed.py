@@ -1,6 +1,6 @@
 """
-`provision` on hosts that do nothing: its plans, notes, ledger and locks are real, and each run is a process that can be
-killed. What an action does to a host is written down in a file instead, so that the next run finds it done.
+Run `provision` against stubbed hosts. Plans, state files, the ledger and locks are real, and each run is a process that
+can be killed. Host actions are recorded in a file, so that the next run sees them as done.
 """
 
 import asyncio
@@ -43,6 +43,7 @@ from provisioner.facts.host_facts import ALL_UNITS
 from provisioner.operations import etcd_members
 from provisioner.operations.etcd_members import Quorum
 from provisioner.operations.membership import Member
+from provisioner.phase_titles import INSTALL_FILES
 from provisioner.phases import connect
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.releases import keep_release
@@ -65,21 +66,21 @@ clusters: [{name: c, cluster: {server: "https://127.9.9.1:6443"}}]
 users: [{name: c, user: {}}]
 """
 NEW_HOSTS = {"m4": "127.9.9.14", "w2": "127.9.9.22"}
-"""There is an inventory NAME.yaml with each of them in the folder."""
+"""Hosts to add. The directory has an inventory NAME.yaml for each."""
 _ON_THIS_SIDE = re.compile(r"(trust|sign|drop)/(authorities|gate)|(add|use|drop)/key")
-"""Actions that change notes and keys of the operator: they are carried out."""
+"""Actions that change the operator's state files and keys. These run for real."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ran:
-    """What became of a run. `code` is -9 for one that was killed."""
+    """The result of a run. `code` is -9 if it was killed."""
 
     code: int
     out: str
 
 
 class StubbedSite:
-    """One cluster that is whole, as often as it is wanted."""
+    """A complete cluster that can be reset any number of times."""
 
     def __init__(self, folder: Path) -> None:
         self._template, self._folder = folder / "template", folder / "home"
@@ -103,17 +104,17 @@ class StubbedSite:
             (folder / f"{new}.yaml").write_text(listed)
 
     def renew(self) -> None:
-        """All as it was in the beginning."""
+        """Reset the cluster to its initial state."""
         shutil.rmtree(self._folder, ignore_errors=True)
         shutil.copytree(self._template, self._folder)
         self._done.unlink(missing_ok=True)
 
     def did(self) -> list[str]:
-        """Ids of the actions that were carried out on hosts."""
+        """Return the IDs of the actions performed on hosts."""
         return self._done.read_text().split("\n")[:-1] if self._done.exists() else []
 
     def run(self, command: str, failpoint: str = "") -> Ran:
-        """In a process of its own, which is a copy of this one: nothing is imported twice."""
+        """Run a command in a forked process, which avoids importing everything again."""
         said = self._folder.parent / "said"
         process = os.fork()
         if not process:
@@ -123,12 +124,12 @@ class StubbedSite:
         return Ran(os.waitstatus_to_exitcode(ended), said.read_text())
 
     def unfinished(self) -> list[dict[str, str]]:
-        """What status says of it: `said`, `command` and `since` of each."""
+        """Return the unfinished operations from `provision status`, each with `said`, `command` and `since`."""
         told = self.run(f"provision status {NAME} --json").out.splitlines()
         return list(json.loads(told[-1])["unfinished"])
 
     def edges(self, command: str) -> int:
-        """Places at which a run can be killed, of one that is not."""
+        """Count the failpoints in an uninterrupted run."""
         self.renew()
         trace = self._folder.parent / "trace"
         trace.unlink(missing_ok=True)
@@ -138,7 +139,7 @@ class StubbedSite:
 
     @contextlib.contextmanager
     def stubbed(self) -> Iterator[None]:
-        """For the length of the block, in this process and in those that it makes."""
+        """Install the stubs for the duration of the block, in this process and its children."""
         perform = execute._perform
 
         async def performed(action: Action, step: Step, ledger: Ledger, tell: EntryCallback) -> bool:
@@ -151,15 +152,15 @@ class StubbedSite:
             patched.setenv("KUBECONFIG", str(self._folder / "kubeconfig"))
             patched.setattr(execute, "_perform", performed)
             patched.setattr(connect, "ReconnectingTransport", lambda first, dial, tell: first)
-            patched.setattr(rotate_ca, "wait_settled", _at_once)
-            patched.setattr(rotate_key, "_wait_read", _at_once)
+            patched.setattr(rotate_ca, "wait_settled", _pass_gate)
+            patched.setattr(rotate_key, "_wait_read", _pass_gate)
             patched.setattr(rotate_key, "are_written", lambda *_: True)
             patched.setattr(etcd_members, "find_quorum", _quorum)
             patched.setattr(apply, "validate_hosts", lambda *_: None)
             patched.setattr(apply, "_apply", _each_host)
             for module in (connect, read):
                 patched.setattr(module, "connect", _connect)
-            # Whatever is not stubbed finds nobody: no packet leaves, not even to this machine.
+            # Anything not stubbed fails to connect, so no packet is sent, not even over loopback.
             patched.setattr(asyncio.BaseEventLoop, "create_connection", _refuse)
             patched.setattr(socket, "create_connection", _refuse)
             for dial in ("connect", "connect_ex"):
@@ -180,7 +181,7 @@ class StubbedSite:
 
 
 def _end_with(command: str, failpoint: str) -> None:
-    """Never returns."""
+    """Run the command and exit the process."""
     code = 99
     try:
         place, _, does = failpoint.rpartition("=")
@@ -197,19 +198,19 @@ def _end_with(command: str, failpoint: str) -> None:
 
 
 def _refuse(*_: object, **__: object) -> None:
-    raise ConnectionRefusedError("nobody is dialled here")
+    raise ConnectionRefusedError("network connections are disabled in this test")
 
 
-async def _at_once(*_: object) -> None:
-    """A gate that is open."""
+async def _pass_gate(*_: object) -> None:
+    """Pass a gate immediately."""
 
 
 async def _each_host(run: Run, *_: object) -> None:
-    """In place of the phases that make a cluster."""
+    """Stand in for the phases that create a cluster."""
     with run.progress.phase("Issue certificates"):
         issue_certificates(run.spec, run.home.pki, dt.datetime.now(dt.UTC))
-    with run.progress.phase("Lay down files"):
-        await for_each(run.spec.hosts, _at_once)
+    with run.progress.phase(INSTALL_FILES):
+        await for_each(run.spec.hosts, _pass_gate)
 
 
 async def _quorum(*_: object, **__: object) -> tuple[Quorum, FakeTransport]:

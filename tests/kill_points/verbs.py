@@ -1,4 +1,4 @@
-"""The verbs that are killed: what they are given, and what holds when they have come to their end."""
+"""The commands under test, with their arguments and postconditions."""
 
 import json
 from collections.abc import Callable
@@ -20,24 +20,24 @@ spec:
 
 @dataclass(slots=True)
 class World:
-    """A cluster over its life, and what is known of it."""
+    """A cluster and its expected state during a lifecycle."""
 
     site: Site
     masters: int
     releases: tuple[str, str] = ("", "")
-    """Two that differ, to go to and fro between."""
+    """Two different releases to upgrade between."""
     runs: str = ""
     """The release that it should run."""
     containers: dict[str, str] = field(default_factory=dict)
-    """Pod -> its container and how often it was restarted: what no verb may touch."""
+    """Pod -> its container and restart count, which no command may change."""
     written: str = ""
     """Value that was stored last."""
     snapshot: str = ""
     worker: str = ""
-    """The one that came by `nodes add`."""
+    """The worker added by `nodes add`."""
 
     def work(self) -> None:
-        """A Pod on each node, and an object."""
+        """Create a Pod on each node."""
         for node in self.site.objects("nodes"):
             name = node["metadata"]["name"]
             self.site.kubectl("apply", "-f", "-", stdin=WORK.replace("NAME", f"on-{name}").replace("NODE", name))
@@ -57,7 +57,7 @@ class World:
         self.written = value
 
     def faults(self) -> list[str]:
-        """Empty when all is as it should be."""
+        """Return all deviations from the expected state."""
         site = self.site
         status = site.settled_status()
         found = [] if status["healthy"] else [f"not healthy: {json.dumps(status)}"]
@@ -87,22 +87,22 @@ class World:
         site = self.site
         hosts = site.left_on_hosts() if site.state.read_record() else []
         found = [f"left: {one}" for one in (*hosts, *site.left_here())]
-        with site.state.lock():  # raises when somebody still holds it
+        with site.state.lock():  # raises if a process still holds the lock
             return found
 
 
 @dataclass(frozen=True, slots=True)
 class Verb:
-    """One command over a cluster's life."""
+    """One command in a cluster's lifecycle."""
 
     name: str
     arguments: Callable[[World], list[str]]
     before: Callable[[World], None] = lambda world: None
-    """Makes what the verb needs."""
+    """Sets up the command's preconditions."""
     after: Callable[[World], None] = lambda world: None
-    """What is true once it has come to its end."""
+    """Updates the expected state after the command."""
     gone: bool = False
-    """The cluster is away then, and that is all there is to check."""
+    """Whether the command destroys the cluster, in which case only that is checked."""
 
 
 def _snapshot(world: World) -> None:

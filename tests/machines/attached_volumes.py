@@ -1,4 +1,4 @@
-"""The tests' CSI driver on hosts of a cluster, and what attaches its volumes: to one node at a time, as disks are."""
+"""The test CSI driver on a cluster's hosts, and an attacher that attaches each volume to one node at a time."""
 
 import contextlib
 import io
@@ -50,7 +50,7 @@ spec: {{attachRequired: true, volumeLifecycleModes: [Persistent, Ephemeral]}}
 
 
 class Attacher(threading.Thread):
-    """What an external-attacher does, for all VolumeAttachments of the cluster."""
+    """A minimal external-attacher for all VolumeAttachments of the cluster."""
 
     def __init__(self, cluster: Operator) -> None:
         super().__init__(daemon=True)
@@ -64,7 +64,7 @@ class Attacher(threading.Thread):
             try:
                 for attachment in self._cluster.get("volumeattachments")["items"]:
                     self._look(attachment)
-            except Exception:  # told by `end`
+            except Exception:  # reported by `end`
                 self.faults.append(traceback.format_exc())
 
     def _look(self, attachment: Any) -> None:
@@ -91,7 +91,7 @@ class Attacher(threading.Thread):
 
 
 def _files() -> bytes:
-    """The driver, and grpc's own library: hosts have none."""
+    """Return an archive of the driver and the grpc library, which hosts lack."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         archive.add(csi_driver.__file__, "tests/csi_driver.py")
@@ -103,17 +103,17 @@ def _files() -> bytes:
 
 
 def state_of_driver(cluster: Operator, number: int) -> Any:
-    """Of the driver on one machine: `staged`, `published` and `refusals` as in DirectoryDriver, and the steps `met`."""
+    """Return a host's driver state: `staged`, `published` and `refusals` as in DirectoryDriver, and the steps `met`."""
     return json.loads(on_host(cluster, number, f"cat {FOLDER}/state"))
 
 
 @contextlib.contextmanager
 def attached_volumes(cluster: Operator, numbers: Iterable[int], *, kills: int = 0) -> Iterator[Attacher]:
     """
-    Pods on these machines may have volumes of the driver.
+    Run the driver on these machines, so that their Pods can use its volumes.
 
     Args:
-        kills: How often the kubelet is killed before each of its calls, and after each.
+        kills: How many times to kill the kubelet before and after each of its calls.
     """
     cluster.kubectl("apply", "-f", "-", stdin=DRIVER)
     files, attacher = _files(), Attacher(cluster)

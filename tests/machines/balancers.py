@@ -1,6 +1,6 @@
 """
-Load balancers of simulated clouds, for this machine: what their listeners are sent goes to a target that takes
-connections. All of them have one address, that of the machines' own router.
+Local TCP proxies for the load balancers of simulated clouds. Each forwards to a target that accepts connections. All
+listen on the address of the machines' gateway.
 """
 
 import asyncio
@@ -17,9 +17,9 @@ from provisioner.machines.hetzner.cluster_resources import API_PORT
 from provisioner.machines.hetzner.driver import MASTER_LABEL
 from tests.hetzner_server import Project
 
-REACH = 2.0  # seconds in which a target takes a connection
+REACH = 2.0  # seconds for a target to accept a connection
 UNHEALTHY = 2
-"""Looks, one a second, at which a target took none: then its connections end."""
+"""Failed health checks, one per second, after which a target's connections are closed."""
 Target = tuple[str, int]
 Listening = Callable[[], Mapping[int, Sequence[Target]]]
 """Port -> the targets behind it."""
@@ -50,7 +50,7 @@ def of_hetzner(project: Project) -> Listening:
 
 @contextlib.contextmanager
 def balanced(address: str, listening: Listening = of_aws) -> Iterator[None]:
-    """For the length of the block, from the moment on when this machine has that address."""
+    """Run the load balancers for the duration of the block, as soon as this machine has the address."""
     over = threading.Event()
     thread = threading.Thread(target=lambda: asyncio.run(_Balancers(address, listening).serve(over)), daemon=True)
     thread.start()
@@ -71,10 +71,10 @@ class _Balancers:
 
     async def serve(self, over: threading.Event) -> None:
         while not over.is_set():
-            with contextlib.suppress(ClientError):  # something went while it was asked for
+            with contextlib.suppress(ClientError):  # a resource was deleted during the query
                 self._behind = await asyncio.to_thread(self._listening)
             for port in self._behind.keys() - self._servers.keys():
-                with contextlib.suppress(OSError):  # the address is not there yet
+                with contextlib.suppress(OSError):  # the address does not exist yet
                     self._servers[port] = await asyncio.start_server(self._take, self._address, port)
             for port in self._servers.keys() - self._behind.keys():
                 self._servers.pop(port).close()
@@ -113,7 +113,7 @@ async def _connect(target: Target) -> tuple[asyncio.StreamReader, asyncio.Stream
 
 
 async def _pass(source: asyncio.StreamReader, to: asyncio.StreamWriter) -> None:
-    """Until either end is done."""
+    """Copy data until either side closes."""
     with contextlib.suppress(OSError):
         while content := await source.read(65536):
             to.write(content)

@@ -1,8 +1,8 @@
 """
-Instances of a simulated cloud as real hosts: for each that runs a machine boots at its private address, who is stopped
-loses its power, and who is terminated its disks as well.
+Back the instances of a simulated cloud with real hosts. A running instance boots a machine at its private address, a
+stopped one is powered off, and a terminated one also loses its disks.
 
-Public addresses of the simulations are other people's: nobody dials them.
+The simulations' public addresses belong to third parties and are never contacted.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ from provisioner.machines.local_network import BRIDGE_PREFIX
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.state import ClusterHome
 from tests.hetzner_server import Project
-from tests.machines.roundabout import unpack_sudo
+from tests.machines.bastion_hosts import unpack_sudo
 
 USER = "admin"
 UNIT = "etc/systemd/system/kube-controller-manager.service.d"
@@ -45,12 +45,12 @@ ASKING = """\
 Environment=AWS_ENDPOINT_URL={url} AWS_ACCESS_KEY_ID=made-up AWS_SECRET_ACCESS_KEY=made-up
 Environment=AWS_EC2_METADATA_DISABLED=true
 """
-"""Whom masters ask, and never anybody else: it is there before they start."""
+"""Points the masters at the simulation only. It is installed before they start."""
 
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """What the simulation says of one."""
+    """One instance as reported by the simulation."""
 
     address: str
     user_data: str
@@ -58,7 +58,7 @@ class Instance:
 
 
 Look = Callable[[], Mapping[str, Instance]]
-"""All that are there, by their ids."""
+"""Returns all instances by ID."""
 
 
 def at_aws(region: str = "") -> Look:
@@ -91,24 +91,25 @@ def at_hetzner(project: Project) -> Look:
 
 
 class Instances:
-    """The machines behind one account, kept as the simulation has them."""
+    """Keeps the machines of one account in sync with the simulation."""
 
     def __init__(
         self, folder: pathlib.Path, cache: pathlib.Path, network: str, key: pathlib.Path, look: Look, *, asked: str = ""
     ) -> None:
         """
         Args:
-            folder: Theirs, and new.
-            cache: With the image that they begin with.
-            network: Of their addresses.
-            key: What they accept; it is there before the first of them is.
-            look: Asks the simulation.
-            asked: Its URL on this machine's loopback, if they may ask it as well: by a tunnel from their own.
+            folder: A new directory for the machines.
+            cache: The cache with their base image.
+            network: The network of their addresses.
+            key: The SSH key that they accept, which exists before the first machine.
+            look: Queries the simulation.
+            asked: The simulation's loopback URL, if the machines should reach it through a tunnel.
         """
         folder.mkdir(parents=True)
         (folder / "cache").symlink_to(cache)
         self._home = ClusterHome(folder, "cloud")
-        ensure_base_image(self._home.cache, lambda _: None)  # whoever waits for an instance does not wait for that
+        # build it now, so that it does not delay the first instance
+        ensure_base_image(self._home.cache, lambda _: None)
         self._machines = NspawnMachines(self._home, network, share_releases=False)
         self.network = network
         self._key, self._ask, self._asked = key, look, asked
@@ -120,26 +121,26 @@ class Instances:
         self.failures: list[BaseException] = []
 
     def follow(self) -> None:
-        """Until `end`: look each second."""
+        """Sync the machines every second until `end` is called."""
         while not self._over.wait(1.0):
             try:
                 self._look()
-            except Exception as error:  # the test reads them
+            except Exception as error:  # checked by the test
                 self.failures.append(error)
 
     def end(self) -> None:
         self._over.set()
 
     def are_off(self) -> bool:
-        """Every machine that ran has lost its power."""
+        """Return whether all machines are powered off."""
         return not self._known
 
     def cut(self, instances: Iterable[str]) -> None:
-        """They have no power from now on, and their cloud does not know."""
+        """Power off these instances without the cloud noticing."""
         self._dark = frozenset(instances)
 
     def have_power(self) -> set[str]:
-        """Names of the hosts."""
+        """Return the names of the running hosts."""
         states = self._machines.observe([*self._known.values()])
         return {host for host, state in states.items() if state is MachineState.RUNNING}
 
@@ -158,7 +159,7 @@ class Instances:
         for name, host in self._known.items():
             if states[host.name] is MachineState.RUNNING and name not in powered:
                 self._machines.kill(host.name)
-            # One that was booted anew comes back by itself; here somebody has to press the button.
+            # A real instance restarts by itself after a reboot; a local machine must be started.
             if states[host.name] is MachineState.STOPPED and name in powered:
                 asyncio.run(self._machines.create([host], lambda _: None))
         if new := {name: there[name] for name in powered - self._known.keys()}:
@@ -186,7 +187,7 @@ class Instances:
             self._known[name] = host
 
     def _keep_tunnel(self, host: HostSpec) -> None:
-        """From the machine's own loopback to this one's."""
+        """Maintain a tunnel from the machine's loopback to this machine's."""
         tunnel = self._tunnels.get(host.name)
         if tunnel is None or tunnel.poll() is not None:
             port = urlsplit(self._asked).port
@@ -197,7 +198,7 @@ class Instances:
             )
 
     def _give_identity(self, name: str, private: str) -> None:
-        """As cloud-init does before sshd starts."""
+        """Install the SSH host key, as cloud-init does before sshd starts."""
         folder = self._home.machines / name / "upper" / "etc" / "ssh"
         folder.mkdir(parents=True, exist_ok=True)
         key = folder / "ssh_host_ed25519_key"
@@ -220,12 +221,13 @@ class Instances:
 @contextlib.contextmanager
 def booted(instances: Instances) -> Iterator[Instances]:
     """
-    They follow the simulation for the length of the block. Their network leads nowhere before they are there: whoever
-    dials one too early must not meet a stranger.
+    Sync the machines with the simulation for the duration of the block.
+
+    Their network is unroutable until they exist, so that an early connection cannot reach a third party.
     """
     elsewhere = f'oifname != "lo" oifname != "{BRIDGE_PREFIX}*"'
     closed = f"ip daddr {instances.network} {elsewhere} reject with icmp type host-unreachable"
-    # Nor do they find the metadata of the machine that the tests run on.
+    # Also block the metadata service of the machine that runs the tests.
     metadata = f'iifname "{BRIDGE_PREFIX}*" ip daddr 169.254.0.0/16 reject'
     table = f"hanse_test_{ipaddress.ip_network(instances.network).network_address}".replace(".", "_")
     rules = (

@@ -1,7 +1,7 @@
 """
-A controller manager that is killed after each of its writes to some kinds of object, on one master of a cluster.
+Kill a master's controller manager after each of its writes to certain resources.
 
-It talks to its apiserver through a relay, which kills it once the write is done and before it hears of that.
+It connects to its apiserver through a relay, which kills it after the write succeeds and before it gets the response.
 """
 
 import contextlib
@@ -90,13 +90,13 @@ systemctl restart {UNIT}
 @contextlib.contextmanager
 def killed_after_writes(cluster: Operator, masters: list[int], *kinds: str) -> Iterator[int]:
     """
-    The only controller manager of the cluster, on the first of these masters, has that life.
+    Run the cluster's only controller manager on the first master, behind the killing relay.
 
     Args:
-        masters: Numbers of all their machines.
-        kinds: By their names in URLs.
+        masters: The machine numbers of all masters.
+        kinds: The resource names, as used in URLs.
 
-    Yields the number of that machine, for `writes_of`.
+    Yields that machine's number, for `writes_of`.
     """
     first, *others = masters
     with contextlib.ExitStack() as undo:
@@ -109,6 +109,6 @@ def killed_after_writes(cluster: Operator, masters: list[int], *kinds: str) -> I
 
 
 def writes_of(cluster: Operator, number: int) -> list[str]:
-    """After which it was killed: method and path."""
+    """Return the method and path of each write after which it was killed."""
     found: list[str] = json.loads(on_host(cluster, number, f"cat {FOLDER}/writes"))
     return found

@@ -1,4 +1,4 @@
-"""Whoever can read the list of processes hears secrets that are said there."""
+"""Detect secrets that are exposed in process arguments or environments."""
 
 import contextlib
 import pathlib
@@ -6,7 +6,7 @@ import threading
 
 
 class Listeners:
-    """Remembers every argument and environment of every process of this machine and those on it."""
+    """Records the arguments and environment of every process on this machine, including its local machines."""
 
     def __init__(self) -> None:
         self.heard: set[bytes] = set()
@@ -25,6 +25,6 @@ class Listeners:
         while not self._ended.wait(0.1):
             for process in pathlib.Path("/proc").iterdir():
                 if process.name.isdigit():
-                    with contextlib.suppress(OSError):  # ended meanwhile
+                    with contextlib.suppress(OSError):  # the process has exited
                         self.heard.add((process / "cmdline").read_bytes())
                         self.heard.add((process / "environ").read_bytes())

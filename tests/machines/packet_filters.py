@@ -1,4 +1,4 @@
-"""Packets that hosts of a test no longer send or take, for a while."""
+"""Temporarily drop packets on test hosts."""
 
 import contextlib
 from collections.abc import Iterable, Iterator
@@ -11,13 +11,13 @@ _NFT = "LD_LIBRARY_PATH=/opt/hanse/current/lib /opt/hanse/current/bin/nft"
 
 @contextlib.contextmanager
 def dropping(cluster: Operator, numbers: Iterable[int], *packets: str) -> Iterator[None]:
-    """These machines neither send nor take such packets, in the words of nftables. They must not be those of ssh."""
+    """Drop packets that match these nftables expressions in both directions. They must not match SSH."""
     rules = f"table inet {TABLE} {{\n"
     for hook, interface in (("input", "iifname"), ("output", "oifname")):
         drops = " ".join(f'{interface} != "lo" {packet} drop;' for packet in packets)
         rules += f" chain {hook} {{ type filter hook {hook} priority -300; {drops} }}\n"
     rules += "}\n"
-    # Asked for before anything is cut: the API may be what goes.
+    # Look up the addresses first, because the filter may cut off the API.
     addresses = {number: machine_address(cluster, number) for number in numbers}
     with contextlib.ExitStack() as undo:
         for number, address in addresses.items():

@@ -1,4 +1,4 @@
-"""What the Prometheus of the machines' cluster has seen."""
+"""Query the test cluster's Prometheus."""
 
 import asyncio
 import json
@@ -11,7 +11,7 @@ from tests.waiting import eventually
 
 
 def seen(person: Operator, queries: Iterable[str], minutes: int = 10) -> list[int]:
-    """How many series of each there were in these last minutes."""
+    """Return the number of series for each query over the last `minutes`."""
     now = int(time.time())
     when = {"start": f"{now - 60 * minutes}", "end": f"{now}", "step": "15"}
 
@@ -29,7 +29,7 @@ def seen(person: Operator, queries: Iterable[str], minutes: int = 10) -> list[in
 
 
 def wait_for_all_pages(person: Operator) -> None:
-    """Each has been read, and the last time it answered."""
+    """Wait until every target has been scraped and its last scrape succeeded."""
 
     def are_read() -> bool:
         known, silent = seen(person, ["up", "up == 0"], 0)

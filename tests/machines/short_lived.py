@@ -1,4 +1,4 @@
-"""Certificates that say what those of a cluster say, and end within minutes."""
+"""Copies of a cluster's certificates that expire within minutes."""
 
 import base64
 import datetime as dt
@@ -14,7 +14,7 @@ def authority_of(pki: pathlib.Path, path: str = "ca") -> Authority:
 
 
 def put(files: dict[str, bytes]) -> str:
-    """A script that writes into files below /etc/kubernetes/pki as they are, owner and mode included."""
+    """Return a script that overwrites files under /etc/kubernetes/pki, keeping their owner and mode."""
     return "\n".join(
         f"echo {base64.b64encode(content).decode()} | base64 -d > /etc/kubernetes/pki/{path}"
         for path, content in files.items()
@@ -24,7 +24,9 @@ def put(files: dict[str, bytes]) -> str:
 def renewed(
     pki: pathlib.Path, folder: pathlib.Path, now: dt.datetime, lifetime: dt.timedelta, *, written: bool = True
 ) -> dict[str, bytes]:
-    """Every leaf in a folder anew, to last that long; returned by path, and written there unless that is not wanted."""
+    """
+    Reissue every leaf in a directory with this lifetime. Returns them by path, and writes them if `written` is set.
+    """
     found: dict[str, bytes] = {}
     paths = folder.rglob("*.crt") if folder != pki else [pki / "admin.crt"]
     for path in sorted(paths):

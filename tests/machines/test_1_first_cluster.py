@@ -1,4 +1,4 @@
-"""One command, five machines, a cluster; the same command again changes nothing."""
+"""One command creates a five-machine cluster, and repeating it changes nothing."""
 
 import base64
 import json
@@ -21,7 +21,7 @@ def test_five_nodes_are_ready_and_three_of_them_are_control_plane(cluster: Opera
     assert all(n["spec"]["taints"][0]["effect"] == "NoSchedule" for n in masters)
 
 
-def test_kubectl_shows_them_as_people_expect(cluster: Operator) -> None:
+def test_kubectl_get_nodes_shows_status_and_roles(cluster: Operator) -> None:
     table = cluster.kubectl("get", "nodes").splitlines()
 
     assert table[0].split() == ["NAME", "STATUS", "ROLES", "AGE", "VERSION"]
@@ -46,7 +46,7 @@ def test_status_reads_and_reports_every_part(cluster: Operator) -> None:
     assert json.loads(done.out)
 
 
-def test_preflight_finds_its_own_hosts_fit(cluster: Operator) -> None:
+def test_preflight_passes_on_provisioned_hosts(cluster: Operator) -> None:
     done = cluster.provision("preflight", NAME, "--json")
 
     told = [json.loads(line) for line in done.out.splitlines()]
@@ -56,7 +56,7 @@ def test_preflight_finds_its_own_hosts_fit(cluster: Operator) -> None:
     assert told[-1]["checks"] >= 60
 
 
-def test_a_check_that_does_not_exist_cannot_be_skipped(cluster: Operator) -> None:
+def test_skipping_an_unknown_check_is_rejected(cluster: Operator) -> None:
     done = cluster.provision("preflight", NAME, "--skip-check", "all")
 
     assert done.code == 2
@@ -80,7 +80,7 @@ def test_dry_run_of_a_finished_cluster_plans_nothing(cluster: Operator) -> None:
     assert "Nothing to do" in done.out
 
 
-def test_secrets_are_sealed_in_etcd_by_the_same_key_on_every_master(cluster: Operator) -> None:
+def test_secrets_are_encrypted_in_etcd_with_the_same_key_on_every_master(cluster: Operator) -> None:
     cluster.kubectl("create", "secret", "generic", "sealed", "--from-literal=password=plain-as-day")
     for number in (1, 2, 3):
         stored = on_host(cluster, number, f"{ETCDCTL} get /registry/secrets/default/sealed --hex --print-value-only")

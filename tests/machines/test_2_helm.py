@@ -1,4 +1,4 @@
-"""Helm 3 and Helm 4 wait for what really runs: hooks, tests, upgrades, and upgrades that fail and are undone."""
+"""Helm 3 and Helm 4 against real workloads: hooks, tests, upgrades, and rollback of failed upgrades."""
 
 import json
 import os
@@ -18,7 +18,7 @@ OLDEST, *NEWER = PINS
 
 @pytest.fixture(params=[OLDEST, *(pytest.param(newer, marks=long_run) for newer in NEWER)])
 def helm(request: pytest.FixtureRequest, cluster: Operator) -> Iterator[Helm]:
-    """Runs this Helm in a namespace of its own. The newest has its turn in test_6_federation.py."""
+    """Run this Helm version in its own namespace. test_6_federation.py uses the newest version."""
     program, name = helm_program(request.param), f"shop-{uuid.uuid4().hex[:6]}"
     environment = {"HOME": str(cluster.home), "KUBECONFIG": str(cluster.kubeconfig), "PATH": os.environ["PATH"]}
 
@@ -32,7 +32,7 @@ def helm(request: pytest.FixtureRequest, cluster: Operator) -> Iterator[Helm]:
     cluster.kubectl("delete", "namespace", name, "--wait=false")
 
 
-def test_a_release_lives_as_its_pods_do(helm: Helm, cluster: Operator) -> None:
+def test_release_lifecycle_waits_for_its_pods(helm: Helm, cluster: Operator) -> None:
     helm("install", "shop", str(CHART), "--wait", "--timeout=60s")
     helm("test", "shop", "--timeout=60s")
     helm("upgrade", "shop", str(CHART), "--set", "color=green", "--wait", "--timeout=60s")

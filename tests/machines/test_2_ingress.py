@@ -1,7 +1,4 @@
-"""
-A host name with TLS, reached through an Ingress and through a Gateway of a cluster that gets its ingress while it runs,
-and what is left when that is taken away again.
-"""
+"""Enable ingress on a running cluster, reach a TLS host through an Ingress and a Gateway, then disable it again."""
 
 import json
 import pathlib
@@ -52,7 +49,7 @@ spec:
 
 @pytest.fixture
 def authority(cluster: Operator, tmp_path: pathlib.Path) -> Iterator[pathlib.Path]:
-    """Whom clients trust; the Secret `web-tls` has a certificate of theirs. Addresses are there as well."""
+    """Create the Secret `web-tls` and a load balancer address pool, and yield the CA that clients trust."""
     pair = certificate_for(tmp_path, *HOSTS.values())
     cluster.kubectl("create", "namespace", SPACE)
     cluster.kubectl("create", "secret", "tls", "web-tls", "-n", SPACE, *pair)
@@ -70,7 +67,7 @@ def authority(cluster: Operator, tmp_path: pathlib.Path) -> Iterator[pathlib.Pat
     cluster.kubectl("delete", "namespace", SPACE, "--wait=false")
 
 
-def test_a_host_with_tls_by_an_ingress_and_by_a_gateway(
+def test_tls_host_is_served_by_an_ingress_and_a_gateway(
     cluster: Operator, equipped: None, authority: pathlib.Path
 ) -> None:
     cluster.kubectl("create", "deployment", "web", "-n", SPACE, "--image=hanse.local/web:1", "--replicas=2")
@@ -91,7 +88,7 @@ def test_a_host_with_tls_by_an_ingress_and_by_a_gateway(
         argv = ["curl", "-sf", "-o", "/dev/null", "--max-time", "3", "--cacert", str(authority), *place]
         eventually(lambda argv=argv: run(argv).code == 0, f"{host} answers at {address}")
 
-    # Another controller's, with an address that it wrote.
+    # An Ingress of another controller, with the address that it published.
     others = yaml.safe_load(OBJECTS.split("---")[1])
     others = others | {"metadata": {"name": "theirs"}, "spec": {**others["spec"], "ingressClassName": "theirs"}}
     cluster.kubectl("apply", "-n", SPACE, "-f", "-", stdin=json.dumps(others))
@@ -103,6 +100,6 @@ def test_a_host_with_tls_by_an_ingress_and_by_a_gateway(
     assert ended.code == 0, ended.err
     places = "/var/lib/hanse/ingress /run/hanse-ingress /etc/kubernetes/cluster-ingress.conf"
     assert on_host(cluster, 1, f"ls -d {places}; pidof haproxy; true") == ""
-    if LONG:  # it takes ten seconds until nobody else may write them
+    if LONG:  # clearing the addresses takes ten seconds
         eventually(lambda: addresses() == [], "nobody says any more that it is served", timeout=60)
     assert cluster.get("ingress", "theirs", "-n", SPACE)["status"] == theirs

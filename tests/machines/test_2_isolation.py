@@ -1,4 +1,4 @@
-"""A NetworkPolicy on real nodes: it holds for a Pod from the first thing that its first process does."""
+"""A NetworkPolicy on real nodes applies to a Pod from its very first connection."""
 
 import uuid
 
@@ -19,7 +19,7 @@ def pod(name: str, labels: dict[str, str], command: str = "") -> dict[str, objec
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 
-def test_new_pods_reach_what_they_may_and_nothing_else(cluster: Operator) -> None:
+def test_network_policy_applies_to_new_pods_immediately(cluster: Operator) -> None:
     namespace = f"walls-{uuid.uuid4().hex[:6]}"
     cluster.kubectl("create", "namespace", namespace)
     try:
@@ -36,7 +36,7 @@ def test_new_pods_reach_what_they_may_and_nothing_else(cluster: Operator) -> Non
             {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": name}, "spec": each}
             for name, each in (("open", talks), ("closed", closed))
         ]
-        # A patient one and one that gives up: both have a single try.
+        # One Pod has a long timeout and one a short timeout; each makes a single attempt.
         objects += [pod(f"talk-{n}", {"may": "talk"}, TRY.format(seconds=30, address=address)) for n in range(3)]
         objects += [pod(f"not-{n}", {"may": "not"}, TRY.format(seconds=2, address=address)) for n in range(3)]
         cluster.kubectl("apply", "-n", namespace, "-f", "-", stdin=yaml.safe_dump_all(objects))

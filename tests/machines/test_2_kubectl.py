@@ -1,4 +1,4 @@
-"""The verbs that people type, with kubectl 1.37 and with Debian's 1.32, against a real cluster."""
+"""Common kubectl commands against a real cluster, with kubectl 1.37 and Debian's 1.32."""
 
 import pathlib
 import subprocess
@@ -40,7 +40,7 @@ spec:
 
 @pytest.fixture(scope="module")
 def web(person: Operator, namespace: str) -> str:
-    """A deployment of five, all running."""
+    """A Deployment with five running replicas."""
     person.kubectl("create", "deployment", "web", f"--image={WEB}", "--replicas=5", "--port=80", "-n", namespace)
     person.kubectl("rollout", "status", "deployment/web", "-n", namespace, "--timeout=90s")
     return "web"
@@ -54,7 +54,7 @@ def test_a_deployment_of_five_spreads_over_nodes(person: Operator, namespace: st
     assert all(line.split()[2] == "Running" for line in table[1:])
 
 
-def test_describe_tells_what_happened_to_a_pod(person: Operator, namespace: str, web: str) -> None:
+def test_describe_shows_pod_events(person: Operator, namespace: str, web: str) -> None:
     text = person.kubectl("describe", "pod", pod_names(person, namespace)[0], "-n", namespace)
 
     assert "Successfully assigned" in text
@@ -109,7 +109,7 @@ def test_exec_gives_a_terminal(person: Operator, namespace: str, web: str) -> No
     assert "/dev/pts/" in done.stdout, done.stdout + done.stderr
 
 
-def test_a_service_answers_by_name_from_a_pod(person: Operator, namespace: str, web: str) -> None:
+def test_service_is_reachable_by_name_from_a_pod(person: Operator, namespace: str, web: str) -> None:
     person.kubectl("expose", "deployment", "web", "--port=80", "-n", namespace)
     pods = pod_names(person, namespace)
 
@@ -130,7 +130,7 @@ def test_scale_up_and_down(person: Operator, namespace: str, web: str) -> None:
         eventually(lambda n=replicas: len(pod_names(person, namespace)) == n, f"{replicas} pods", timeout=60)  # type: ignore[misc]
 
 
-def test_roll_out_and_back(person: Operator, namespace: str, web: str) -> None:
+def test_rollout_and_undo(person: Operator, namespace: str, web: str) -> None:
     person.kubectl("set", "image", "deployment/web", "web=hanse.local/absent:9", "-n", namespace)
     stuck = person.try_kubectl("rollout", "status", "deployment/web", "-n", namespace, "--timeout=5s")
     assert stuck.code != 0
@@ -143,7 +143,7 @@ def test_roll_out_and_back(person: Operator, namespace: str, web: str) -> None:
     assert "REVISION" in person.kubectl("rollout", "history", "deployment/web", "-n", namespace)
 
 
-def test_a_file_of_several_documents_is_applied_compared_and_deleted(
+def test_multi_document_file_is_applied_diffed_and_deleted(
     person: Operator, namespace: str, tmp_path: pathlib.Path
 ) -> None:
     file = tmp_path / "app.yaml"
@@ -162,7 +162,7 @@ def test_a_file_of_several_documents_is_applied_compared_and_deleted(
     assert person.try_kubectl("get", "deployment", "declared", "-n", namespace).code == 1
 
 
-def test_small_things_can_be_created(person: Operator, namespace: str) -> None:
+def test_create_subcommands(person: Operator, namespace: str) -> None:
     person.kubectl("create", "configmap", "c", "--from-literal=k=v", "-n", namespace)
     person.kubectl("create", "secret", "generic", "s", "--from-literal=password=x", "-n", namespace)
     person.kubectl("create", "serviceaccount", "robot", "-n", namespace)
@@ -174,14 +174,14 @@ def test_small_things_can_be_created(person: Operator, namespace: str) -> None:
     assert who in (f"system:serviceaccount:{namespace}:robot", "kubernetes-admin")
 
 
-def test_permissions_can_be_asked(person: Operator, namespace: str) -> None:
+def test_auth_can_i(person: Operator, namespace: str) -> None:
     assert person.kubectl("auth", "can-i", "create", "pods", "-n", namespace).strip() == "yes"
     denied = person.try_kubectl("auth", "can-i", "list", "secrets", "-n", namespace,
                                 "--as", f"system:serviceaccount:{namespace}:default")  # fmt: skip
     assert denied.out.strip() == "no"
 
 
-def test_the_api_explains_itself(person: Operator) -> None:
+def test_explain_and_api_resources(person: Operator) -> None:
     assert "containers" in person.kubectl("explain", "pod.spec")
     resources = person.kubectl("api-resources")
     assert {"deployments", "networkpolicies", "leases"} <= {line.split()[0] for line in resources.splitlines()}
@@ -195,7 +195,7 @@ def test_labels_and_annotations(person: Operator, namespace: str, web: str) -> N
     assert (metadata["labels"]["tier"], metadata["annotations"]["note"]) == ("front", "hello")
 
 
-def test_a_node_is_drained_and_comes_back(person: Operator, namespace: str, web: str) -> None:
+def test_drain_and_uncordon(person: Operator, namespace: str, web: str) -> None:
     pods = person.get("pods", "-n", namespace, "-l", "app=web")["items"]
     node = pods[0]["spec"]["nodeName"]
     try:

@@ -1,4 +1,4 @@
-"""A manifest that an operator hands over runs, and what its Pod says arrives at a receiver; both go again."""
+"""An operator's addon manifest runs, its Pod's logs reach a receiver, and both can be removed again."""
 
 import json
 import pathlib
@@ -40,14 +40,14 @@ systemd-run --quiet --unit=receiver python3 /run/receiver.py
 
 @pytest.fixture
 def receiver(cluster: Operator) -> Iterator[None]:
-    """On the host itself."""
+    """Run a log receiver on the host."""
     on_host(cluster, HOST, RECEIVER)
     yield
     on_host(cluster, HOST, "systemctl stop receiver; rm -f /run/receiver.py /run/received")
 
 
 @pytest.mark.usefixtures("receiver")
-def test_a_pod_of_an_addon_is_heard_at_the_receiver(cluster: Operator, tmp_path: pathlib.Path) -> None:
+def test_logs_of_an_addon_pod_reach_the_receiver(cluster: Operator, tmp_path: pathlib.Path) -> None:
     (tmp_path / "talker.yaml").write_text(POD)
 
     def received() -> list[Any]:

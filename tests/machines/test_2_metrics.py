@@ -1,4 +1,4 @@
-"""`kubectl top` and autoscalers on real hosts; another metrics server may take over, and go again."""
+"""`kubectl top` and autoscalers on real hosts, including replacing the metrics server and reverting that."""
 
 import asyncio
 import base64
@@ -28,7 +28,7 @@ RESOURCES = [
 
 
 def metrics(kind: str, objects: list[dict[str, Any]]) -> dict[str, Any]:
-    """A list as metrics.k8s.io has it: the same usage for every node or container."""
+    """Return a metrics.k8s.io list with the same usage for every node or container."""
     when = {"timestamp": dt.datetime.now(dt.UTC).strftime("%Y-%m-%dT%H:%M:%SZ"), "window": "15s"}
     items = []
     for obj in objects:
@@ -59,7 +59,7 @@ def in_a_thread(server: ExtensionServer, host: str, context: ssl.SSLContext) -> 
 
 
 def address_towards(node: dict[str, Any]) -> str:
-    """This machine's address on the network of the nodes."""
+    """Return this machine's address on the node network."""
     addresses = {a["type"]: a["address"] for a in node["status"]["addresses"]}
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.connect((addresses["InternalIP"], 9))
@@ -67,7 +67,7 @@ def address_towards(node: dict[str, Any]) -> str:
 
 
 def front_proxy_authority(person: Operator) -> str:
-    """As the cluster publishes it for servers that extend its API."""
+    """Return the front proxy CA that the cluster publishes for extension apiservers."""
     published = person.get("configmap", "extension-apiserver-authentication", "-n", "kube-system")["data"]
     assert json.loads(published["requestheader-allowed-names"]) == ["front-proxy-client"]
     return str(published["requestheader-client-ca-file"])
@@ -77,7 +77,7 @@ pytestmark = pytest.mark.usefixtures("equipped")
 
 
 def top(person: Operator, *arguments: str) -> list[list[str]]:
-    """Its rows; none while there is nothing to show."""
+    """Return the rows of `kubectl top`, or none if there are no metrics yet."""
     done = person.try_kubectl("top", *arguments, "--no-headers")
     return [line.split() for line in done.out.splitlines()] if done.code == 0 else []
 
@@ -113,7 +113,7 @@ def test_top_shows_what_a_metrics_server_measures(cluster: Operator, tmp_path: p
             expected = sorted(node["metadata"]["name"] for node in nodes)
 
             def is_told_everywhere() -> bool:
-                """By whichever apiserver is asked."""
+                """Return whether every apiserver reports these metrics."""
                 return all(
                     [row[:2] for row in sorted(top(cluster, "nodes"))] == [[name, "250m"] for name in expected]
                     for _ in range(3)

@@ -1,4 +1,4 @@
-"""Python clients reach into a Pod that runs: exec, each with its own WebSocket."""
+"""Python clients exec into a running Pod, each with its own WebSocket implementation."""
 
 import uuid
 from collections.abc import AsyncIterator, Iterator
@@ -21,7 +21,7 @@ ECHO = ["sh", "-c", "read line; echo heard $line; echo aside >&2; exit 7"]
 
 @pytest.fixture(scope="module")
 def place(cluster: Operator) -> Iterator[str]:
-    """A namespace with a Pod `web` that serves pages."""
+    """A namespace with a Pod `web` that serves HTTP."""
     name = f"python-{uuid.uuid4().hex[:6]}"
     cluster.kubectl("create", "namespace", name)
     cluster.kubectl("run", "web", f"--image={WEB}", "--port=80", "-n", name)

@@ -1,4 +1,4 @@
-"""What flows through an apiserver to a Pod: exec, attach, cp, port-forward and pages, over WebSocket and over SPDY."""
+"""Streams through an apiserver to a Pod over WebSocket and SPDY: exec, attach, cp, port-forward and proxy."""
 
 import contextlib
 import os
@@ -21,7 +21,7 @@ TRANSPORTS = pytest.mark.parametrize("env", [{}, SPDY], ids=["websocket", "spdy"
 
 @pytest.fixture(scope="module")
 def namespace(cluster: Operator) -> Iterator[str]:
-    """With a Deployment and a Service of one Pod that serves pages."""
+    """A namespace with a Deployment and a Service for one HTTP Pod."""
     name = f"streams-{uuid.uuid4().hex[:6]}"
     cluster.kubectl("create", "namespace", name)
     cluster.kubectl("create", "deployment", "web", f"--image={WEB}", "--port=80", "-n", name)
@@ -45,7 +45,7 @@ def kubectl(person: Operator, env: dict[str, str], *args: str, stdin: str = "") 
 
 @contextlib.contextmanager
 def in_the_background(person: Operator, env: dict[str, str], telling: str, *args: str) -> Iterator[str]:
-    """The first line that matches `telling`: its first group."""
+    """Run kubectl in the background and yield group 1 of the first line that matches `telling`."""
     argv = [person.kubectl_binary, f"--kubeconfig={person.kubeconfig}", *args]
     process = subprocess.Popen(
         argv, stdout=subprocess.PIPE, text=True, env={**os.environ, "HOME": str(person.home), **env}
@@ -83,7 +83,7 @@ def test_files_are_copied_in_and_out(
 
 
 @TRANSPORTS
-def test_exec_and_attach_pass_input_on(cluster: Operator, namespace: str, pod: str, env: dict[str, str]) -> None:
+def test_exec_and_attach_forward_stdin(cluster: Operator, namespace: str, pod: str, env: dict[str, str]) -> None:
     done = kubectl(cluster, env, "exec", "-i", pod, "-n", namespace, "--", "cat", stdin="through exec\n")
     assert done.out == "through exec\n"
 
@@ -101,7 +101,7 @@ def test_a_port_is_forwarded(cluster: Operator, namespace: str, pod: str, env: d
             assert page(f"http://127.0.0.1:{port}/").startswith(f"hello from {pod}")
 
 
-def test_pages_are_shown_through_kubectl_proxy(cluster: Operator, namespace: str, pod: str) -> None:
+def test_kubectl_proxy_reaches_pods_services_and_nodes(cluster: Operator, namespace: str, pod: str) -> None:
     with in_the_background(cluster, {}, r"serve on 127\.0\.0\.1:(\d+)", "proxy", "--port=0") as port:
         base = f"http://127.0.0.1:{port}/api/v1/namespaces/{namespace}"
 

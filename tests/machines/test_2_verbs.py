@@ -1,4 +1,4 @@
-"""The rarer verbs of kubectl, with 1.37 and with Debian's 1.32: what people type when they look for a fault."""
+"""Less common kubectl commands, used for troubleshooting, with kubectl 1.37 and Debian's 1.32."""
 
 import base64
 import json
@@ -22,7 +22,7 @@ def person(request: pytest.FixtureRequest, cluster: Operator) -> Operator:
 
 @pytest.fixture(scope="module")
 def pod(person: Operator, namespace: str) -> Iterator[str]:
-    """A Pod that ticks, and runs. As process 1 a shell takes no SIGTERM, so its grace is made short."""
+    """A running Pod that logs continuously. Its grace period is short, because a shell as PID 1 ignores SIGTERM."""
     script = "while true; do echo tick; sleep 0.2; done"
     person.kubectl("run", "ticker", f"--image={WEB}", "-n", namespace, "--command", "--", "sh", "-c", script)
     person.kubectl("wait", "--for=condition=Ready", "pod/ticker", "-n", namespace, "--timeout=60s")
@@ -30,7 +30,7 @@ def pod(person: Operator, namespace: str) -> Iterator[str]:
     person.kubectl("delete", "pod", "ticker", "-n", namespace, "--grace-period=1", "--wait=false")
 
 
-def test_wait_ends_when_it_is_so_and_when_it_is_not(person: Operator, namespace: str, pod: str) -> None:
+def test_wait_succeeds_or_times_out(person: Operator, namespace: str, pod: str) -> None:
     running = "--for=jsonpath={.status.phase}=Running"
     person.kubectl("wait", running, f"pod/{pod}", "-n", namespace, "--timeout=30s")
     late = person.try_kubectl("wait", "--for=condition=Never", f"pod/{pod}", "-n", namespace, "--timeout=1s")
@@ -78,7 +78,7 @@ def test_a_node_is_debugged_from_a_pod(person: Operator, namespace: str) -> None
     assert person.kubectl("logs", eventually(finished, "the debugger ends"), "-n", namespace).strip() == node
 
 
-def test_a_node_shows_its_logs_its_settings_and_what_runs(person: Operator, namespace: str, pod: str) -> None:
+def test_node_serves_its_logs_config_and_running_pods(person: Operator, namespace: str, pod: str) -> None:
     node = person.get("pod", pod, "-n", namespace)["spec"]["nodeName"]
 
     def page(path: str) -> str:
@@ -157,13 +157,13 @@ def test_objects_are_edited_patched_and_replaced(person: Operator, namespace: st
     assert person.get("configmap", "changed", *here)["data"] == {"d": "4", "e": "5"}
 
 
-def test_events_tell_of_one_object_and_of_kinds(person: Operator, namespace: str, pod: str) -> None:
+def test_events_are_filtered_by_object_and_type(person: Operator, namespace: str, pod: str) -> None:
     told = person.kubectl("events", "--for", f"pod/{pod}", "-n", namespace)
     assert {"Scheduled", "Started"} <= {line.split()[2] for line in told.splitlines()[1:]}
     assert "Warning" not in person.kubectl("events", "--types=Normal", "-n", namespace)
 
 
-def test_logs_are_cut_and_followed_by_label(person: Operator, namespace: str, pod: str) -> None:
+def test_logs_are_tailed_and_selected_by_label(person: Operator, namespace: str, pod: str) -> None:
     assert person.kubectl("logs", pod, "--tail=3", "-n", namespace) == "tick\n" * 3
     stamped = person.kubectl("logs", "-l", "run=ticker", "--since=10s", "--timestamps", "--prefix", "--tail=2",
                              "-n", namespace)  # fmt: skip

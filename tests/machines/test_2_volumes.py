@@ -1,6 +1,6 @@
 """
-A database as charts describe it: no StorageClass, not root, a subPath; its data outlives its Pod. And a disk with a
-size of its own, whose snapshot becomes another one.
+A database as Helm charts define it (no StorageClass, non-root, a subPath), whose data outlives its Pod; and a
+fixed-size volume that is restored from a snapshot.
 """
 
 import pytest
@@ -44,7 +44,7 @@ def test_data_outlives_its_pod(database: Operator) -> None:
 
     database.kubectl("delete", "pod", "database-0")
 
-    # Its set may not have noticed yet, and still call itself ready: the successor is asked itself.
+    # The StatefulSet may still report ready, so query the replacement Pod directly.
     read = ("exec", "database-0", "--", "cat", "/data/file")
     eventually(lambda: database.try_kubectl(*read).out == "kept\n", "the data is there again", timeout=90)
     assert database.get("pod", "database-0")["spec"]["nodeName"] == home
@@ -114,7 +114,7 @@ spec:
 
 
 @long_run
-def test_a_full_disk_is_copied_and_read_again(cluster: Operator) -> None:
+def test_full_volume_is_restored_from_a_snapshot(cluster: Operator) -> None:
     for manifests, pod in ((DISK, "writer"), (COPY, "reader")):
         cluster.kubectl("apply", "-f", "-", stdin=manifests)
         done = ("--for=jsonpath={.status.phase}=Succeeded", "--timeout=180s")

@@ -1,6 +1,6 @@
 """
-The cluster's page in a real Chromium: what people do every day with Pods that really run. As an administrator and
-as one who may only look at one namespace; on a wide page and on a phone.
+Everyday tasks in the web UI with real Chromium and real Pods, as an administrator and as a read-only user of one
+namespace, on desktop and phone screens.
 """
 
 import asyncio
@@ -75,7 +75,7 @@ async def page(browser: str, request: pytest.FixtureRequest) -> AsyncIterator[Pa
 
 @pytest.fixture
 def shop(cluster: Operator) -> Iterator[str]:
-    """A namespace in which something runs, something crashes and somebody may look. One a test: a drain ends Pods."""
+    """A namespace with a running Pod, a crashing Pod and a viewer. One per test, because a drain evicts its Pods."""
     name = f"shop-{uuid.uuid4().hex[:6]}"
     cluster.kubectl("create", "namespace", name)
     cluster.kubectl("apply", "-n", name, "-f", "-", stdin=OBJECTS.replace("IMAGE", WEB))
@@ -96,7 +96,7 @@ def pods_of(cluster: Operator, namespace: str) -> list[dict[str, Any]]:
 
 
 async def offers(page: Page, *words: str) -> list[str]:
-    """Those of the buttons that there are."""
+    """Return which of these buttons exist."""
     found = await page.run("[...document.querySelectorAll('button')].map((one) => one.textContent)")
     return [one for one in words if one in found]
 
@@ -107,7 +107,7 @@ async def filter_lines(page: Page, text: str) -> None:
 
 
 async def reads_logs(page: Page, space: str, pod: str, folder: pathlib.Path) -> None:
-    """One Pod's with a word in it, as a file too; all Pods' together; and what was said before a crash."""
+    """Filter and download one Pod's logs, view all Pods' logs together, and view a crashed container's logs."""
     await page.send("Page.setDownloadBehavior", behavior="allow", downloadPath=str(folder))
     await look_at(page, f"pods/{space}/{pod}/logs")
     await shows(page, "shop is open", "a <b>needle</b>")
@@ -135,7 +135,7 @@ async def press_toggle(page: Page, words: str) -> None:
 
 
 async def looks_around(page: Page, space: str, pod: str) -> None:
-    """What is broken and why, what happened to it, and what a Pod uses."""
+    """View the problems and their causes, the events, and a Pod's configuration."""
     await look_at(page, "")
     await shows(page, "crashing", "exits with code 3")
     await look_at(page, f"pods/{space}/crashing/events")
@@ -146,7 +146,7 @@ async def looks_around(page: Page, space: str, pod: str) -> None:
     await shows(page, "light green")
 
 
-async def test_an_administrator_does_the_work_of_a_day(
+async def test_administrator_performs_everyday_tasks(
     page: Page, cluster: Operator, shop: str, tmp_path: pathlib.Path
 ) -> None:
     login = json.loads(cluster.provision("ui", cluster.kubeconfig.parent.name, "--json").out)
@@ -169,7 +169,7 @@ async def test_an_administrator_does_the_work_of_a_day(
     await press_button(page, "Reveal")
     await shows(page, "open sesame")
 
-    # Scale, restart, edit with a look at the difference, and go back to what was.
+    # Scale, restart, edit with a diff preview, and roll back.
     await look_at(page, f"deployments/{shop}/shop")
     await press_button(page, "Scale")
     await page.until("document.querySelector('dialog input[name=replicas]')")
@@ -183,7 +183,7 @@ async def test_an_administrator_does_the_work_of_a_day(
     await look_at(page, f"deployments/{shop}/shop/yaml")
     await press_button(page, "Edit")
     await page.until("document.querySelector('textarea.yaml')?.value.includes('cpu: 20m')")
-    page.expected = ("409", "/eviction")  # whose fields these are; and Pods may be gone before their turn comes
+    page.expected = ("409", "/eviction")  # field manager conflicts; and Pods may be deleted before their eviction
     await page.run("""(() => {
         const area = document.querySelector('textarea.yaml');
         area.value = area.value.replace('cpu: 20m', 'cpu: 30m');
@@ -202,7 +202,7 @@ async def test_an_administrator_does_the_work_of_a_day(
     spec = (await asyncio.to_thread(cluster.get, "deployment", "shop", "-n", shop))["spec"]
     assert spec["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "20m"
 
-    # A node goes out of service and comes back.
+    # Drain and uncordon a node.
     await look_at(page, f"nodes/-/{node}")
     await shows(page, "Conditions", "Ready", "kubelet")
     await press_button(page, "Drain")
@@ -211,7 +211,7 @@ async def test_an_administrator_does_the_work_of_a_day(
     await press_button(page, "Uncordon")
     await shows(page, f"{node} uncordoned.")
 
-    # One Pod is deleted, and another comes.
+    # Delete a Pod, which is then replaced.
     await look_at(page, f"deployments/{shop}/shop")
     await settled(page)
     old = (await asyncio.to_thread(pods_of, cluster, shop))[0]["metadata"]["name"]
@@ -223,7 +223,7 @@ async def test_an_administrator_does_the_work_of_a_day(
     await settled(page)
     await asyncio.to_thread(cluster.kubectl, "scale", "-n", shop, "deployment/shop", "--replicas=2")
 
-    # One that takes its time is deleted by force.
+    # Force-delete a Pod that terminates slowly.
     slow = ("run", "slow", "-n", shop, f"--image={WEB}", '--overrides={"spec": {"terminationGracePeriodSeconds": 600}}')
     await asyncio.to_thread(cluster.kubectl, *slow, "--command", "--", "sh", "-c", "trap '' TERM; sleep 9999")
     await look_at(page, f"pods/{shop}/slow")
@@ -238,17 +238,17 @@ async def test_an_administrator_does_the_work_of_a_day(
 
 
 async def settled(page: Page) -> None:
-    """On the page of a Deployment or a Pod: it runs as it should."""
+    """Wait until the Deployment or Pod on the current page is Running."""
     await page.until("document.querySelector('.title .state')?.textContent === 'Running'", 120)
 
 
 async def press_first_revision(page: Page) -> None:
-    """The newest but the one in use."""
+    """Select the newest revision other than the current one."""
     await page.until("document.querySelector('.revisions button')")
     await page.run("document.querySelector('.revisions button').click()")
 
 
-async def test_who_may_look_at_one_namespace_does_all_of_it_that_changes_nothing(
+async def test_namespace_viewer_can_use_all_read_only_features(
     page: Page, cluster: Operator, shop: str, tmp_path: pathlib.Path
 ) -> None:
     token = cluster.kubectl("create", "token", "-n", shop, "viewer").strip()

@@ -1,4 +1,4 @@
-"""A master dies; the API goes on within fifteen seconds, the workloads do not notice, and it comes back by itself."""
+"""When a master dies, the API recovers within 15 seconds, workloads are unaffected, and the master rejoins on boot."""
 
 import time
 
@@ -29,7 +29,7 @@ def test_losing_a_master(cluster: Operator, number: int) -> None:
         pods = cluster.get("pods", "-l", "app=steady")["items"]
         assert {p["metadata"]["uid"] for p in pods} == before
         assert all(p["status"]["phase"] == "Running" for p in pods)
-        if number == 2:  # once is enough: it takes the grace period
+        if number == 2:  # check only once, because it waits for the grace period
             eventually(
                 lambda: "NotReady" in cluster.kubectl("get", "node", machine), "the node is NotReady", timeout=90
             )

@@ -1,8 +1,8 @@
 """
-Hosts that are not as they should be, operators that are cut off, and a cluster on hosts of somebody's own.
+Misconfigured hosts, interrupted runs, and a cluster on existing hosts.
 
-Two plain machines stand for hosts that exist already: they were not made for the cluster, and nothing of it may stay
-on them. The cluster reaches them the long way: one is the bastion of both, and sudo wants a password there.
+Two plain machines represent existing hosts, on which the cluster must leave nothing behind. One is the bastion for
+both, and sudo requires a password.
 """
 
 import asyncio
@@ -27,9 +27,9 @@ from provisioner.machines.nspawn_process import inits
 from provisioner.machines.subnets import choose_subnet
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.state import ClusterHome
+from tests.machines.bastion_hosts import USER, Password, create_sudo_user, password_in, unpack_sudo
 from tests.machines.conftest import BIN, Done, Operator, ansible_of, run
 from tests.machines.listeners import Listeners
-from tests.machines.roundabout import USER, Password, let_in, password_in, unpack_sudo
 from tests.waiting import eventually
 
 OTHER = "other"
@@ -63,16 +63,16 @@ for folder, folders, files in os.walk("/"):
 END
 """
 KEPT_BY_THE_SYSTEM = (
-    "/etc/passwd- ", "/etc/group- ", "/etc/shadow- ", "/etc/gshadow- ",  # useradd's copies of what was before
-    "/var/lib/containerd 4",  # a mount of the host's own: containerd closes it to others, and the mount stays
+    "/etc/passwd- ", "/etc/group- ", "/etc/shadow- ", "/etc/gshadow- ",  # useradd's backup files
+    "/var/lib/containerd 4",  # the host's own mount: containerd restricts its mode, and the mount remains
     "/var/lib/systemd/", "/etc/.pwd.lock ", "/var/cache/ldconfig/",
 )  # fmt: skip
-"""What Debian writes by itself, in its own time, or keeps of a user who came and went."""
+"""Files that Debian writes on its own, or keeps after a user is removed."""
 
 
 @dataclasses.dataclass
 class Hosts:
-    """Plain machines, and what a person has who owns such: a key and a file that lists them."""
+    """Plain machines, with the SSH key and inventory that their owner would have."""
 
     spec: ClusterSpec
     machines: NspawnMachines
@@ -104,7 +104,7 @@ class Hosts:
 
 @pytest.fixture(scope="module")
 def person(operator: Operator) -> Iterator[Operator]:
-    """Another operator on this machine, who shares nothing with the story's but the cache."""
+    """A second operator on this machine, who shares only the cache with the main one."""
     home = operator.home.with_name(f"{operator.home.name}-trouble")
     home.mkdir(parents=True, exist_ok=True)
     (operator.home / "cache").mkdir(exist_ok=True)
@@ -118,10 +118,10 @@ def person(operator: Operator) -> Iterator[Operator]:
 
 
 def remove_remains(person: Operator) -> None:
-    """Also of a run of these tests that was cut off."""
+    """Remove the test clusters, including those left by an interrupted test run."""
     person.provision("destroy", OTHER, "--forget-unreachable")
     plain = ClusterHome(person.home, "plain")
-    asyncio.run(NspawnMachines(plain, "10.89.255.0/24").destroy(print))  # the journal knows; no subnet is looked at
+    asyncio.run(NspawnMachines(plain, "10.89.255.0/24").destroy(print))  # uses the journal; the subnet is ignored
     plain.remove()
 
 
@@ -136,7 +136,7 @@ def hosts(person: Operator) -> Iterator[Hosts]:
         made = Hosts(spec, machines, home)
         for number in range(2):
             made.await_boot(number)
-            # As hardening guides ask: what a login makes is closed to others, and services are others.
+            # Set a restrictive umask, as hardening guides recommend. Services must still be able to read their files.
             made.sh(number, "echo 'session optional pam_umask.so umask=077' >> /etc/pam.d/common-session")
         yield made
     finally:
@@ -150,18 +150,18 @@ def inventory(hosts: Hosts, tmp_path: pathlib.Path) -> str:
 
 @pytest.fixture(scope="module")
 def password(person: Operator, hosts: Hosts, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Password]:
-    """sudo's on the hosts, where a user has come who needs one."""
+    """Create a user on the hosts who needs a password for sudo, and yield the password."""
     sudo = unpack_sudo(tmp_path_factory.mktemp("sudo"))
     with password_in(person.home.with_name(f"{person.home.name}-password")) as known:
         for number in range(2):
-            let_in(hosts.ssh(number), sudo, known)
+            create_sudo_user(hosts.ssh(number), sudo, known)
         yield known
     shutil.rmtree(known.file.parent)
 
 
 @pytest.fixture
 def roundabout(hosts: Hosts, password: Password, tmp_path: pathlib.Path) -> str:
-    """The same hosts, reached as most are."""
+    """An inventory that reaches the same hosts through a bastion and sudo."""
     how = f", user: {USER}, become: true, bastion: '{USER}@{hosts.spec.hosts[1].address}:22'"
     return hosts.write_inventory(tmp_path / "roundabout.yaml", how=how)
 
@@ -170,21 +170,21 @@ def static(person: Operator, inventory: str, *more: str) -> Done:
     return person.provision("cluster", OTHER, "--provider", "static", "--inventory", inventory, *more)
 
 
-def assert_told(done: Done, code: int, *said: str) -> None:
+def assert_fails_with(done: Done, code: int, *said: str) -> None:
     assert done.code == code, f"exit code {done.code}: {done.err}{done.out}"
     for words in said:
         assert words in done.err, done.err
     assert "Traceback" not in done.err
 
 
-def test_a_host_that_nobody_vouches_for_is_refused_with_its_fingerprint(person: Operator, inventory: str) -> None:
+def test_unknown_host_key_is_rejected_with_its_fingerprint(person: Operator, inventory: str) -> None:
     done = static(person, inventory)
 
-    assert_told(done, 4, "plain-1: the host's key is not known", "plain-2: ", "SHA256:", "--accept-new-host-keys")
-    assert not (person.home / "clusters" / OTHER).exists(), "nothing was made, so nothing is remembered"
+    assert_fails_with(done, 4, "plain-1: the host's key is not known", "plain-2: ", "SHA256:", "--accept-new-host-keys")
+    assert not (person.home / "clusters" / OTHER).exists(), "nothing was created, so no state is kept"
 
 
-def test_a_changed_host_key_ends_it_before_anything_is_sent(person: Operator, hosts: Hosts, inventory: str) -> None:
+def test_changed_host_key_aborts_before_login(person: Operator, hosts: Hosts, inventory: str) -> None:
     home = ClusterHome(person.home, OTHER)
     home.make()
     stranger = nspawn.ensure_key(person.home / "stranger")
@@ -196,11 +196,11 @@ def test_a_changed_host_key_ends_it_before_anything_is_sent(person: Operator, ho
     finally:
         home.remove()
 
-    assert_told(done, 4, "the host's key has changed", "pinned is SHA256:", "else do not go on")
-    assert int(hosts.sh(0, logins)) == int(before) + 1, "only our own look at the log has logged in"
+    assert_fails_with(done, 4, "the host's key has changed", "pinned is SHA256:", "else do not go on")
+    assert int(hosts.sh(0, logins)) == int(before) + 1, "the only new login is the test's own"
 
 
-def test_a_wrong_key_and_a_host_that_is_away_are_told_together(
+def test_wrong_key_and_unreachable_host_are_reported_together(
     person: Operator, hosts: Hosts, tmp_path: pathlib.Path
 ) -> None:
     nspawn.ensure_key(tmp_path / "wrong")
@@ -211,13 +211,11 @@ def test_a_wrong_key_and_a_host_that_is_away_are_told_together(
 
     done = static(person, file, "--accept-new-host-keys")
 
-    assert_told(done, 4, "plain-1: the host does not let us in", "Check `ssh.user` and `ssh.key`", "plain-2: ",
+    assert_fails_with(done, 4, "plain-1: the host does not let us in", "Check `ssh.user` and `ssh.key`", "plain-2: ",
                 f"away: no answer: {away}:22", "TCP 22 is open")  # fmt: skip
 
 
-def test_all_that_is_wrong_with_all_hosts_is_told_before_the_first_change(
-    person: Operator, hosts: Hosts, inventory: str
-) -> None:
+def test_all_preflight_errors_are_reported_before_any_change(person: Operator, hosts: Hosts, inventory: str) -> None:
     hosts.sh(0, "mkdir -p /opt/hanse/releases && mount -t tmpfs -o size=8m none /opt/hanse/releases")
     hosts.sh(1, "nohup python3 -m http.server 10250 >/dev/null 2>&1 & echo $! > /run/stranger; sleep 1")
     try:
@@ -228,7 +226,7 @@ def test_all_that_is_wrong_with_all_hosts_is_told_before_the_first_change(
         hosts.sh(1, "kill $(cat /run/stranger); rm /run/stranger")
 
     for told in (done, planned):
-        assert_told(told, 3, "plain-1: the host failed preflight checks: /opt/hanse/releases has 8 MB free",
+        assert_fails_with(told, 3, "plain-1: the host failed preflight checks: /opt/hanse/releases has 8 MB free",
                     "Make 1024 MB free",
                     "plain-2: the host failed preflight checks: "
                     "port 10250 of kubelet is in use by python3")  # fmt: skip
@@ -236,7 +234,7 @@ def test_all_that_is_wrong_with_all_hosts_is_told_before_the_first_change(
     assert "/etc/kubernetes" not in hosts.sh(0, "find /etc -name 'kube*'")
 
 
-def test_a_host_without_python_is_told_with_the_unfit_others(person: Operator, hosts: Hosts, inventory: str) -> None:
+def test_missing_python_is_reported_with_other_host_errors(person: Operator, hosts: Hosts, inventory: str) -> None:
     hosts.sh(0, "cd /usr/bin && for f in python3*; do mv $f hidden-$f; done")
     hosts.sh(1, "mv /usr/bin/zstd /usr/bin/hidden-zstd")
     try:
@@ -245,7 +243,7 @@ def test_a_host_without_python_is_told_with_the_unfit_others(person: Operator, h
         hosts.sh(0, "cd /usr/bin && for f in hidden-*; do mv $f ${f#hidden-}; done")
         hosts.sh(1, "mv /usr/bin/hidden-zstd /usr/bin/zstd")
 
-    assert_told(done, 3, "plain-1: the host cannot run our helper", "apt-get install python3",
+    assert_fails_with(done, 3, "plain-1: the host cannot run our helper", "apt-get install python3",
                 "plain-2: the host is unfit: it lacks zstd", "apt-get install zstd")  # fmt: skip
 
 
@@ -258,12 +256,12 @@ def test_hosts_of_kubeadm_and_k3s_are_rejected(person: Operator, hosts: Hosts, i
         hosts.sh(0, "rm -r /etc/kubernetes")
         hosts.sh(1, "rm -r /var/lib/rancher")
 
-    assert_told(done, 3, "plain-1: the host has a kubeadm installation", "`kubeadm reset`",
+    assert_fails_with(done, 3, "plain-1: the host has a kubeadm installation", "`kubeadm reset`",
                 "plain-2: the host has a k3s installation", "`k3s-uninstall.sh`")  # fmt: skip
     assert not (person.home / "clusters" / OTHER).exists()
 
 
-def test_a_password_that_sudo_does_not_take_is_told_and_tried_once(
+def test_wrong_sudo_password_is_reported_and_tried_once(
     person: Operator, hosts: Hosts, password: Password, roundabout: str
 ) -> None:
     tries = "journalctl -t sudo -o cat | grep -c 'authentication failure' || true"
@@ -274,11 +272,11 @@ def test_a_password_that_sudo_does_not_take_is_told_and_tried_once(
     finally:
         password.file.write_text(password.text + "\n")
 
-    assert_told(done, 4, "plain-1: sudo does not take the password", f"user {USER}", "plain-2: ")
-    assert int(hosts.sh(0, tries)) == before + 1, "three lock a user out in many places"
+    assert_fails_with(done, 4, "plain-1: sudo does not take the password", f"user {USER}", "plain-2: ")
+    assert int(hosts.sh(0, tries)) == before + 1, "three failures often lock the account"
 
 
-def test_a_bastion_that_leads_nowhere_is_named(person: Operator, hosts: Hosts, roundabout: str) -> None:
+def test_bastion_without_forwarding_is_reported(person: Operator, hosts: Hosts, roundabout: str) -> None:
     setting = "/etc/ssh/sshd_config.d/refuse.conf"
     hosts.sh(1, f"echo 'AllowTcpForwarding no' > {setting}; systemctl reload ssh")
     try:
@@ -286,19 +284,19 @@ def test_a_bastion_that_leads_nowhere_is_named(person: Operator, hosts: Hosts, r
     finally:
         hosts.sh(1, f"rm {setting}; systemctl reload ssh")
 
-    assert_told(done, 4, "plain-1: its bastion does not lead to the host", f"{USER}@{hosts.spec.hosts[1].address}:22",
+    assert_fails_with(done, 4, "plain-1: its bastion does not lead to the host", f"{USER}@{hosts.spec.hosts[1].address}:22",
                 "AllowTcpForwarding yes")  # fmt: skip
 
 
 @pytest.fixture(scope="module")
 def bare(hosts: Hosts, password: Password) -> list[list[str]]:
-    """What is on the hosts before a cluster came."""
+    """The state of the hosts before the cluster is installed."""
     return [sorted(set(hosts.sh(number, SNAPSHOT).splitlines())) for number in range(2)]
 
 
 @pytest.fixture(scope="module")
 def manifests(hosts: Hosts, password: Password) -> list[set[str]]:
-    """Path, mode, owner and content of every file before a cluster came."""
+    """The path, mode, owner and content of every file before the cluster is installed."""
     return [manifest(hosts, number) for number in range(2)]
 
 
@@ -311,7 +309,7 @@ def manifest(hosts: Hosts, number: int) -> set[str]:
 def test_a_run_is_killed_while_the_bundle_is_sent(
     person: Operator, hosts: Hosts, bare: list[list[str]], manifests: list[set[str]], roundabout: str
 ) -> None:
-    """The next test goes on from what this one leaves."""
+    """The next test continues from the state that this one leaves."""
     argv = [str(BIN / "provision"), "cluster", OTHER, "--inventory", roundabout, "--accept-new-host-keys"]
     environment = {**os.environ, **person.env}
     with subprocess.Popen(argv, env=environment, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True) as cut:
@@ -325,14 +323,14 @@ def test_a_run_is_killed_while_the_bundle_is_sent(
 
 
 def cut_connections(hosts: Hosts, number: int) -> None:
-    """All of the operator's, as soon as Ansible is at work there; ours to look at the host is root's."""
+    """Kill the operator's SSH connections once Ansible is running. The test's own connection is root's and survives."""
     hosts.sh(number, f"until pgrep -f BECOME-SUCCESS; do sleep 0.02; done; pkill -KILL -f '^sshd: {USER}'")
 
 
-def test_hosts_of_ones_own_become_a_cluster_once(
+def test_existing_hosts_become_a_cluster_despite_lost_connections(
     person: Operator, hosts: Hosts, bare: list[list[str]], password: Password, roundabout: str
 ) -> None:
-    """In one run, although every connection to a host is cut in the middle of it, Ansible's as well as ours."""
+    """A single run succeeds although all connections to a host, including Ansible's, are cut midway."""
     argv = [str(BIN / "provision"), "cluster", OTHER, "--inventory", roundabout, "--accept-new-host-keys"]
     said = []
     with (
@@ -348,7 +346,7 @@ def test_hosts_of_ones_own_become_a_cluster_once(
     assert "plain-1: the host is back" in "".join(said)
 
     heard = b"\n".join(listeners.heard)
-    assert b"start_ansible.py" in heard, "the run was overheard"
+    assert b"start_ansible.py" in heard, "the run's command lines were captured"
     assert password.text.encode() not in heard
     assert password.text not in "".join(said)
     written = run(["grep", "-rlF", password.text, str(person.home / "clusters" / OTHER), "/dev/shm"])
@@ -362,7 +360,7 @@ def test_hosts_of_ones_own_become_a_cluster_once(
     again = person.provision("cluster", OTHER, "--provider", "static")
     assert (again.code, again.out) == (0, f"Nothing to do: cluster {OTHER} is up to date.\n"), again.err
 
-    # Something that lives on the hosts when the cluster is taken away.
+    # Leave a workload running for the destroy tests.
     run([*kubectl, "create", "deployment", "web", "--image=hanse.local/web:1", "--replicas=2"])
     ready = "jsonpath={.status.readyReplicas}"
     eventually(lambda: run([*kubectl, "get", "deployment", "web", "-o", ready]).out == "2", "pods run")
@@ -385,7 +383,7 @@ def test_a_second_machine_changes_nothing_on_the_hosts(
     before = [hosts.sh(number, CLUSTER_STATE) for number in range(2)]
     rejected = ("plain-1: the host belongs to another cluster", "plain-2: the host belongs to another cluster")
 
-    assert_told(
+    assert_fails_with(
         static(second, inventory, "--accept-new-host-keys"), 3, *rejected, "has no CA", "copy its current state"
     )
     assert not other.path.exists(), "the next run starts from the same state"
@@ -396,7 +394,7 @@ def test_a_second_machine_changes_nothing_on_the_hosts(
     shutil.copy(own.known_hosts, other.known_hosts)
     issue_certificates(describe_record(other, record), other.pki, dt.datetime.now(dt.UTC))
     for command in ("cluster", "destroy"):
-        assert_told(second.provision(command, OTHER), 3, *rejected, "is unknown to the state in")
+        assert_fails_with(second.provision(command, OTHER), 3, *rejected, "is unknown to the state in")
     assert other.read_record() == record
     assert second.provision("destroy", OTHER, "--forget-unreachable").code == 0
 
@@ -404,10 +402,8 @@ def test_a_second_machine_changes_nothing_on_the_hosts(
     assert [hosts.sh(number, CLUSTER_STATE) for number in range(2)] == before
 
 
-def test_a_second_operator_is_told_while_the_first_changes_hosts(
-    person: Operator, hosts: Hosts, inventory: str
-) -> None:
-    """The first one's lock is held on a host by what they run there; ours notices, whoever they are."""
+def test_second_operator_is_rejected_while_a_host_is_locked(person: Operator, hosts: Hosts, inventory: str) -> None:
+    """A process on the host holds the first operator's lock, so any other operator sees it."""
     holder = (
         "import fcntl,time; f=open('/run/hanse-provision.lock','w'); fcntl.flock(f,2); f.write('eve@desk'); f.flush()"
     )
@@ -417,29 +413,31 @@ def test_a_second_operator_is_told_while_the_first_changes_hosts(
         done = person.provision("cluster", OTHER, "--provider", "static")
     finally:
         hosts.sh(1, "kill $(cat /run/holder); rm /run/holder")
-    assert_told(done, 1, "plain-2: another operator changes this host", "eve@desk", "Wait until that run ends")
+    assert_fails_with(done, 1, "plain-2: another operator changes this host", "eve@desk", "Wait until that run ends")
 
     healed = person.provision("cluster", OTHER, "--provider", "static")
     assert healed.code == 0, healed.err
 
 
-def test_destroy_cleans_the_living_and_names_the_dead(person: Operator, hosts: Hosts, bare: list[list[str]]) -> None:
+def test_destroy_cleans_reachable_hosts_and_lists_the_others(
+    person: Operator, hosts: Hosts, bare: list[list[str]]
+) -> None:
     hosts.machines.kill("plain-1")
 
     done = person.provision("destroy", OTHER)
 
-    assert_told(done, 4, "1 of 2 hosts were not cleaned", "plain-1: no answer", "--forget-unreachable")
+    assert_fails_with(done, 4, "1 of 2 hosts were not cleaned", "plain-1: no answer", "--forget-unreachable")
     assert "plain-2" not in done.err.rpartition("Error:")[2]
     assert left_on(hosts, 1, bare) == []
 
 
-def test_a_host_that_was_let_go_is_byte_for_byte_as_it_was(hosts: Hosts, manifests: list[set[str]]) -> None:
+def test_cleaned_host_is_identical_to_its_original_state(hosts: Hosts, manifests: list[set[str]]) -> None:
     assert sorted(manifests[1] ^ manifest(hosts, 1)) == []
 
 
-def test_the_dead_host_is_cleaned_when_it_is_back(person: Operator, hosts: Hosts, bare: list[list[str]]) -> None:
+def test_unreachable_host_is_cleaned_when_it_returns(person: Operator, hosts: Hosts, bare: list[list[str]]) -> None:
     refused = person.provision("cluster", OTHER, "--provider", "static")
-    assert_told(refused, 1, f"cluster {OTHER} is partially destroyed", f"provision destroy {OTHER}")
+    assert_fails_with(refused, 1, f"cluster {OTHER} is partially destroyed", f"provision destroy {OTHER}")
     hosts.machines.start("plain-1")
     hosts.await_boot(0)
 
@@ -452,7 +450,7 @@ def test_the_dead_host_is_cleaned_when_it_is_back(person: Operator, hosts: Hosts
 
 
 def left_on(hosts: Hosts, number: int, bare: list[list[str]]) -> list[str]:
-    """Hosts need no `nft`, so it is asked from here."""
+    """Return what is left on a host. Runs this machine's `nft`, because hosts do not have it."""
     (process,) = inits(hosts.root(number))
     tables = run(["nsenter", f"--target={process}", "--net", "nft", "list", "tables"])
     assert tables.code == 0, tables.err

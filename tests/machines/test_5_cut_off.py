@@ -1,9 +1,8 @@
 """
-Runs that are cut off at any moment, and what such runs could give away.
+Interrupted runs, and checks that they leak no secrets.
 
-One cluster of one machine: each run is ended in another phase than the one before, the next goes on, and the last
-finds a second operator turned away and leaves a cluster. All that runs and all that is written meanwhile is searched
-for private keys.
+Each run on a one-machine cluster is terminated in a different phase, and the next one resumes. The last run rejects a
+second operator and completes the cluster. All processes and written files are searched for private keys.
 """
 
 import base64
@@ -35,7 +34,7 @@ class Story:
     processes: list[int] = dataclasses.field(default_factory=list)
 
     def start(self) -> subprocess.Popen[str]:
-        # Ctrl-C ends what a terminal runs, however these tests are run themselves.
+        # Restore the default SIGINT handling, regardless of how the tests were started.
         started = subprocess.Popen(
             ["env", "--default-signal=INT", str(BIN / "provision"), "cluster", NAME, "--nodes", "1"],
             env={**os.environ, **self.person.env},
@@ -46,8 +45,8 @@ class Story:
         self.processes.append(started.pid)
         return started
 
-    def hear(self, process: subprocess.Popen[str], ended_phase: str) -> None:
-        """Until the run says that a phase has ended."""
+    def wait_for_phase(self, process: subprocess.Popen[str], ended_phase: str) -> None:
+        """Read the output until the phase has ended."""
         assert process.stderr is not None
         for line in process.stderr:
             self.said.append(line)
@@ -79,7 +78,7 @@ def story(operator: Operator, listeners: Listeners) -> Iterator[Story]:
     person.provision("destroy", NAME, "--purge")
     yield Story(person)
     gone = person.provision("destroy", NAME, "--purge")
-    assert gone.code in (0, 2), gone.err  # else the journal says what is left, and stays
+    assert gone.code in (0, 2), gone.err  # on failure, keep the journal that lists what is left
     shutil.rmtree(home)
 
 
@@ -90,9 +89,9 @@ def story(operator: Operator, listeners: Listeners) -> Iterator[Story]:
         pytest.param("Check the hosts", 1.5, id="while Ansible runs"),
     ],
 )
-def test_ctrl_c_ends_a_run_with_a_sentence(story: Story, phase: str, seconds: float) -> None:
+def test_ctrl_c_ends_a_run_with_a_message(story: Story, phase: str, seconds: float) -> None:
     process = story.start()
-    story.hear(process, phase)
+    story.wait_for_phase(process, phase)
     time.sleep(seconds)
 
     asked = time.monotonic()
@@ -104,7 +103,7 @@ def test_ctrl_c_ends_a_run_with_a_sentence(story: Story, phase: str, seconds: fl
     assert time.monotonic() - asked < 15
 
 
-def test_ctrl_c_removed_nothing_that_the_next_run_needs(story: Story) -> None:
+def test_cluster_can_be_destroyed_after_ctrl_c(story: Story) -> None:
     done = story.person.provision("destroy", NAME, "--purge")
 
     assert done.code == 0, done.err
@@ -120,9 +119,9 @@ def test_ctrl_c_removed_nothing_that_the_next_run_needs(story: Story) -> None:
         pytest.param("Start etcd", 0.2, id="while the control plane starts", marks=long_run),
     ],
 )
-def test_a_killed_run_is_gone_on_with(story: Story, phase: str, seconds: float) -> None:
+def test_killed_run_is_resumed(story: Story, phase: str, seconds: float) -> None:
     process = story.start()
-    story.hear(process, phase)
+    story.wait_for_phase(process, phase)
     time.sleep(seconds)
 
     process.kill()
@@ -130,11 +129,11 @@ def test_a_killed_run_is_gone_on_with(story: Story, phase: str, seconds: float) 
     assert story.end(process) == -signal.SIGKILL
 
 
-def test_the_last_run_makes_the_cluster_and_lets_nobody_in_between(story: Story) -> None:
+def test_final_run_completes_and_rejects_a_concurrent_run(story: Story) -> None:
     process = story.start()
-    story.hear(process, "Inspect the current state")
+    story.wait_for_phase(process, "Inspect the current state")
 
-    process.send_signal(signal.SIGSTOP)  # so that it cannot be done before the other one has looked
+    process.send_signal(signal.SIGSTOP)  # so that it cannot finish before the second run checks the lock
     try:
         second = story.person.provision("cluster", NAME)
     finally:
@@ -152,7 +151,7 @@ def test_the_last_run_makes_the_cluster_and_lets_nobody_in_between(story: Story)
 
 
 def planned(text: str) -> list[str]:
-    """What is said about the first host's files and units, without the time in front."""
+    """Return the file and unit changes reported for the first host, without timestamps."""
     return sorted(
         f"change {path}" if path else f"restart {unit}"
         for path, units in re.findall(rf"{NAME}-1: (?:change (.*)|restart (.*))", text)
@@ -160,13 +159,13 @@ def planned(text: str) -> list[str]:
     )
 
 
-def test_a_dry_run_says_what_the_run_then_does_and_touches_nothing(story: Story) -> None:
+def test_dry_run_matches_the_real_run_and_changes_nothing(story: Story) -> None:
     root = story.person.home / "clusters" / NAME / "machines" / f"{NAME}-1" / "root"
     edited, unit = root / "etc/kubernetes/scheduler.conf", root / "etc/systemd/system/kube-proxy.service"
     wanted = unit.read_text()
     edited.write_text(edited.read_text() + "# by hand\n")
     unit.write_text(wanted.replace("HANSE_INPUTS=", "HANSE_INPUTS=0"))
-    command = ("cluster", NAME, "--nodes", "2")  # with a worker beside it, the master gets a taint
+    command = ("cluster", NAME, "--nodes", "2")  # adding a worker taints the master
 
     plan = story.person.provision(*command, "--dry-run")
 
@@ -187,7 +186,7 @@ def test_a_dry_run_says_what_the_run_then_does_and_touches_nothing(story: Story)
 
 
 def canaries(folder: pathlib.Path) -> list[str]:
-    """Lines of every private key's body, and of the whole file as it is sent in JSON or a kubeconfig."""
+    """Return the lines of every private key's body, and of the entire file as encoded in JSON or a kubeconfig."""
     found = []
     for path in (*folder.glob("pki/**/*.key"), folder / "ssh" / "id_ed25519"):
         if path.name == "snapshot-public.key":
@@ -196,7 +195,7 @@ def canaries(folder: pathlib.Path) -> list[str]:
             found.append(base64.b64encode(path.read_bytes()).decode().rstrip("="))
             continue
         body = [line for line in path.read_text().splitlines() if len(line) > 40 and "PRIVATE" not in line]
-        # OpenSSH's form starts with what all keys have in common and the public half.
+        # The OpenSSH format starts with a common header and the public key.
         found += body[2:3] if path.name == "id_ed25519" else body[:2]
         found.append(base64.b64encode(path.read_bytes()).decode()[60:130])
     assert len(found) > 20
@@ -208,7 +207,7 @@ def test_no_key_is_in_any_file_output_or_argument(story: Story, listeners: Liste
     secrets = canaries(folder)
     (tmp_path / "canaries").write_text("\n".join(secrets) + "\n")
 
-    # Keys belong in pki/, ssh/ and kubeconfigs; a machine's disk is its host's, whose keys lie in pki/ as well.
+    # Keys belong in pki/, ssh/ and kubeconfigs. Skip the machines' disks, whose keys are also in pki/.
     skipped = ["pki", "root", "proc", "sys", "releases"]
     names = ["kubeconfig", "admin.conf", "merged-kubeconfig", "id_ed25519"]
     found = run(
@@ -224,13 +223,13 @@ def test_no_key_is_in_any_file_output_or_argument(story: Story, listeners: Liste
     assert [secret for secret in secrets if secret.encode() in heard] == []
 
 
-def test_nothing_of_the_runs_is_left_beside_the_cluster(story: Story) -> None:
+def test_runs_leave_no_processes_behind(story: Story) -> None:
     runs = story.processes
     assert [path for pid in runs for path in pathlib.Path("/dev/shm").glob(f"hanse-ansible-{pid}-*")] == []
     assert ansible_of(story.person.home) == []
 
 
-def test_a_cluster_of_so_many_runs_is_taken_away_whole(story: Story) -> None:
+def test_destroy_removes_everything_after_many_interrupted_runs(story: Story) -> None:
     traces = Traces.of(story.person.home, NAME)
 
     done = story.person.provision("destroy", NAME, "--purge")

@@ -1,4 +1,4 @@
-"""Certificates: told, and all new while the cluster serves and nothing restarts."""
+"""Certificate status, and renewal of all certificates without downtime or restarts."""
 
 import json
 import re
@@ -6,7 +6,7 @@ import re
 from tests.machines.conftest import NAME, Operator
 
 
-def test_every_certificate_is_told(cluster: Operator) -> None:
+def test_status_lists_every_certificate(cluster: Operator) -> None:
     done = cluster.provision("certs", "status", NAME, "--json")
 
     found = [json.loads(line) for line in done.out.splitlines()]
@@ -15,7 +15,7 @@ def test_every_certificate_is_told(cluster: Operator) -> None:
     assert not any(one["due"] for one in found)
 
 
-def test_all_are_new_and_nothing_restarts(cluster: Operator) -> None:
+def test_rotate_renews_all_certificates_without_restarts(cluster: Operator) -> None:
     pki = cluster.home / "clusters" / NAME / "pki"
     before = {path: path.read_bytes() for path in pki.rglob("*.crt")}
 
@@ -31,7 +31,7 @@ def test_all_are_new_and_nothing_restarts(cluster: Operator) -> None:
     cluster.kubectl("get", "nodes")
 
 
-def test_what_a_rotation_would_do_and_what_secrets_are_sealed_with(cluster: Operator) -> None:
+def test_ca_rotation_plan_and_secret_key_status(cluster: Operator) -> None:
     planned = cluster.provision("certs", "rotate-ca", NAME, "--dry-run")
     assert planned.code == 0, planned.err
     assert planned.out.count("restart the etcd member") == 6

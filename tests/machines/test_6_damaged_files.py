@@ -1,7 +1,4 @@
-"""
-Every file that we laid down on hosts is cut off somewhere, on a master and a worker at once, on all in long runs; the
-next run mends them.
-"""
+"""Truncate every installed file on a master and a worker (on all hosts in long runs); the next run repairs them."""
 
 import inspect
 import json
@@ -15,7 +12,7 @@ HOSTS = (1, 2, 3, 4, 5) if LONG else (1, 5)
 
 
 def files_on_host(cut: int | None) -> None:
-    """Runs on a host. Prints what the files hold, by path; then cuts them: to nothing, a byte, half, or all but one."""
+    """On a host, print the files' contents by path, then truncate each to 0 bytes, 1 byte, half, or all but 1 byte."""
     import hashlib
     import json
     import os
@@ -38,7 +35,7 @@ def look(cluster: Operator, address: str, cut: int | None = None) -> dict[str, s
 
 
 @pytest.mark.parametrize("cut", [0, *(pytest.param(cut, marks=long_run) for cut in (1, 2, 3))])
-def test_files_that_are_cut_off_are_mended_by_the_next_run(cluster: Operator, cut: int) -> None:
+def test_truncated_files_are_repaired_by_the_next_run(cluster: Operator, cut: int) -> None:
     addresses = [machine_address(cluster, number) for number in HOSTS]
     before = {address: look(cluster, address, cut) for address in addresses}
     assert all(len(files) > 15 for files in before.values())
@@ -49,7 +46,7 @@ def test_files_that_are_cut_off_are_mended_by_the_next_run(cluster: Operator, cu
     for address in addresses:
         now = look(cluster, address)
         others = {path for path in now.keys() | before[address].keys() if now.get(path) != before[address].get(path)}
-        assert all(path.startswith("/etc/kubernetes/pki/") for path in others), others  # those are issued anew
+        assert all(path.startswith("/etc/kubernetes/pki/") for path in others), others  # these are reissued
     status = cluster.provision("status", NAME)
     assert status.code == 0, status.out + status.err
     assert "Nothing to do" in cluster.provision("cluster", NAME).out

@@ -1,4 +1,4 @@
-"""A diagnosis holds what is needed, from whoever answers, and no secret."""
+"""A support bundle contains data from all reachable hosts and no secrets."""
 
 import pathlib
 import tarfile
@@ -8,7 +8,7 @@ from tests.machines.conftest import NAME, Operator, carry_out
 CANARY = "c4n4ry-0f-a-s3cret"
 
 
-def test_what_is_known_is_collected_without_secrets(cluster: Operator, tmp_path: pathlib.Path) -> None:
+def test_bundle_is_collected_without_secrets(cluster: Operator, tmp_path: pathlib.Path) -> None:
     cluster.kubectl("create", "secret", "generic", "canary", f"--from-literal=password={CANARY}")
     target = tmp_path / "diagnosis.tar.gz"
 
@@ -31,7 +31,7 @@ def test_what_is_known_is_collected_without_secrets(cluster: Operator, tmp_path:
     assert "PRIVATE KEY" not in everything
 
 
-def test_a_dead_host_is_named_and_keeps_nobody_else_from_telling(cluster: Operator, tmp_path: pathlib.Path) -> None:
+def test_dead_host_is_listed_and_does_not_block_collection(cluster: Operator, tmp_path: pathlib.Path) -> None:
     assert cluster.provision("machines", "kill", NAME, f"{NAME}-5").code == 0
     target = tmp_path / "diagnosis.tar.gz"
 

@@ -1,9 +1,9 @@
 """
-Two clusters in two regions become one federation, served by three hosts that nobody has to trust to live.
+Two clusters in two regions form a federation whose control plane runs on three hosts and tolerates a host failure.
 
-One application is created once. It runs in both clusters and its name answers with both; what stops serving leaves the
-answers, its replicas move, and what is well again comes back once. Six machines besides those of the story,
-eight in long runs.
+An application is created once, runs in both clusters, and its DNS name resolves to both. A failed cluster is removed
+from DNS and its replicas move; after recovery it returns without flapping. Uses six additional machines, or eight in
+long runs.
 """
 
 import contextlib
@@ -54,11 +54,11 @@ def trial(operator: Operator) -> Iterator[Trial]:
 
 
 class Answers:
-    """What a name server says of the application, as it changes."""
+    """Records the changing DNS responses for the application from one name server."""
 
     def __init__(self, trial: Trial, server: str) -> None:
         self.seen: list[set[str]] = []
-        """Sets of regions, each other than the one before."""
+        """The successive distinct sets of regions."""
         self._regions = {address: region.name for region in (EAST, WEST) for address in addresses(trial, region.name)}
         self._resolver = dns.resolver.Resolver(configure=False)
         self._resolver.nameservers = [server]
@@ -68,7 +68,7 @@ class Answers:
         self._thread = threading.Thread(target=self._listen)
 
     def now(self) -> set[str]:
-        """Regions of the addresses that are answered."""
+        """Return the regions of the addresses in the current response."""
         return {self._regions[str(one)] for one in self.records()}
 
     def records(self) -> Any:
@@ -88,13 +88,13 @@ class Answers:
 
     def _listen(self) -> None:
         while not self._ended.wait(0.2):
-            with contextlib.suppress(dns.exception.DNSException):  # a server that is killed meanwhile is no answer
+            with contextlib.suppress(dns.exception.DNSException):  # ignore a server that is being killed
                 if (found := self.now()) != self.seen[-1]:
                     self.seen.append(found)
 
 
 def addresses(trial: Trial, region: str) -> list[str]:
-    """Of the region's nodes, as the federation's API shows them."""
+    """Return the addresses of a region's nodes, from the federation's API."""
     nodes = json.loads(trial.kubectl("get", "nodes", "-l", f"federation.hanse.io/cluster={region}", "-o", "json"))
     return [a["address"] for n in nodes["items"] for a in n["status"]["addresses"] if a["type"] == "InternalIP"]
 
@@ -118,7 +118,7 @@ def test_an_application_that_is_created_once_runs_in_both_regions(trial: Trial) 
     assert places == {EAST.zone, WEST.zone}
 
 
-def test_making_it_again_changes_nothing(trial: Trial) -> None:
+def test_repeated_init_changes_nothing(trial: Trial) -> None:
     again = json.loads(trial.federate("init", trial.name, "--json"))
     assert again["changes"] == 0
 
@@ -139,7 +139,7 @@ def test_kubectl_and_helm_see_one_application(trial: Trial) -> None:
     assert done.code == 0, done.err + done.out
 
 
-def test_copies_that_are_not_ready_leave_the_answers_and_return_once(trial: Trial) -> None:
+def test_unready_cluster_leaves_dns_and_returns_without_flapping(trial: Trial) -> None:
     pods = trial.kubectl("get", "pods", "-l", f"app=web,federation.hanse.io/cluster={EAST.name}", "-o", "name")
     names = [name.removeprefix("pod/") for name in pods.split()]
     with Answers(trial, servers(trial)[0]) as answers:
@@ -154,7 +154,7 @@ def test_copies_that_are_not_ready_leave_the_answers_and_return_once(trial: Tria
 
 @contextlib.contextmanager
 def cut_off(addresses: list[str]) -> Iterator[None]:
-    """Whatever this machine would pass on to these addresses, or from them, is lost."""
+    """Drop all packets that this machine would forward to or from these addresses."""
     table = f"hanse_test_cut_{os.getpid()}"
     chains = "".join(
         f"chain {hook} {{ type filter hook {hook} priority -300; ip saddr {{ {', '.join(addresses)} }} drop; "
@@ -168,7 +168,7 @@ def cut_off(addresses: list[str]) -> Iterator[None]:
         subprocess.run(["nft", "delete", "table", "inet", table], check=True)
 
 
-def test_a_cluster_that_is_cut_off_leaves_its_replicas_move_and_it_returns_once(trial: Trial) -> None:
+def test_partitioned_cluster_fails_over_and_returns_without_flapping(trial: Trial) -> None:
     trial.kubectl("apply", "-f", "-", stdin=json.dumps(QUICK_FAILOVER))
     api = json.loads(trial.kubectl("get", "cluster", WEST.name, "-o", "json"))["spec"]["serverAddressByClientCIDRs"]
     served = api[0]["serverAddress"].removeprefix("https://").partition(":")[0]
@@ -180,11 +180,11 @@ def test_a_cluster_that_is_cut_off_leaves_its_replicas_move_and_it_returns_once(
         eventually(lambda: answers.seen[-1] == {EAST.name, WEST.name}, "west returns", timeout=60)
         eventually(lambda: trial.replicas()[WEST.name] > 0, "replicas return")
         eventually(lambda: sum(trial.replicas().values()) == REPLICAS, "no more than wanted")
-        time.sleep(3)  # so that what flaps is seen
+        time.sleep(3)  # leave time to detect flapping
     assert len(answers.seen) == 3, f"flapping: {answers.seen}"
 
 
-def test_a_host_of_the_federation_dies_and_api_names_and_controllers_go_on(trial: Trial) -> None:
+def test_api_dns_and_controllers_survive_a_federation_host_failure(trial: Trial) -> None:
     lease = json.loads(
         trial.kubectl("get", "lease", "federation-controller-manager", "-n", "federation-system", "-o", "json")
     )
@@ -215,7 +215,7 @@ def api_writes(trial: Trial) -> bool:
     return True
 
 
-def test_a_cluster_whose_nodes_are_stopped_leaves_the_answers(trial: Trial) -> None:
+def test_cluster_with_stopped_nodes_is_removed_from_dns(trial: Trial) -> None:
     with Answers(trial, servers(trial)[0]) as answers:
         for number in range(1, WEST.nodes + 1):
             trial.provision("machines", "kill", trial.cluster(WEST), f"{trial.cluster(WEST)}-{number}")

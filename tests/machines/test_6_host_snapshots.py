@@ -1,4 +1,4 @@
-"""Snapshots that hosts take by themselves: in turns, sealed for the operator, listed, collected, restored on trial."""
+"""Automatic etcd snapshots: scheduled in turns, encrypted, listed, collected and test-restored."""
 
 import json
 from typing import Any
@@ -24,7 +24,7 @@ def test_members_take_turns(cluster: Operator) -> None:
 def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> None:
     said = on_host(cluster, 2, "systemctl start etcd-snapshot && journalctl -o cat -u etcd-snapshot")
     assert "MB encrypted" in said
-    # What it has can be opened nowhere but here.
+    # The host's snapshots can be decrypted only on the operator's machine.
     assert on_host(cluster, 2, "ls -A /var/lib/hanse/etcd-snapshots").split()[0].endswith(".snapshot")
     newest = listed(cluster)[-1]
     assert newest["places"] == [f"{NAME}-2"]
@@ -43,7 +43,7 @@ def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> No
     assert newest["snapshot"] in good
 
 
-def test_a_turn_that_fails_is_seen(cluster: Operator) -> None:
+def test_failed_snapshot_is_reported(cluster: Operator) -> None:
     key = "/etc/kubernetes/pki/etcd/snapshot-public.key"
     on_host(cluster, 3, f"mv {key} {key}.away; ! systemctl start etcd-snapshot; mv {key}.away {key}")
     assert f"{NAME}-3 could not take its last snapshot" in cluster.provision("etcd", "status", NAME).out

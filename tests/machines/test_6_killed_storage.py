@@ -1,4 +1,4 @@
-"""Who binds volumes and who mounts them is killed at every step: in the end all is as if nobody had been."""
+"""Kill the volume binder and the kubelet at every step, and check that the final state is unaffected."""
 
 import contextlib
 import json
@@ -41,7 +41,7 @@ def masters_of(cluster: Operator) -> list[int]:
 
 
 def volumes_of(cluster: Operator, claims: str) -> list[Any]:
-    """Those that were made for claims whose names begin so."""
+    """Return the volumes of the claims whose names have this prefix."""
     volumes = cluster.get("pv")["items"]
     return [one for one in volumes if one["spec"].get("claimRef", {}).get("name", "").startswith(claims)]
 
@@ -123,7 +123,7 @@ STEPS = ("Stage", "Publish", "Expand", "Unpublish", "Unstage")
 
 @pytest.fixture
 def disks(cluster: Operator) -> Iterator[None]:
-    """Bound, and grown since their claims heard of their size."""
+    """Bound volumes that have grown beyond the size recorded in their claims."""
     cluster.kubectl("apply", "-f", "-", stdin=DISKS)
     bound = ("get", "pvc", "killed-files", "killed-device", "-o", "jsonpath={.items[*].status.phase}")
     eventually(lambda: cluster.kubectl(*bound) == "Bound Bound", "the claims are bound", timeout=60)
@@ -145,7 +145,7 @@ def test_a_kubelet_that_is_killed_at_each_call_mounts_nothing_twice_and_leaves_n
     def mounts() -> list[str]:
         return on_host(cluster, number, f"grep -E 'csi|{DRIVER}' /proc/mounts | cut -d' ' -f2 || true").split()
 
-    # Machines that are containers begin without any.
+    # Container-based machines start without loop devices.
     loops = "; ".join(f"test -e /dev/loop{each} || mknod /dev/loop{each} b 7 {each}" for each in range(8))
     on_host(cluster, number, f"test -e /dev/loop-control || mknod /dev/loop-control c 10 237; {loops}")
     before = mounts()

@@ -1,7 +1,7 @@
 """
-Masters come, go and are replaced under fifty writes a second: none that was acknowledged is lost, whatever is killed.
+Add, remove and replace masters under fifty writes per second. No acknowledged write is lost, whatever is killed.
 
-A cluster of its own, three masters and a worker. The tests tell one story.
+Uses its own cluster of three masters and a worker. The tests run in order.
 """
 
 import dataclasses
@@ -24,7 +24,7 @@ NAME = "masters"
 
 @dataclasses.dataclass
 class Masters:
-    """The operator, and the cluster of this story."""
+    """The operator and the cluster of these tests."""
 
     person: Operator
 
@@ -47,12 +47,12 @@ class Masters:
         return json.loads(self.kubectl("get", "node", name, "-o", "json"))
 
     def names(self, label: str = "node-role.kubernetes.io/control-plane") -> list[str]:
-        """Of masters, in the order in which they were numbered."""
+        """Return the masters' names in numeric order."""
         told = json.loads(self.kubectl("get", "nodes", "-l", label, "-o", "json"))
         return sorted((item["metadata"]["name"] for item in told["items"]), key=lambda one: int(one.rpartition("-")[2]))
 
     def on(self, name: str, script: str) -> str:
-        """What a shell on that machine says."""
+        """Run a script on a machine and return its output."""
         home = self.person.home / "clusters" / NAME
         addresses = self.node(name)["status"]["addresses"]
         [address] = [one["address"] for one in addresses if one["type"] == "InternalIP"]
@@ -66,9 +66,9 @@ class Masters:
         return next(line.split()[0] for line in told if "leader, healthy" in line)
 
     def die(self, name: str) -> None:
-        """Its power is cut; returns when the cluster has noticed."""
+        """Power off a machine and wait until the cluster has noticed."""
         assert self.provision("machines", "kill", NAME, name).code == 0
-        # Not one call: the virtual address may be on its way from the machine that died.
+        # Retry, because the virtual IP may be moving away from the dead machine.
         gone = ("wait", "--for=condition=Ready=Unknown", f"node/{name}", "--timeout=5s")
         eventually(lambda: self.try_kubectl(*gone).code == 0, f"node {name} is unknown", timeout=120)
 
@@ -82,7 +82,7 @@ class Masters:
         argv = [str(BIN / "provision"), *args]
         return subprocess.run(argv, env=env, capture_output=True, timeout=600, check=False).returncode
 
-    def is_as_described(self) -> None:
+    def assert_converged(self) -> None:
         again = self.provision("cluster", NAME)
         assert "Nothing to do" in again.out, again.out + again.err
         eventually(lambda: self.provision("status", NAME).code == 0, "all is healthy", timeout=60)
@@ -98,7 +98,7 @@ def masters(operator: Operator) -> Iterator[Masters]:
     person.provision("destroy", NAME, "--purge")
 
 
-def test_the_first_master_is_dead_and_replaced(masters: Masters) -> None:
+def test_dead_first_master_is_replaced(masters: Masters) -> None:
     first = masters.names()[0]
     masters.die(first)
     refused = masters.runbook("replace_master", f"{NAME}-4")
@@ -109,11 +109,11 @@ def test_the_first_master_is_dead_and_replaced(masters: Masters) -> None:
 
     assert done.code == 0, done.err + done.out
     assert (writes.lost, first in masters.names(), len(masters.names())) == ([], False, 3)
-    masters.is_as_described()
+    masters.assert_converged()
     print(f"first master replaced in {done.seconds:.1f} s, longest gap of writes {writes.longest_gap:.2f} s")
 
 
-def test_a_dead_leader_of_etcd_is_replaced(masters: Masters) -> None:
+def test_dead_etcd_leader_is_replaced(masters: Masters) -> None:
     leader = masters.leader()
     masters.die(leader)
 
@@ -122,11 +122,11 @@ def test_a_dead_leader_of_etcd_is_replaced(masters: Masters) -> None:
 
     assert done.code == 0, done.err + done.out
     assert (writes.lost, leader in masters.names(), len(masters.names())) == ([], False, 3)
-    masters.is_as_described()
+    masters.assert_converged()
     print(f"leader replaced in {done.seconds:.1f} s, longest gap of writes {writes.longest_gap:.2f} s")
 
 
-def test_a_living_master_is_replaced_however_often_the_run_is_killed(masters: Masters) -> None:
+def test_live_master_is_replaced_despite_repeated_kills(masters: Masters) -> None:
     leader = masters.leader()
     new = f"{NAME}-{max(int(name.rpartition('-')[2]) for name in masters.names('kubernetes.io/hostname')) + 1}"
     command = ("nodes", "replace", NAME, leader)
@@ -145,11 +145,11 @@ def test_a_living_master_is_replaced_however_often_the_run_is_killed(masters: Ma
     assert done.code == 0, done.err + done.out
     assert writes.lost == []
     assert (leader in masters.names(), new in masters.names()) == (False, True)
-    masters.is_as_described()
+    masters.assert_converged()
     print(f"replaced by thirteen runs, longest gap of writes {writes.longest_gap:.2f} s")
 
 
-def test_three_become_one_and_three_again(masters: Masters) -> None:
+def test_scale_from_three_masters_to_one_and_back(masters: Masters) -> None:
     leader = masters.leader()
     going = [leader, next(name for name in masters.names() if name != leader)]
     even = masters.provision("nodes", "remove", NAME, leader)
@@ -159,17 +159,17 @@ def test_three_become_one_and_three_again(masters: Masters) -> None:
         fewer = masters.provision("nodes", "remove", NAME, *going)
         assert fewer.code == 0, fewer.err
         assert len(masters.names()) == 1
-        masters.is_as_described()
+        masters.assert_converged()
         more = masters.provision("nodes", "add", NAME, "--control-plane", "--count", "2")
 
     assert more.code == 0, more.err
     assert writes.lost == []
     assert len(masters.names()) == 3
-    masters.is_as_described()
+    masters.assert_converged()
     print(f"shrunk in {fewer.seconds:.1f} s, grown in {more.seconds:.1f} s, longest gap {writes.longest_gap:.2f} s")
 
 
-def test_a_removal_that_would_cost_the_quorum_is_refused(masters: Masters) -> None:
+def test_removal_that_would_lose_quorum_is_rejected(masters: Masters) -> None:
     dead, *alive = masters.names()
     masters.die(dead)
     try:
@@ -179,4 +179,4 @@ def test_a_removal_that_would_cost_the_quorum_is_refused(masters: Masters) -> No
 
     assert f"etcd accepts no new member while member {dead} is down" in done.err
     eventually(lambda: masters.provision("status", NAME).code == 0, "all is healthy", timeout=90)
-    masters.is_as_described()
+    masters.assert_converged()

@@ -1,6 +1,7 @@
 """
-Nodes in trouble of their own: one that no master hears, most of them silent at once, a disk that runs full. Work moves
-when it should, only then, and nothing that must be there once is there twice.
+Node failures: a node partitioned from the masters, most nodes unresponsive together, and a full disk.
+
+Pods move only when they should, and StatefulSet Pods never run twice.
 """
 
 import shlex
@@ -18,14 +19,14 @@ pytestmark = long_run
 MASTERS = (1, 2, 3)
 VICTIM = 5
 NODE = f"{NAME}-{VICTIM}"
-GRACE = 50  # seconds without a word until a node is given up
-PATIENCE = 5  # seconds that Pods of these tests stay on one that was
+GRACE = 50  # seconds without a heartbeat until a node is marked unreachable
+TOLERATION_SECONDS = 5  # seconds that the test Pods tolerate an unreachable node
 
 POD = f"""
       terminationGracePeriodSeconds: 1
       tolerations:
-      - {{key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: {PATIENCE}}}
-      - {{key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: {PATIENCE}}}
+      - {{key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: {TOLERATION_SECONDS}}}
+      - {{key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: {TOLERATION_SECONDS}}}
       containers: [{{name: web, image: {WEB}, imagePullPolicy: Never}}]
 """
 APPLICATIONS = f"""
@@ -49,7 +50,7 @@ spec:
     metadata: {{labels: {{app: once}}}}
     spec:{POD}
 """
-# What a Pod writes into an emptyDir is on the kubelet's disk.
+# An emptyDir is stored on the kubelet's disk.
 DISKS = f"""
 apiVersion: v1
 kind: Pod
@@ -95,7 +96,7 @@ def taints(cluster: Operator, node: str) -> set[tuple[str, str]]:
 
 
 def deploy(cluster: Operator) -> None:
-    """All Pods begin on the victim, and may go anywhere afterwards."""
+    """Start all Pods on the victim node; afterwards they may be scheduled anywhere."""
     others = [f"{NAME}-{number}" for number in range(1, VICTIM)]
     cluster.kubectl("cordon", *others)
     cluster.kubectl("apply", "-f", "-", stdin=APPLICATIONS)
@@ -105,8 +106,8 @@ def deploy(cluster: Operator) -> None:
     assert {pod["spec"]["nodeName"] for pod in pods(cluster, "moves") + pods(cluster, "once")} == {NODE}
 
 
-def test_a_kernel_that_refuses_the_rules_of_services_is_told(cluster: Operator) -> None:
-    """Nobody else may change a table that a living process owns."""
+def test_rejected_nftables_ruleset_is_reported(cluster: Operator) -> None:
+    """A table that a running process owns cannot be changed by other processes."""
     nft = "env LD_LIBRARY_PATH=/opt/hanse/current/lib /opt/hanse/current/bin/nft"
     own = f"(echo 'add table ip hanse-proxy {{ flags owner; }}'; sleep 600) | {nft} -i"
     on_host(cluster, VICTIM, f"systemctl stop kube-proxy; {nft} delete table ip hanse-proxy")
@@ -126,7 +127,7 @@ def test_a_kernel_that_refuses_the_rules_of_services_is_told(cluster: Operator) 
     eventually(lambda: cluster.provision("status", NAME).code == 0, "all is well", timeout=60)
 
 
-def test_a_node_that_no_master_hears(cluster: Operator) -> None:
+def test_node_partitioned_from_the_masters(cluster: Operator) -> None:
     deploy(cluster)
     [only] = pods(cluster, "once")
     masters = ", ".join(machine_address(cluster, number) for number in MASTERS)
@@ -144,7 +145,7 @@ def test_a_node_that_no_master_hears(cluster: Operator) -> None:
             "its Pods are replaced on others",
         )
         print(f"replaced after {time.monotonic() - began:.1f} s")
-        # Nobody knows whether it still runs there: a second one could write to the same data.
+        # The Pod may still be running there, and a second one could write to the same data.
         for _ in range(10):
             [still] = pods(cluster, "once")
             assert still["metadata"]["uid"] == only["metadata"]["uid"]
@@ -164,8 +165,8 @@ def test_a_node_that_no_master_hears(cluster: Operator) -> None:
     eventually(lambda: not taints(cluster, NODE), "nothing is said against it")
 
 
-def test_most_nodes_are_silent_and_nobody_is_evicted(cluster: Operator) -> None:
-    """Three of five at once: more likely the network's fault than theirs."""
+def test_no_pods_are_evicted_when_most_nodes_are_unreachable(cluster: Operator) -> None:
+    """Three of five nodes failing together more likely indicates a network problem."""
     deploy(cluster)
     before = {pod["metadata"]["uid"] for pod in pods(cluster, "moves") + pods(cluster, "once")}
     silent = (3, 4, VICTIM)
@@ -173,14 +174,14 @@ def test_most_nodes_are_silent_and_nobody_is_evicted(cluster: Operator) -> None:
     try:
         for number, address in addresses.items():
             if number == VICTIM:
-                time.sleep(15)  # nodes report every ten seconds: it shall be the last to be missed
+                time.sleep(15)  # nodes report every ten seconds, and this one must be the last to time out
             on_host(cluster, number, "systemctl stop kubelet", address=address)
         eventually(
             lambda: {condition(cluster, f"{NAME}-{number}", "Ready") for number in silent} == {"Unknown"},
             "all three are given up",
             timeout=GRACE + 30,
         )
-        time.sleep(PATIENCE + 15)
+        time.sleep(TOLERATION_SECONDS + 15)
         after = pods(cluster, "moves") + pods(cluster, "once")
         assert ("node.kubernetes.io/unreachable", "NoExecute") not in taints(cluster, NODE)
         assert {pod["metadata"]["uid"] for pod in after} == before
@@ -193,7 +194,7 @@ def test_most_nodes_are_silent_and_nobody_is_evicted(cluster: Operator) -> None:
 
 @pytest.fixture
 def small_disk(cluster: Operator) -> Iterator[None]:
-    """The kubelet of one node has 200 MiB."""
+    """Limit one node's kubelet directory to 200 MiB."""
     cluster.kubectl("drain", NODE, "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=60s")
     on_host(
         cluster,
@@ -215,7 +216,7 @@ def small_disk(cluster: Operator) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("small_disk")
-def test_a_disk_runs_full(cluster: Operator) -> None:
+def test_full_disk_evicts_the_offending_pod(cluster: Operator) -> None:
     process = on_host(cluster, VICTIM, "systemctl show -P MainPID kubelet")
     cluster.kubectl("apply", "-f", "-", stdin=DISKS)
     began = time.monotonic()

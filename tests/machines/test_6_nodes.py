@@ -1,4 +1,4 @@
-"""Nodes come and go: only they are touched, and their Pods go elsewhere first."""
+"""Adding and removing nodes changes only those hosts, and drains them first."""
 
 import json
 import signal
@@ -29,7 +29,7 @@ spec: {{minAvailable: 1, selector: {{matchLabels: {{app: held}}}}}}
 
 
 def starts(cluster: Operator) -> dict[str, str]:
-    """Node -> when its kubelet registered and what it says of its boot: changes when a node is touched roughly."""
+    """Return each Node's registration time and boot ID, which change if the node is disrupted."""
     return {
         node["metadata"]["name"]: node["metadata"]["uid"] + node["status"]["nodeInfo"]["bootID"]
         for node in cluster.get("nodes")["items"]
@@ -37,12 +37,12 @@ def starts(cluster: Operator) -> dict[str, str]:
 
 
 def logins(cluster: Operator) -> list[int]:
-    """How often somebody has logged in to each of the five hosts, with this look."""
+    """Count the SSH logins on each of the five hosts, including this one."""
     script = "journalctl --unit=ssh --output=cat | grep --count Accepted"
     return [int(on_host(cluster, number, script)) for number in range(1, 6)]
 
 
-def test_a_plan_is_printed_and_another_one_refused(cluster: Operator) -> None:
+def test_plan_is_printed_and_a_different_digest_is_rejected(cluster: Operator) -> None:
     done = cluster.provision("nodes", "add", NAME, "--dry-run", "--json")
     plan = json.loads(done.out.splitlines()[-1])
     assert [action["id"].split("/")[1] for action in plan["actions"]][:2] == ["machine", "fit"]
@@ -62,14 +62,14 @@ def test_a_plan_is_printed_and_another_one_refused(cluster: Operator) -> None:
         pytest.param("did {}/runtime", marks=long_run),
     ],
 )
-def test_a_worker_is_half_added(cluster: Operator, place: str) -> None:
-    """The next test goes on from what this one leaves."""
+def test_adding_a_worker_is_killed_midway(cluster: Operator, place: str) -> None:
+    """The next test continues from the state that this one leaves."""
     killed = {**cluster.env, "PROVISION_FAILPOINT": f"{place.format(f'{NAME}-6')}=kill"}
 
     assert run([str(BIN / "provision"), "nodes", "add", NAME], env=killed).code == -signal.SIGKILL
 
 
-def test_a_worker_is_added_by_the_same_command(cluster: Operator) -> None:
+def test_same_command_finishes_adding_the_worker(cluster: Operator) -> None:
     before = starts(cluster)
     other = cluster.provision("nodes", "add", NAME, "--count", "2")
     assert f"{NAME}-6 did not finish joining {NAME}" in other.err
@@ -85,7 +85,7 @@ def test_a_worker_is_added_by_the_same_command(cluster: Operator) -> None:
     assert "Nothing to do" in again.out, again.out + again.err
 
 
-def test_budgets_hold_a_node_back(cluster: Operator) -> None:
+def test_disruption_budget_blocks_node_removal(cluster: Operator) -> None:
     cluster.kubectl("apply", "-f", "-", stdin=BUDGETED)
     cluster.kubectl("wait", "--for=condition=Available", "deployment/held", "--timeout=60s")
 
@@ -96,7 +96,7 @@ def test_budgets_hold_a_node_back(cluster: Operator) -> None:
     assert cluster.get("node", f"{NAME}-6")["spec"]["unschedulable"] is True
 
 
-def test_a_worker_is_removed_once_its_pods_may_go(cluster: Operator) -> None:
+def test_worker_is_removed_once_its_pods_can_be_evicted(cluster: Operator) -> None:
     cluster.kubectl("delete", "deployment,poddisruptionbudget", "held")
     visited = logins(cluster)
 
@@ -125,7 +125,7 @@ def test_a_dead_worker_is_replaced(cluster: Operator) -> None:
 
 
 @pytest.mark.parametrize(("host", "said"), [("1", "etcd would have 2 members"), ("99", "has no host")])
-def test_what_would_be_no_cluster_is_refused(cluster: Operator, host: str, said: str) -> None:
+def test_invalid_removal_is_rejected(cluster: Operator, host: str, said: str) -> None:
     done = cluster.provision("nodes", "remove", NAME, f"{NAME}-{host}")
 
     assert done.code == 2

@@ -1,4 +1,4 @@
-"""A node is cut off, and its administrator says that it is off: what was attached there goes where its Pod does."""
+"""When a partitioned node gets the out-of-service taint, its attached volume moves with its Pod."""
 
 import time
 from typing import Any
@@ -10,7 +10,7 @@ from tests.machines.packet_filters import dropping
 from tests.waiting import eventually
 
 pytestmark = long_run
-GRACE = 50  # seconds without a word until a node is given up
+GRACE = 50  # seconds without a heartbeat until a node is marked unreachable
 TAINT = "node.kubernetes.io/out-of-service"
 SOON = 30  # seconds
 

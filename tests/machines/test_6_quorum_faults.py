@@ -1,6 +1,7 @@
 """
-etcd under trouble of its own, with fifty writes a second: killed members, leaders that change all the time, members cut
-off from the others. Nothing that was acknowledged is lost, and nobody has to help.
+etcd failures under fifty writes per second: killed members, frequent leader changes and partitions.
+
+No acknowledged write is lost, and the cluster recovers without intervention.
 """
 
 import time
@@ -23,7 +24,7 @@ def leader(cluster: Operator) -> int:
 
 
 def end_etcd(cluster: Operator, numbers: tuple[int, ...]) -> None:
-    """kill -9; systemd starts it anew."""
+    """Kill the members with SIGKILL; systemd restarts them."""
     addresses = {number: machine_address(cluster, number) for number in numbers}
     for number, address in addresses.items():
         on_host(cluster, number, "systemctl kill -s KILL etcd", address=address)
@@ -34,11 +35,11 @@ def until_well(cluster: Operator) -> None:
 
 
 def peers_cut(cluster: Operator, numbers: tuple[int, ...]) -> AbstractContextManager[None]:
-    """These members are silent to all others; the API's own port stays open."""
+    """Partition these members from all others. The API port stays open."""
     return dropping(cluster, numbers, "tcp dport { 2379, 2380 }", "tcp sport { 2379, 2380 }")
 
 
-def told(what: str, writes: Writes) -> None:
+def assert_no_writes_lost(what: str, writes: Writes) -> None:
     share = len(writes.acknowledged) / max(1, len(writes.acknowledged) + writes.failed)
     print(
         f"{what}: longest gap {writes.longest_gap:.2f} s, {share:.1%} of {len(writes.acknowledged)} writes, none lost"
@@ -58,7 +59,7 @@ def test_members_are_killed(cluster: Operator, who: str) -> None:
         eventually(lambda: writes.since(3), "writes go on", timeout=60)
         time.sleep(3)
 
-    told(f"{who} killed", writes)
+    assert_no_writes_lost(f"{who} killed", writes)
     until_well(cluster)
 
 
@@ -72,13 +73,13 @@ def test_ten_leaders_in_a_minute(cluster: Operator) -> None:
             on_host(cluster, leads, f"{ETCDCTL} move-leader {to}")
             time.sleep(3)
 
-    told("ten leaders", writes)
+    assert_no_writes_lost("ten leaders", writes)
     assert len(writes.acknowledged) >= writes.failed
     until_well(cluster)
 
 
 def ready(cluster: Operator, number: int, of: str) -> bool:
-    """What the apiserver of that master says of itself."""
+    """Return whether this master's apiserver reports ready."""
     done = run(
         [cluster.kubectl_binary, f"--kubeconfig={cluster.kubeconfig}", f"--server=https://{of}:6443",
          "--request-timeout=5s", "get", "--raw", "/readyz"]
@@ -86,7 +87,7 @@ def ready(cluster: Operator, number: int, of: str) -> bool:
     return done.code == 0
 
 
-def test_a_member_is_cut_off_from_the_others(cluster: Operator) -> None:
+def test_member_is_partitioned_from_the_others(cluster: Operator) -> None:
     leads = leader(cluster)
     where = machine_address(cluster, leads)
 
@@ -108,11 +109,11 @@ def test_a_member_is_cut_off_from_the_others(cluster: Operator) -> None:
             assert "NotFound" not in seen.err, "a read that is not the latest"
 
     cluster.kubectl("delete", "configmap", "after-the-cut")
-    told("leader cut off", writes)
+    assert_no_writes_lost("leader cut off", writes)
     until_well(cluster)
 
 
-def test_nobody_has_a_quorum(cluster: Operator) -> None:
+def test_temporary_loss_of_quorum(cluster: Operator) -> None:
     where = [machine_address(cluster, number) for number in MASTERS]
     with writing(cluster.kubeconfig) as writes:
         time.sleep(2)
@@ -128,6 +129,6 @@ def test_nobody_has_a_quorum(cluster: Operator) -> None:
                 print(f"{one}: refused after {time.monotonic() - began:.1f} s: {done.err.strip()[-160:]}")
         eventually(lambda: writes.since(3), "writes go on by themselves", timeout=60)
 
-    told("no quorum for a while", writes)
+    assert_no_writes_lost("no quorum for a while", writes)
     cluster.kubectl("delete", "configmap", "nobody", "--ignore-not-found")
     until_well(cluster)

@@ -1,4 +1,4 @@
-"""Snapshots of etcd: taken, sealed, and the cluster put back to one with every watcher told."""
+"""Take an encrypted etcd snapshot and restore it; all watchers must relist."""
 
 import json
 import subprocess
@@ -20,11 +20,11 @@ def a_list(count: int) -> str:
 
 
 def served(cluster: Operator) -> Any:
-    """The list as the server says it: kubectl's own has no resourceVersion."""
+    """Return the raw list, because kubectl's output has no resourceVersion."""
     return json.loads(cluster.kubectl("get", "--raw", "/api/v1/namespaces/kept/configmaps"))
 
 
-def test_every_member_says_how_it_is(cluster: Operator) -> None:
+def test_status_reports_every_member(cluster: Operator) -> None:
     done = cluster.provision("etcd", "status", NAME, "--json")
 
     members = [json.loads(line) for line in done.out.splitlines() if '"healthy"' in line]
@@ -33,7 +33,7 @@ def test_every_member_says_how_it_is(cluster: Operator) -> None:
     assert sum(one["state"]["is_leader"] for one in members) == 1
 
 
-def test_a_cluster_goes_back_to_a_snapshot_and_versions_do_not(cluster: Operator) -> None:
+def test_restore_reverts_objects_but_not_resource_versions(cluster: Operator) -> None:
     cluster.kubectl("create", "namespace", "kept")
     cluster.kubectl("-n", "kept", "create", "-f", "-", stdin=a_list(OBJECTS))
     before = {
@@ -74,13 +74,13 @@ def test_a_cluster_goes_back_to_a_snapshot_and_versions_do_not(cluster: Operator
     assert "too old resource version" in gone.out + gone.err
 
 
-def test_controllers_and_nodes_go_on_after_it(cluster: Operator) -> None:
+def test_controllers_and_nodes_work_after_the_restore(cluster: Operator) -> None:
     eventually(lambda: cluster.provision("status", NAME).code == 0, "all nodes are Ready", timeout=60)
     cluster.kubectl("-n", "kept", "create", "configmap", "after")
     cluster.kubectl("delete", "namespace", "kept", "--timeout=60s")
 
 
-def test_a_changed_snapshot_is_refused_before_anything_is_stopped(cluster: Operator) -> None:
+def test_modified_snapshot_is_rejected_before_anything_stops(cluster: Operator) -> None:
     folder = cluster.home / "clusters" / NAME / "snapshots"
     sealed = min(folder.glob("*.snapshot"))
     changed = folder / "changed.snapshot"
@@ -96,7 +96,7 @@ def test_a_changed_snapshot_is_refused_before_anything_is_stopped(cluster: Opera
     assert cluster.get("nodes")["items"]
 
 
-def test_space_is_given_back(cluster: Operator) -> None:
+def test_defragment_frees_space(cluster: Operator) -> None:
     done = cluster.provision("etcd", "defragment", NAME)
 
     assert done.code == 0, done.err + done.out

@@ -1,4 +1,4 @@
-"""A federation's host publishes names in a zone that BIND serves, and serves the zone itself when it is told to."""
+"""A federation publishes names in a zone served by BIND, and can switch back to serving the zone itself."""
 
 import base64
 import contextlib
@@ -91,7 +91,7 @@ async def test_the_zone_moves_to_bind_and_back(host: Host, tmp_path: pathlib.Pat
 
 
 def _names_are_published(host: Host, port: int, folder: pathlib.Path) -> None:
-    """Of a member on this machine, which the host does not reach: its agent holds a tunnel."""
+    """Check the records of a member on this machine, which the host reaches only through the agent's tunnel."""
     config = host.operator.home / "federations" / FEDERATION / "kubeconfig"
     with control_plane() as plane:
         invited = host.federate("join", "edge", "--pull", f"--federation={FEDERATION}")
@@ -108,7 +108,7 @@ def _names_are_published(host: Host, port: int, folder: pathlib.Path) -> None:
 
 
 def _is_in_no_record(host: Host) -> None:
-    """The key is in its files alone: not in what is remembered of runs, nor in any process' arguments."""
+    """Check that the key is only in its files, and not in run records or process arguments."""
     secret = base64.b64encode(SECRET).decode()
     for file in (host.operator.home / "federation-hosts" / FEDERATION).glob("*"):
         with contextlib.suppress(IsADirectoryError, UnicodeDecodeError):

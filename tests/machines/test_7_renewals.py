@@ -1,4 +1,4 @@
-"""Certificates of minutes on real hosts: renewed again and again by the hosts, while requests go on."""
+"""Real hosts repeatedly renew short-lived certificates while serving requests."""
 
 import contextlib
 import datetime as dt
@@ -12,7 +12,7 @@ from tests.machines.writes import writing
 from tests.waiting import eventually
 
 LIFE = 240
-"""Seconds that a certificate is good here."""
+"""The certificate lifetime in seconds."""
 RENEWALS = 3
 UNITS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "cluster-dns", "etcd")
 LEFT_TO_OPERATORS = ("etcd/", "front-proxy-client", "apiserver-etcd-client")
@@ -28,7 +28,7 @@ printf '[Timer]\\nOnUnitInactiveSec=\\nOnUnitInactiveSec=15s\\nAccuracySec=1s\\n
 systemctl daemon-reload
 systemctl restart kube-controller-manager.service renew-certificates.timer
 """
-"""Masters sign for minutes and look several times in one: the same programs with other times."""
+"""Makes the masters sign with a lifetime of minutes and check several times per minute."""
 AS_BEFORE = """
 cd /etc/systemd/system
 [ -e kube-controller-manager.service.d ] || exit 0
@@ -50,7 +50,7 @@ def signing_for_minutes(cluster: Operator, hosts: dict[int, str]) -> Iterator[No
 
 
 def started(cluster: Operator, number: int, address: str) -> str:
-    """When each unit of a host came to life."""
+    """Return the start time of each of a host's units."""
     units = " ".join(f"{unit}.service" for unit in UNITS)
     return on_host(
         cluster, number, f"systemctl show -p Id,ActiveEnterTimestampMonotonic,NRestarts {units}", address=address
@@ -58,14 +58,14 @@ def started(cluster: Operator, number: int, address: str) -> str:
 
 
 def shown(cluster: Operator) -> dict[tuple[str, str], float]:
-    """(host, certificate) -> days left, of all that hosts renew."""
+    """Return (host, certificate) -> days left, for all certificates that hosts renew."""
     done = cluster.provision("certs", "status", NAME, "--json")
     found = [json.loads(line) for line in done.out.splitlines()]
     return {(one["host"], one["name"]): one["days_left"] for one in found if one["renewal"] in ("host", "request")}
 
 
 @long_run
-def test_certificates_of_minutes_are_renewed_under_requests_and_nothing_restarts(cluster: Operator) -> None:
+def test_short_lived_certificates_are_renewed_under_load_without_restarts(cluster: Operator) -> None:
     hosts = {
         int(node["metadata"]["name"].rpartition("-")[2]): address_of(node) for node in cluster.get("nodes")["items"]
     }

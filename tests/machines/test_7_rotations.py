@@ -1,4 +1,4 @@
-"""Certificates, CAs and keys are replaced on hosts where they are lost or have ended."""
+"""Replace certificates, CAs and keys that are compromised or have expired."""
 
 import base64
 import datetime as dt
@@ -42,13 +42,13 @@ def secrets(cluster: Operator) -> Iterator[str]:
 
 
 def heads(cluster: Operator) -> set[str]:
-    """Which keys have sealed what etcd holds, read with etcdctl on a member."""
+    """Return the keys that encrypt the Secrets in etcd, read with etcdctl on a member."""
     every = f"{ETCDCTL} get --prefix /registry/secrets/ --print-value-only"
     return set(on_host(cluster, 1, f"{every} | grep -a -o 'k8s:enc:[a-z]*:v1:[a-z0-9]*:' | sort -u").split())
 
 
 @long_run
-def test_the_key_of_secrets_is_replaced(cluster: Operator, secrets: str) -> None:
+def test_secret_encryption_key_is_rotated(cluster: Operator, secrets: str) -> None:
     before = heads(cluster)
     killed = run(
         [str(BIN / "provision"), "secrets", "rotate-key", NAME],
@@ -69,7 +69,7 @@ def test_the_key_of_secrets_is_replaced(cluster: Operator, secrets: str) -> None
 
 
 @long_run
-def test_a_thief_has_the_key_of_the_ca(cluster: Operator, tmp_path: pathlib.Path) -> None:
+def test_ca_rotation_invalidates_a_stolen_ca_key(cluster: Operator, tmp_path: pathlib.Path) -> None:
     stolen = {name: on_host(cluster, 1, f"cat /etc/kubernetes/pki/{name}").encode() for name in ("ca.crt", "ca.key")}
     thief = issue_key_pair(
         load_authority(stolen["ca.crt"], stolen["ca.key"]),
@@ -86,7 +86,7 @@ def test_a_thief_has_the_key_of_the_ca(cluster: Operator, tmp_path: pathlib.Path
     assert cluster.try_kubectl("get", "secrets", "-A", *as_thief).code != 0
     assert len(x509.load_pem_x509_certificates((pki_of(cluster) / "ca.crt").read_bytes())) == 1
     assert cluster.provision("verify", NAME).code == 0
-    # Tokens of the old key are still in Pods, or none is and the rotation ends.
+    # Either Pods still have tokens signed with the old key, or the rotation finishes.
     ended = cluster.provision("certs", "rotate-ca", NAME)
     assert ended.code == 0 or "Kubelets renew tokens" in ended.err
     assert cluster.provision("certs", "rotate-ca", NAME, "--rollback").code in (0, 2)
@@ -134,7 +134,7 @@ def test_a_ca_has_expired(cluster: Operator) -> None:
 
 
 def _ending(authority: Authority, *, seconds: float) -> bytes:
-    """The same CA with the same key, until then."""
+    """Return the same CA, with the same key, expiring after `seconds`."""
     old, now = authority.certificate, dt.datetime.now(dt.UTC)
     builder = x509.CertificateBuilder().subject_name(old.subject).issuer_name(old.subject)
     builder = builder.public_key(old.public_key()).serial_number(x509.random_serial_number())
@@ -151,7 +151,7 @@ def _address(cluster: Operator, number: int) -> str:
 
 
 def _at(cluster: Operator, address: str, script: str) -> None:
-    """Without the API, which may not answer any more."""
+    """Run a script on a host by address, because the API may be down."""
     home = cluster.home / "clusters" / NAME
     argv = ["ssh", "-i", str(home / "ssh" / "id_ed25519"), f"-oUserKnownHostsFile={home / 'known_hosts'}"]
     done = run([*argv, f"root@{address}", "sh", "-es"], stdin=script, timeout=60)

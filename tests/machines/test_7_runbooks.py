@@ -1,4 +1,4 @@
-"""Runbooks, each after its fault: what the page says is done, and then it is well again."""
+"""Cause each failure, run its runbook, and check that the cluster recovers."""
 
 import json
 import time
@@ -7,7 +7,7 @@ from tests.machines.conftest import NAME, Operator, address_of, carry_out, long_
 from tests.waiting import eventually
 
 
-def test_a_page_is_not_carried_out_where_its_fault_is_not(cluster: Operator) -> None:
+def test_runbook_is_not_run_if_it_does_not_apply(cluster: Operator) -> None:
     done = carry_out(cluster, "node_not_ready", NODE=f"{NAME}-4")
 
     assert done.code == 2
@@ -43,7 +43,7 @@ def served_version(cluster: Operator) -> int:
 
 
 def addresses_of(cluster: Operator) -> dict[int, str]:
-    """Machine's number -> where it is."""
+    """Return machine number -> address."""
     nodes = cluster.get("nodes")["items"]
     return {int(node["metadata"]["name"].rpartition("-")[2]): address_of(node) for node in nodes}
 
@@ -57,7 +57,7 @@ def test_etcd_loses_its_quorum(cluster: Operator) -> None:
     cluster.kubectl("create", "configmap", "before-the-loss", "--from-literal=kept=yes")
     uid = cluster.get("configmap", "before-the-loss")["metadata"]["uid"]
     newest = served_version(cluster)
-    time.sleep(0.5)  # what is committed is known to all a heartbeat later
+    time.sleep(0.5)  # all members learn the commit index one heartbeat later
     addresses = addresses_of(cluster)
     for number in (2, 3):
         lose = "systemctl kill -s KILL etcd; systemctl stop etcd; rm -rf /var/lib/etcd/member"
@@ -106,7 +106,7 @@ def test_etcd_is_out_of_space(cluster: Operator) -> None:
 
 
 @long_run
-def test_a_member_whose_data_are_damaged_is_replaced(cluster: Operator) -> None:
+def test_member_with_corrupt_data_is_replaced(cluster: Operator) -> None:
     cluster.kubectl("create", "configmap", "before-the-damage", "--from-literal=kept=yes")
     uid = cluster.get("configmap", "before-the-damage")["metadata"]["uid"]
     on_host(
@@ -129,7 +129,7 @@ def test_a_member_whose_data_are_damaged_is_replaced(cluster: Operator) -> None:
 
 
 @long_run
-def test_writes_go_on_while_the_disk_of_one_member_is_full(cluster: Operator) -> None:
+def test_writes_continue_while_one_members_disk_is_full(cluster: Operator) -> None:
     on_host(
         cluster, 2,
         "systemctl stop etcd; cd /var/lib; cp -a etcd etcd.kept; mount -t tmpfs -o size=300m tmpfs etcd; "
@@ -149,7 +149,7 @@ def test_writes_go_on_while_the_disk_of_one_member_is_full(cluster: Operator) ->
 
 
 @long_run
-def test_a_cluster_comes_back_on_new_hosts(cluster: Operator) -> None:
+def test_cluster_is_restored_on_new_hosts(cluster: Operator) -> None:
     cluster.kubectl("create", "secret", "generic", "before-the-fire", "--from-literal=kept=yes")
     before = cluster.get("secret", "before-the-fire")
     old = addresses_of(cluster)

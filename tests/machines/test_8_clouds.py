@@ -1,4 +1,4 @@
-"""`provision cluster` at clouds that are simulated, and whose instances are real hosts."""
+"""`provision cluster` on simulated clouds whose instances are real hosts."""
 
 import contextlib
 import copy
@@ -36,16 +36,16 @@ pytestmark = pytest.mark.timeout(2700)
 NAME = "clouded"
 REGION = "eu-central-1"
 OTHER = {"site-packages/cluster/other.txt": "other\n"}
-IMAGE = "ami-1ecc1e67"  # one that moto knows
-SCARCE_AT_AWS = "x1e.xlarge"  # of which the simulation has none
+IMAGE = "ami-1ecc1e67"  # an image that moto has
+SCARCE_AT_AWS = "x1e.xlarge"  # a type for which the simulation has no capacity
 SHUTDOWN = "node.cloudprovider.kubernetes.io/shutdown"
 
 
 @pytest.fixture
 def person(operator: Operator) -> Operator:
-    """Somebody with accounts at clouds, and nothing in them."""
+    """An operator with empty cloud accounts."""
     home = operator.home.with_name(f"{operator.home.name}-cloud")
-    shutil.rmtree(home, ignore_errors=True)  # of a run that was ended: its account is no more
+    shutil.rmtree(home, ignore_errors=True)  # left by an interrupted run, whose simulated account no longer exists
     home.mkdir()
     (home / "cache").symlink_to(operator.home / "cache")
     return dataclasses.replace(operator, home=home)
@@ -54,20 +54,20 @@ def person(operator: Operator) -> Operator:
 class Aws:
     options = ("--provider=aws", f"--image={IMAGE}")
     substituted = f"--instance-type={SCARCE_AT_AWS},t3.medium"
-    """A type that is never to be had, and another one."""
+    """An unavailable instance type, followed by a fallback."""
 
     def __init__(self) -> None:
         self.look = at_aws()
 
     def running(self) -> set[str]:
-        """Ids of the instances."""
+        """Return the IDs of the running instances."""
         return {name for name, one in self.look().items() if one.has_power}
 
     def lose_all(self) -> None:
         boto3.client("ec2").terminate_instances(InstanceIds=sorted(self.running()))
 
     def left(self) -> Any:
-        """What somebody made there; empty when there is nothing."""
+        """Return the resources that remain in the account."""
         return left(REGION)
 
 
@@ -91,7 +91,7 @@ class Hetzner:
 
 @pytest.fixture
 def aws(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    """Its URL."""
+    """Run the AWS simulation and yield its URL."""
     with moto_server(tmp_path / "log") as url:
         given = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "made-up", "AWS_SECRET_ACCESS_KEY": "made-up"}
         for name, value in (given | {"AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": REGION}).items():
@@ -114,7 +114,7 @@ def cloud(request: pytest.FixtureRequest) -> Aws | Hetzner:
 
 
 def instances_of(person: Operator, name: str, look: Look, *, folder: str = "clusters", asked: str = "") -> Instances:
-    """Those of one cluster, or of a federation."""
+    """Return the machines of one cluster or federation."""
     network = choose_subnet(("10.96.0.0/16", "10.244.0.0/16"))
     key = person.home / folder / name / "ssh" / "id_ed25519"
     cache = person.home.resolve() / "cache"
@@ -126,7 +126,7 @@ def options(hosts: Instances) -> list[str]:
 
 
 def doing(person: Operator, hosts: Instances) -> Callable[..., Done]:
-    """A command that has to come to a good end."""
+    """Return a function that runs a command and asserts that it succeeds."""
 
     def must(*words: str) -> Done:
         done = person.provision(*words, timeout=1200)
@@ -138,22 +138,20 @@ def doing(person: Operator, hosts: Instances) -> Callable[..., Done]:
 
 
 @long_run
-def test_a_cluster_in_a_cloud_has_its_years_and_goes(
-    person: Operator, cloud: Aws | Hetzner, tmp_path: pathlib.Path
-) -> None:
-    """`tests/integration/test_clouds.py` and `test_hetzner.py` have the calls alone."""
+def test_cloud_cluster_lifecycle(person: Operator, cloud: Aws | Hetzner, tmp_path: pathlib.Path) -> None:
+    """`tests/integration/test_clouds.py` and `test_hetzner.py` cover the API calls without real hosts."""
     before = cloud.left()
     hosts = instances_of(person, NAME, cloud.look)
     must = doing(person, hosts)
 
     def identities() -> set[str]:
-        """Names of the Nodes, of which each stands for an instance that runs."""
+        """Return the Node names, checking that each has a running instance."""
         found = nodes(person)
         assert {node["spec"]["providerID"].rpartition("/")[2] for node in found} == cloud.running()
         return {node["metadata"]["name"] for node in found}
 
     with booted(hosts):
-        # Hosts cannot ask the simulation.
+        # The hosts cannot reach the simulation.
         must("cluster", NAME, "--nodes=1", *cloud.options, cloud.substituted, *options(hosts), "--control-role=none")
         must("nodes", "add", NAME)
         assert identities() == {f"{NAME}-1", f"{NAME}-2"}
@@ -186,8 +184,8 @@ def test_a_cluster_in_a_cloud_has_its_years_and_goes(
 
 
 @long_run
-def test_a_cluster_over_three_zones_outlives_one_and_follows_its_instances(person: Operator, aws: str) -> None:
-    """Its masters ask the simulation, and its load balancers lead to the hosts."""
+def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(person: Operator, aws: str) -> None:
+    """The masters call the simulation, and its load balancers forward to the hosts."""
     ec2, look = boto3.client("ec2"), at_aws()
     hosts = instances_of(person, NAME, look, asked=aws)
     router = str(ipaddress.ip_network(hosts.network)[1])
@@ -205,7 +203,7 @@ def test_a_cluster_over_three_zones_outlives_one_and_follows_its_instances(perso
         return str(found()[f"{NAME}-{number}"]["spec"]["providerID"].rpartition("/")[2])
 
     def rules() -> list[Any]:
-        """What controllers opened for the world."""
+        """Return the rules that controllers opened to the Internet."""
         asked = [{"Name": f"tag:kubernetes.io/cluster/{NAME}", "Values": ["owned"]}]
         return [rule for one in ec2.describe_security_groups(Filters=asked)["SecurityGroups"]
                 for rule in one["IpPermissions"]]  # fmt: skip
@@ -256,7 +254,7 @@ def test_a_cluster_over_three_zones_outlives_one_and_follows_its_instances(perso
                    if "node-role.kubernetes.io/control-plane" in node["metadata"]["labels"]}  # fmt: skip
         assert {node["metadata"]["labels"][ZONE_LABEL][-1] for node in masters.values()} == {"a", "b", "c"}
 
-        # One worker is taken back, the other one stopped: the same command brings both.
+        # One worker is reclaimed and the other is stopped; the same command restores both.
         taken = instance(5)
         ec2.create_tags(Resources=[taken], Tags=[{"Key": "simulation/taken-back", "Value": "yes"}])
         eventually(lambda: f"{NAME}-5" not in web_runs_on(), "no Pod stays there", timeout=60)
@@ -293,8 +291,8 @@ def test_a_cluster_over_three_zones_outlives_one_and_follows_its_instances(perso
 
 
 @long_run
-def test_a_cluster_over_three_locations_at_hetzner_outlives_one(person: Operator, hetzner: Hetzner) -> None:
-    """Somebody else's cluster is in the same project, and stays as it is."""
+def test_three_location_hetzner_cluster_survives_a_location_outage(person: Operator, hetzner: Hetzner) -> None:
+    """An unrelated cluster in the same project is left unchanged."""
     project = hetzner.project
     theirs = {"name": "hanse-theirs-network", "ip_range": "10.1.0.0/16", "labels": {"hanse/cluster-id": "theirs"}}
     project.create("networks", theirs)
@@ -334,7 +332,7 @@ def answers(url: str) -> bool:
 @long_run
 @pytest.mark.usefixtures("aws")
 def test_a_federation_in_a_cloud_has_members_in_two_regions(person: Operator) -> None:
-    """One host each: what is tried is how they come together."""
+    """Uses one host each, because only joining them is under test."""
     regions = {"fed": REGION, "east": "eu-west-1", "west": "us-east-1"}
     folders = {"fed": "federation-hosts", "east": "clusters", "west": "clusters"}
     sites = {name: instances_of(person, name, at_aws(region), folder=folders[name]) for name, region in regions.items()}
@@ -374,7 +372,7 @@ def test_a_federation_in_a_cloud_has_members_in_two_regions(person: Operator) ->
 
 
 def left(region: str) -> tuple[list[str], list[str]]:
-    """Networks and disks that somebody made there."""
+    """Return the networks and disks that remain in a region."""
     ec2 = boto3.client("ec2", region_name=region)
     vpcs = ec2.describe_vpcs(Filters=[{"Name": "is-default", "Values": ["false"]}])["Vpcs"]
     return [one["VpcId"] for one in vpcs], [one["VolumeId"] for one in ec2.describe_volumes()["Volumes"]]

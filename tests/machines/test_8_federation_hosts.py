@@ -1,6 +1,7 @@
 """
-What is done to a cluster's hosts is done to those of a federation: another release, other CAs, snapshots. One machine,
-and in long runs three, while their API and name servers are asked all the time.
+Upgrades, CA rotation and snapshots on federation hosts, while the API and name servers are queried continuously.
+
+Uses one machine, and three in long runs.
 """
 
 import contextlib
@@ -22,7 +23,7 @@ ZONE = "hosts.example.com"
 
 
 class Federation:
-    """One, by the commands for its hosts."""
+    """A federation, managed through the `provision federation` commands."""
 
     def __init__(self, operator: Operator, name: str) -> None:
         self.operator = operator
@@ -33,7 +34,7 @@ class Federation:
         return self.operator.home / "federation-hosts" / self.name / "kubeconfig"
 
     def must(self, *words: str) -> str:
-        """`upgrade`, `certs rotate-ca` …, with what follows the name behind `NAME`."""
+        """Run a subcommand and assert that it succeeds. `NAME` is replaced by the federation's name."""
         argv = [self.name if word == "NAME" else word for word in words]
         done = self.operator.provision("federation", *argv, timeout=900)
         assert done.code == 0, done.err + done.out
@@ -75,12 +76,12 @@ def three(operator: Operator) -> Iterator[Federation]:
 
 @pytest.fixture(scope="module")
 def other(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Callable[[], str]:
-    """Imports another release; where a federation was made, there is one to change."""
+    """Return a function that imports a modified release. A federation must exist, to provide the base release."""
     folder = tmp_path_factory.mktemp("releases")
     return lambda: other_release(operator, folder, "federated", {"site-packages/federation/other.txt": "other\n"})
 
 
-def test_one_host_gets_another_release_and_goes_back(one: Federation, other: Callable[[], str]) -> None:
+def test_single_host_is_upgraded_and_rolled_back(one: Federation, other: Callable[[], str]) -> None:
     [before] = one.hosts()
     digest = other()
     one.kubectl("create", "namespace", "kept")
@@ -96,8 +97,8 @@ def test_one_host_gets_another_release_and_goes_back(one: Federation, other: Cal
     assert (refused.code, "its single host stores its data in a file" in refused.err) == (2, True)
 
 
-class Asking:
-    """Asks the zone's name servers all the while, as resolvers do: the next one where one is silent."""
+class DnsPoller:
+    """Queries the zone's name servers continuously, failing over to the next like a resolver."""
 
     def __init__(self, addresses: list[str]) -> None:
         self.answers = 0
@@ -108,7 +109,7 @@ class Asking:
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._ask)
 
-    def __enter__(self) -> "Asking":
+    def __enter__(self) -> "DnsPoller":
         self._thread.start()
         return self
 
@@ -126,9 +127,9 @@ class Asking:
 
 
 @contextlib.contextmanager
-def going_on(three: Federation) -> Iterator[None]:
-    """The API takes writes and keeps them, and names are answered, for the length of the block."""
-    with Asking([host["address"] for host in three.hosts()]) as asking, writing(three.kubeconfig) as writes:
+def staying_available(three: Federation) -> Iterator[None]:
+    """Assert that the API accepts and keeps writes and that DNS responds throughout the block."""
+    with DnsPoller([host["address"] for host in three.hosts()]) as asking, writing(three.kubeconfig) as writes:
         yield
     print(writes)
     assert writes.lost == []
@@ -138,9 +139,9 @@ def going_on(three: Federation) -> Iterator[None]:
 
 
 @long_run
-def test_three_hosts_get_another_release_one_after_the_other(three: Federation, other: Callable[[], str]) -> None:
+def test_three_hosts_are_upgraded_one_at_a_time(three: Federation, other: Callable[[], str]) -> None:
     digest = other()
-    with going_on(three):
+    with staying_available(three):
         paused = three.must("upgrade", "NAME", f"--to={digest}", f"--pause-after={three.name}-1")
         assert f"`provision federation upgrade {three.name}`, which goes on" in paused
         three.must("upgrade", "NAME")
@@ -148,7 +149,7 @@ def test_three_hosts_get_another_release_one_after_the_other(three: Federation, 
 
 
 @long_run
-def test_three_hosts_get_other_authorities_while_they_serve(three: Federation) -> None:
+def test_three_hosts_rotate_their_cas_without_downtime(three: Federation) -> None:
     before = three.kubeconfig.read_text()
     three.must("certs", "rotate-ca", "NAME")
     assert three.kubeconfig.read_text() != before
@@ -157,11 +158,11 @@ def test_three_hosts_get_other_authorities_while_they_serve(three: Federation) -
 
 
 @long_run
-def test_three_hosts_are_put_back_to_a_snapshot(three: Federation) -> None:
+def test_three_hosts_are_restored_from_a_snapshot(three: Federation) -> None:
     kept = three.kubectl("create", "namespace", "in-the-snapshot")
     three.must("etcd", "snapshot", "NAME")
     later = three.kubectl("create", "namespace", "after-the-snapshot")
-    three.must("etcd", "snapshots", "NAME", "--verify")  # ends with 1 when one is not good
+    three.must("etcd", "snapshots", "NAME", "--verify")  # exits with 1 if a snapshot is invalid
 
     three.must("etcd", "restore", "NAME")
 

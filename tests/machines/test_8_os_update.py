@@ -1,4 +1,4 @@
-"""Newer packages of the operating system that ask for a reboot; a run that is cut off in the middle is gone on with."""
+"""OS package updates that require a reboot, and resuming an interrupted update."""
 
 import json
 from collections.abc import Iterator
@@ -8,7 +8,7 @@ import pytest
 from tests.machines.conftest import BIN, NAME, Done, Operator, carry_out, on_host, run
 
 LAST = f"{NAME}-5"
-# A package that asks for a reboot when it is upgraded, as version 1 on the host and as version 2 in the only archive.
+# A package whose upgrade requests a reboot: version 1 on the host and version 2 in the only repository.
 ARCHIVE = r"""
 set -e
 mkdir -p /var/tmp/archive /var/tmp/probe/DEBIAN /var/tmp/sources
@@ -47,7 +47,7 @@ rm -rf /var/tmp/archive /var/tmp/probe /var/tmp/sources
 
 @pytest.fixture(scope="module", autouse=True)
 def archive(cluster: Operator) -> Iterator[None]:
-    """The only one that any host has; in it, there is something newer for the last of them."""
+    """Make this the only repository on all hosts. It has an update for the last host."""
     on_host(cluster, 5, ARCHIVE)
     for number in range(1, 6):
         on_host(cluster, number, ONLY_THAT_ARCHIVE)
@@ -61,12 +61,12 @@ def boot_of(cluster: Operator) -> str:
 
 
 def cut_off(cluster: Operator, edge: str) -> Done:
-    """An update whose process is killed there."""
+    """Run an update that is killed at this failpoint."""
     env = {**cluster.env, "PROVISION_FAILPOINT": f"{edge}=kill"}
     return run([str(BIN / "provision"), "os-update", NAME], env=env)
 
 
-def test_archives_that_cannot_be_read_are_said_and_nothing_is_touched(cluster: Operator) -> None:
+def test_unreadable_repository_is_reported_and_nothing_changes(cluster: Operator) -> None:
     on_host(cluster, 4, "echo 'deb file:/nowhere ./' > /etc/apt/sources.list.d/nowhere.list")
 
     done = cluster.provision("os-update", NAME)
@@ -77,7 +77,7 @@ def test_archives_that_cannot_be_read_are_said_and_nothing_is_touched(cluster: O
     assert "cannot refresh the package indexes" in done.err
 
 
-def test_a_host_is_emptied_updated_and_booted_and_a_killed_run_is_gone_on_with(cluster: Operator) -> None:
+def test_host_is_drained_updated_and_rebooted_and_a_killed_run_resumes(cluster: Operator) -> None:
     before, revision = boot_of(cluster), cluster.get("nodes")["items"]
     asked = cluster.provision("os-update", NAME, "--dry-run", "--json")
     plan = json.loads(asked.out.splitlines()[-1])

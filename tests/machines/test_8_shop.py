@@ -1,6 +1,6 @@
 """
-A shop of three tiers from one manifest, reached by its name with TLS through an Ingress and through a Gateway while it
-is rolled and while a node dies: no request of a client with one retry is lost. Only its API reaches its database.
+A three-tier shop from one manifest, served with TLS through an Ingress and a Gateway during a rollout and a node
+failure. A client with one retry loses no request, and only the shop's API can reach its database.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ STAYS, DIES = f"{NAME}-1", f"{NAME}-2"
 HOST = "tiers.example.com"
 CLIENTS = 12
 GIVEN_UP = 70.0
-"""Seconds after which everybody knows that a node is dead, and has found other ways."""
+"""Seconds after which all components have detected a dead node and rerouted."""
 MANIFEST = pathlib.Path(__file__).with_name("three_tiers.yaml")
 
 
@@ -54,7 +54,7 @@ class Cluster:
             assert done.code == 0, done.err
 
     def addresses(self) -> set[str]:
-        """Of its Ingress and its Gateway."""
+        """Return the addresses of the Ingress and the Gateway."""
         ingress = (self.get("ingress", "shop")["status"].get("loadBalancer") or {}).get("ingress") or ()
         gateway = (self.get("gateway", "shop").get("status") or {}).get("addresses") or ()
         return {one["ip"] for one in ingress} | {one["value"] for one in gateway}
@@ -78,7 +78,7 @@ def nodes(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Itera
     assert cluster.kubectl("apply", "-f", "-", stdin=json.dumps(pool)).code == 0
     cluster.kubectl("delete", "secret", "tiers-tls", "--ignore-not-found")
     assert cluster.kubectl("create", "secret", "tls", "tiers-tls", *certificate_for(folder, HOST)).code == 0
-    # The master works as well, and begins with everything: the database stays there.
+    # The master also runs Pods and initially gets all of them; the database stays there.
     cluster.kubectl("taint", "nodes", STAYS, "node-role.kubernetes.io/control-plane-")
     assert cluster.kubectl("cordon", DIES).code == 0
     yield cluster
@@ -88,7 +88,7 @@ def nodes(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Itera
 
 @contextlib.asynccontextmanager
 async def customers(addresses: Sequence[str], authority: pathlib.Path) -> AsyncIterator[Counter[str]]:
-    """What they got, each after one retry at most; half of them keep their connection."""
+    """Run clients and yield their results after at most one retry each. Half of them use keep-alive."""
     results: Counter[str] = Counter()
     trusted = ssl.create_default_context(cafile=str(authority))
     began = time.monotonic()

@@ -1,11 +1,11 @@
-"""What `provision` made it takes away, and nothing else."""
+"""`provision destroy` removes what was created and nothing else."""
 
 from tests.machines.conftest import NAME, Operator, Traces
 
 
 def test_destroy_leaves_nothing_behind(cluster: Operator) -> None:
     traces = Traces.of(cluster.home, NAME)
-    assert all(traces.found().values()), "what is looked for can be seen"
+    assert all(traces.found().values()), "every kind of trace is detectable"
 
     done = cluster.provision("destroy", NAME)
 
@@ -16,14 +16,14 @@ def test_destroy_leaves_nothing_behind(cluster: Operator) -> None:
     assert {path.name for path in left.iterdir()} <= {"snapshots", "pki", "highest-revision"}
 
 
-def test_destroying_again_says_that_there_is_nothing(cluster: Operator) -> None:
+def test_second_destroy_reports_that_the_cluster_does_not_exist(cluster: Operator) -> None:
     done = cluster.provision("destroy", NAME)
 
     assert done.code == 2
     assert f"there is no cluster {NAME}" in done.err
 
 
-def test_snapshots_go_when_that_is_said(cluster: Operator) -> None:
+def test_purge_deletes_the_snapshots(cluster: Operator) -> None:
     done = cluster.provision("destroy", NAME, "--purge")
 
     assert done.code == 0, done.err

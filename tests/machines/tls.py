@@ -1,4 +1,4 @@
-"""Certificates of an authority that only the test trusts."""
+"""Certificates from a CA that only the test trusts."""
 
 import datetime as dt
 import pathlib
@@ -8,7 +8,7 @@ from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 
 
 def certificate_for(folder: pathlib.Path, *names: str) -> tuple[str, ...]:
-    """What `kubectl create secret tls` is told; `ca.crt` beside them is who signed it."""
+    """Return the arguments for `kubectl create secret tls`. The CA certificate is `ca.crt` in the same directory."""
     now = dt.datetime.now(dt.UTC)
     authority = make_authority("shop", now=now)
     content = CertificateContent(common_name=names[0], dns_names=names, usages=(Usage.SERVER,))

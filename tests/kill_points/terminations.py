@@ -1,12 +1,12 @@
 """
-How a run of `provision` is ended before its time.
+Ways to terminate a `provision` run early.
 
-    kill        kill -9 of the process itself; what it has started is left to what it made of that
-    kill all    of it and everything that it has started, but for the machines
+    kill        SIGKILL to the process only; its children are left running
+    kill all    SIGKILL to the process and all its descendants, except the machines
     interrupt   Ctrl-C
 
-Each strikes at an edge (a place that `execution.failpoints` reaches, by its name or as the Nth; the process has stopped
-itself there) or some time after the beginning, so that it also strikes inside of Ansible, of streams and of waits.
+Each happens at a failpoint (an "edge", selected by name or number, where the process pauses itself) or after a delay,
+so that it also hits Ansible, streams and waits.
 """
 
 import contextlib
@@ -21,16 +21,16 @@ from pathlib import Path
 from typing import Literal
 
 Kind = Literal["kill", "kill all", "interrupt"]
-PATIENCE = 1200.0  # seconds; a run that takes longer hangs
+RUN_TIMEOUT = 1200.0  # seconds; a longer run counts as hung
 
 
 @dataclass(frozen=True, slots=True)
-class Blow:
-    """One end. Either `edge` is set, or `after` seconds."""
+class Termination:
+    """One termination, either at the failpoint `edge` or `after` a number of seconds."""
 
     kind: Kind
     edge: str = ""
-    """As the failpoints name it: `#N`, or the place's own name."""
+    """The failpoint's name, or `#N`."""
     after: float = 0.0
 
     def __str__(self) -> str:
@@ -38,47 +38,47 @@ class Blow:
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
-    """What became of a run. `code` is negative after a signal."""
+class RunResult:
+    """The result of a run. `code` is negative if a signal ended it."""
 
     code: int
     out: str
     err: str
     seconds: float
     struck: bool
-    """Whether the blow came before the end."""
+    """Whether the run was terminated before it finished."""
 
 
-def blows(rng: random.Random, edges: int, seconds: float) -> Iterator[Blow]:
-    """Endless. `edges` and `seconds` are those of an undisturbed run."""
+def random_terminations(rng: random.Random, edges: int, seconds: float) -> Iterator[Termination]:
+    """Yield random terminations forever. `edges` and `seconds` come from an uninterrupted run."""
     while True:
         kind: Kind = rng.choices(("kill", "kill all", "interrupt"), (5, 3, 2))[0]
         if edges and rng.random() < 0.6:
-            yield Blow(kind, edge=f"#{rng.randint(1, edges)}")
+            yield Termination(kind, edge=f"#{rng.randint(1, edges)}")
         else:
-            yield Blow(kind, after=rng.uniform(0.3, max(0.5, seconds)))
+            yield Termination(kind, after=rng.uniform(0.3, max(0.5, seconds)))
 
 
-def one_by_one(rng: random.Random, names: Sequence[str]) -> Iterator[Blow]:
+def one_by_one(rng: random.Random, names: Sequence[str]) -> Iterator[Termination]:
     """
-    The edges of a verb in order, every run is ended one edge later than the one before.
+    Yield a termination for each failpoint of a command, in order.
 
-    What is done is not done again, so a run may come to its end before the last edge: some lives begin further on.
+    Completed actions are skipped, so a run may finish before the last failpoint. Some rounds therefore start later.
     """
     edges = list(dict.fromkeys(names))
     for name in edges[len(edges) * rng.randrange(3) // 3 :]:
-        yield Blow(rng.choice(("kill", "kill all", "interrupt")), edge=name)
+        yield Termination(rng.choice(("kill", "kill all", "interrupt")), edge=name)
 
 
-def run_until(argv: Sequence[str], env: Mapping[str, str], blow: Blow | None, folder: Path) -> Ended:
-    """Run to its end, or to the blow. Output goes through files: what was started may hold them open."""
+def run_until(argv: Sequence[str], env: Mapping[str, str], blow: Termination | None, folder: Path) -> RunResult:
+    """Run a command until it exits or is terminated. Output goes to files, because children may keep pipes open."""
     own = {**os.environ, **env}
     if blow and blow.edge:
         own["PROVISION_FAILPOINT"] = f"{blow.edge}=pause"
     out, err = folder / "stdout", folder / "stderr"
     began = time.monotonic()
     with out.open("w") as stdout, err.open("w") as stderr:
-        # Whoever is started in the background ignores Ctrl-C, and so would this.
+        # Background processes ignore Ctrl-C, and the child would inherit that.
         heeding = ["env", "--default-signal=INT", *argv]
         process = subprocess.Popen(heeding, env=own, stdout=stdout, stderr=stderr, start_new_session=True)
     struck = False
@@ -87,11 +87,11 @@ def run_until(argv: Sequence[str], env: Mapping[str, str], blow: Blow | None, fo
         if blow and not struck and (_is_stopped(process.pid) if blow.edge else now >= blow.after):
             struck = True
             _strike(process.pid, blow.kind)
-        if now > PATIENCE:
+        if now > RUN_TIMEOUT:
             _strike(process.pid, "kill all")
-            raise AssertionError(f"{' '.join(argv)} takes more than {PATIENCE:g} s: {err.read_text()[-2000:]}")
+            raise AssertionError(f"{' '.join(argv)} takes more than {RUN_TIMEOUT:g} s: {err.read_text()[-2000:]}")
         time.sleep(0.02)
-    return Ended(process.returncode, out.read_text(), err.read_text(), time.monotonic() - began, struck)
+    return RunResult(process.returncode, out.read_text(), err.read_text(), time.monotonic() - began, struck)
 
 
 def _strike(process: int, kind: Kind) -> None:
@@ -106,7 +106,7 @@ def _strike(process: int, kind: Kind) -> None:
 
 
 def _stat(process: int) -> tuple[str, int]:
-    """State and parent; empty when it has ended."""
+    """Return a process's state and parent PID. The state is empty if it has exited."""
     try:
         rest = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()
     except OSError:
@@ -119,7 +119,7 @@ def _is_stopped(process: int) -> bool:
 
 
 def _descendants(process: int) -> list[int]:
-    """Machines are none: they were forked away."""
+    """Return a process's descendants. Machines are daemonized and not included."""
     parents = {int(entry.name): _stat(int(entry.name))[1] for entry in Path("/proc").iterdir() if entry.name.isdigit()}
     found, looking = [], [process]
     while looking:

@@ -1,4 +1,4 @@
-"""What a Prometheus has seen that was there while others tried the cluster, on the boards that Grafana is given."""
+"""The Grafana dashboards show the data that Prometheus collected during the earlier tests."""
 
 import re
 import time
@@ -8,8 +8,8 @@ from tests.machines.conftest import NAME, Operator
 from tests.machines.prometheus import seen, wait_for_all_pages
 
 
-def test_own_boards_show_what_was_tried_here(cluster: Operator, equipped: None, autoscaled: str) -> None:
-    """Panel by panel. The ingress is gone by now: its series are held by tests/integration/ingress/test_haproxy.py."""
+def test_every_dashboard_panel_has_data(cluster: Operator, equipped: None, autoscaled: str) -> None:
+    """Ingress is disabled by now; tests/integration/ingress/test_haproxy.py covers its series."""
     wait_for_all_pages(cluster)
     asked = [
         (f"{name}: {panel['title']}", re.sub(r"\$(cluster|namespace|node)\b", ".+", target["expr"]))
@@ -24,13 +24,13 @@ def test_own_boards_show_what_was_tried_here(cluster: Operator, equipped: None, 
         full = {panel for (panel, _), series in zip(asked, found, strict=True) if series}
         return sorted({panel for panel, _ in asked} - full)
 
-    deadline = time.monotonic() + 180  # alone, rates need a second look at every page
+    deadline = time.monotonic() + 180  # when run alone, rates need a second scrape of every target
     while empty() and time.monotonic() < deadline:
         time.sleep(5)
     assert empty() == []
 
 
-def test_monitoring_is_switched_off(cluster: Operator, equipped: None, autoscaled: str) -> None:
+def test_monitoring_can_be_disabled(cluster: Operator, equipped: None, autoscaled: str) -> None:
     cluster.kubectl("delete", "namespace", autoscaled, "--wait=false")
     done = cluster.provision("cluster", NAME, "--no-monitoring")
     assert done.code == 0, done.err + done.out

@@ -1,8 +1,4 @@
-"""
-Hosts that are reached the long way: through a bastion, as a user who becomes root by sudo and a password.
-
-The bastion is one of the hosts; it is passed through like any other.
-"""
+"""Hosts reached through a bastion, as a user who needs a password for sudo. The bastion is one of the hosts."""
 
 import contextlib
 import os
@@ -34,7 +30,9 @@ class Password:
 
 @contextlib.contextmanager
 def password_in(folder: pathlib.Path) -> Iterator[Password]:
-    """One that nobody else has, in a file that the operator's environment names for the length of the block."""
+    """
+    Generate a password and export the path of its file to the operator's environment for the duration of the block.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     password = Password(f"open-{secrets.token_hex(12)}", folder / "sudo-password")
     password.file.touch(mode=0o600)
@@ -47,13 +45,13 @@ def password_in(folder: pathlib.Path) -> Iterator[Password]:
 
 
 def unpack_sudo(folder: pathlib.Path) -> pathlib.Path:
-    """Debian's, which machines are made without: the folder's `usr` and `etc` belong on a host."""
+    """Unpack Debian's sudo, which machines lack. The `usr` and `etc` directories are to be copied to a host."""
     unpack_packages({"bookworm": ("sudo",)}, folder / "apt", folder / "sudo")
     return folder / "sudo"
 
 
-def let_in(ssh: list[str], sudo: pathlib.Path, password: Password) -> None:
-    """Make the user on a host. `ssh` is the command that runs another one there as root."""
+def create_sudo_user(ssh: list[str], sudo: pathlib.Path, password: Password) -> None:
+    """Create the user on a host. `ssh` is the command prefix that runs commands there as root."""
     packed = subprocess.run(["tar", "-C", str(sudo), "-c", "usr", "etc"], capture_output=True, check=True)
     unpack = ["tar", "-C", "/", "--keep-directory-symlink", "--no-overwrite-dir", "-x"]
     subprocess.run([*ssh, *unpack], input=packed.stdout, capture_output=True, check=True)
