@@ -1,7 +1,7 @@
 """
-Many connections in one WebSocket, which the member holds open: the same code at both ends.
+Multiplexes connections over one WebSocket that the member keeps open. Both ends use this code.
 
-Used by   federation.apiserver.tunnels, which dials, and federation.agent.tunnel_client, which accepts.
+federation.apiserver.tunnels dials, and federation.agent.tunnel_client accepts.
 """
 
 import asyncio

@@ -2,7 +2,7 @@
 Serves /prometheus/api/v1/… by querying every member's Prometheus on demand.
 
 Requests are authorized by path and verb like any other non-resource URL. Members are queried with the federation's
-credentials. Decision record: federation/decisions/0011-members-keep-their-samples.md
+credentials. Decision record: federation/decisions/0011-query-member-prometheus-on-demand.md
 """
 
 import asyncio

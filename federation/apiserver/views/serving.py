@@ -2,7 +2,7 @@
 Serves Pods, Nodes, Events, Endpoints and EndpointSlices at the federation API as live views of the members.
 
 The federation's RBAC controls access. Members are queried with the federation's own credentials.
-Decision record: federation/decisions/0002-views-of-members.md
+Decision record: federation/decisions/0002-live-views-of-member-resources.md
 """
 
 import asyncio

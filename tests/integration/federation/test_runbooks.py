@@ -105,14 +105,12 @@ def deployment(name: str, replicas: int) -> str:
     return json.dumps({**head, "spec": spec})
 
 
-async def test_a_federation_from_its_first_day_to_the_leaving_of_a_member(
-    operator: Endpoint, tmp_path: pathlib.Path
-) -> None:
+async def test_federation_lifecycle_from_init_to_member_removal(operator: Endpoint, tmp_path: pathlib.Path) -> None:
     with member(tmp_path / "east") as east, member(tmp_path / "west") as west, member(tmp_path / "north") as north:
         logins = {"FIRST_KUBECONFIG": str(east.endpoint.kubeconfig), "SECOND_KUBECONFIG": str(west.endpoint.kubeconfig)}
         first = {"ZONE": "fed.example.com", "FIRST": "east", "SECOND": "west", **logins}
         await carried_out("federation_begins", **first)
-        with pytest.raises(InventoryError, match="is there already"):
+        with pytest.raises(InventoryError, match="already exists"):
             await carried_out("federation_begins", **first)
 
         # The examples are taken as they are; what they begin with runs in both.
@@ -126,8 +124,8 @@ async def test_a_federation_from_its_first_day_to_the_leaving_of_a_member(
         rows = [row.split() for row in run("get", "deploy", "-n", "shop").splitlines()]
         assert rows[0] == ["NAME", "CLUSTER", "READY", "UP-TO-DATE", "AVAILABLE", "AGE", "FEDERATED"]
         assert [row[:3] for row in rows[1:]] == [["web", "east", "2/2"], ["web", "west", "2/2"]]
-        assert "no cluster that answers has" in run("get", "deploy", "nothing", code=2)
-        assert "there is no kind" in run("get", "lamps", code=2)
+        assert "no reachable cluster has" in run("get", "deploy", "nothing", code=2)
+        assert "unknown kind" in run("get", "lamps", code=2)
 
         # A third cluster, which has an object of the same name.
         north.endpoint.did("create", "configmap", "federation-begins", "--from-literal=said=other")
@@ -156,7 +154,7 @@ async def test_a_federation_from_its_first_day_to_the_leaving_of_a_member(
         found = {one["metadata"]["labels"]["federation.hanse.io/cluster"] for one in part["items"]}
         assert "west" in found
         assert "east" not in found
-        assert "cluster east is left out: it does not answer in time" in part["warnings"]
+        assert "cluster east is omitted: it did not respond in time" in part["warnings"]
         await carried_out("federation_region_lost", CLUSTER="east")
         others = ("get", "placement", "deployment.apps-web", "-n", "shop", "-o", "jsonpath={.spec.clusters[*].name}")
         wait_for_output(operator, "north west", *others)
