@@ -51,7 +51,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="make bench")
     parser.add_argument("suites", nargs="*", default=list(SUITES), help=f"of {', '.join(SUITES)}")
     parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench.json"))
-    parser.add_argument("--full", action="store_true", help="long forms, where a suite has one")
+    parser.add_argument("--full", action="store_true", help="run the long form of suites that have one")
     given = parser.parse_args()
     figures = Figures(sys.stdout, full=given.full)
     for suite in given.suites:

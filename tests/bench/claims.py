@@ -89,5 +89,5 @@ def _wait(condition: Callable[[], bool]) -> None:
     deadline = time.monotonic() + 300
     while not condition():
         if time.monotonic() > deadline:
-            raise SystemExit("claims are not bound, or their Pods do not run")
+            raise SystemExit("timed out waiting for claims to bind and Pods to run")
         time.sleep(0.005)

@@ -132,7 +132,7 @@ def etcd(identity: Path | None = None) -> Iterator[str]:
     """
     program = shutil.which("etcd", path=os.environ.get("HANSE_ETCD_BIN", "") or "/opt/hanse/current/bin")
     if program is None:
-        raise SystemExit("no etcd; name the folder that holds it in HANSE_ETCD_BIN (`make integration` unpacks one)")
+        raise SystemExit("etcd not found; set HANSE_ETCD_BIN to its directory (`make integration` unpacks one)")
     url = f"{'http' if identity is None else 'https'}://127.0.0.1:{free_port()}"
     peer, metrics = f"http://127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
     with TemporaryDirectory(prefix="hanse-bench-", dir=_MEMORY_DISK) as directory:

@@ -66,10 +66,10 @@ def _serve(told: Connection) -> None:
 
 def _queries(figures: Figures) -> None:
     context = multiprocessing.get_context("spawn")
-    ours, theirs = context.Pipe()
-    server = context.Process(target=_serve, args=(theirs,))
+    parent, child = context.Pipe()
+    server = context.Process(target=_serve, args=(child,))
     server.start()
-    port = ours.recv()
+    port = parent.recv()
     names = [encode_name(f"s{index}.shop.fed.svc.{ZONE}") for index in range(NAMES)]
     packets = [build_query(index & 0xFFFF, name, Type.A) for index, name in enumerate(names)]
     with socket.socket(type=socket.SOCK_DGRAM) as client:
@@ -83,8 +83,8 @@ def _queries(figures: Figures) -> None:
         figures.add("federation_dns_answers_per_cpu_second", QUERIES / max(used, 0.01), "1/s")
         figures.add("federation_dns_answers_per_second", QUERIES / (time.perf_counter() - started), "1/s")
         figures.add("federation_dns_answer_p99", sorted(took)[int(len(took) * 0.99)] * 1000, "ms")
-        figures.add("federation_dns_change_visible_p99", _visible(client, ours, names[0]), "ms")
-    ours.send(None)
+        figures.add("federation_dns_change_visible_p99", _visible(client, parent, names[0]), "ms")
+    parent.send(None)
     server.join()
 
 

@@ -28,7 +28,7 @@ options {{ directory "{where}"; listen-on port {port} {{ 127.0.0.1; }}; listen-o
   pid-file "{where}/pid"; session-keyfile "{where}/session.key"; recursion yes; dnssec-validation no; notify no;
   empty-zones-enable no; }};
 controls {{ }};
-zone "example.com" {{ type forward; forward only; forwarders {{ 127.0.0.1 port {ours}; }}; }};
+zone "example.com" {{ type forward; forward only; forwarders {{ 127.0.0.1 port {upstream_port}; }}; }};
 """
 
 
@@ -198,10 +198,10 @@ async def _changes(names: Names) -> int:
 
 
 @asynccontextmanager
-async def _cache(where: Path, ours: int) -> AsyncIterator[int]:
+async def _cache(where: Path, upstream_port: int) -> AsyncIterator[int]:
     """Run a BIND that forwards to the federation's name server and caches responses."""
     port = free_port()
-    (where / "conf").write_text(CACHE.format(where=where, port=port, ours=ours))
+    (where / "conf").write_text(CACHE.format(where=where, port=port, upstream_port=upstream_port))
     with (where / "log").open("wb") as log:
         process = await asyncio.create_subprocess_exec(
             "/usr/sbin/named", "-g", "-n", "1", "-c", str(where / "conf"), stdout=log, stderr=log

@@ -85,7 +85,7 @@ async def kubectl_loop(members: Iterable[FakeMember], objects: list[Object]) -> 
         )
         await process.communicate(text)
         if process.returncode:
-            raise RuntimeError(f"kubectl apply to {member.name} ended with {process.returncode}")
+            raise RuntimeError(f"kubectl apply to {member.name} exited with {process.returncode}")
     return time.perf_counter() - began
 
 

@@ -77,5 +77,5 @@ def run(argv: list[str], home: pathlib.Path) -> Cost:
         process.returncode = os.waitstatus_to_exitcode(status)
         if process.returncode:
             said.seek(0)
-            raise SystemExit(f"{' '.join(argv)} ended with {process.returncode}: {said.read()[-2000:]}")
+            raise SystemExit(f"{' '.join(argv)} exited with {process.returncode}: {said.read()[-2000:]}")
     return Cost(time.monotonic() - began, used.ru_utime + used.ru_stime, used.ru_maxrss / 1024)

@@ -74,7 +74,7 @@ def requests(
         cpu = process_cpu_seconds(pid) - before
     counted = re.search(r"(\d+) requests in ([\d.]+)(m?s)", told)
     if counted is None:
-        raise SystemExit(f"wrk said something unexpected:\n{told}")
+        raise SystemExit(f"unexpected wrk output:\n{told}")
     took = float(counted[2]) / (1000 if counted[3] == "ms" else 1)
     refused = sum(map(int, re.findall(r"Non-2xx or 3xx responses: (\d+)", told)))
     broken = re.search(r"Socket errors: connect (\d+), read (\d+), write (\d+), timeout (\d+)", told)

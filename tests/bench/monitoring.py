@@ -76,11 +76,11 @@ async def _dashboard_has_data(api: ApiClient) -> bool:
 async def _prometheus(figures: Figures, api: ApiClient, minutes: int) -> None:
     """Measure Prometheus while the first dashboard is refreshed continuously."""
     addresses = [node["status"]["addresses"][0]["address"] for node in (await api.list(resources.NODES))["items"]]
-    ours = {f"--web.listen-address={address}" for address in addresses}
+    listen_flags = {f"--web.listen-address={address}" for address in addresses}
     [pid] = [
         one.pid
         for one in psutil.process_iter(["name", "cmdline"])
-        if one.info["name"] == "prometheus" and ours & {word.rpartition(":")[0] for word in one.info["cmdline"]}
+        if one.info["name"] == "prometheus" and listen_flags & {word.rpartition(":")[0] for word in one.info["cmdline"]}
     ]
     used, began, most = process_cpu_seconds(pid), time.monotonic(), 0.0
     for look in range(round(60 * minutes / SAMPLE_INTERVAL)):

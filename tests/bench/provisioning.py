@@ -161,7 +161,7 @@ def _events(*args: str) -> Iterator[dict[str, Any]]:
         for line in running.stdout:
             yield json.loads(line)
     if running.returncode != 0:
-        raise SystemExit(f"{' '.join(argv)} ended with {running.returncode}")
+        raise SystemExit(f"{' '.join(argv)} exited with {running.returncode}")
 
 
 def _kubectl(*args: str) -> None:

@@ -132,5 +132,5 @@ def _wait_for_all(server: Server) -> None:
         while get(path)["items"]:
             if time.monotonic() > deadline:
                 log = Path(server.directory, "scheduler.log").read_text(errors="replace")
-                raise SystemExit(f"Pods are not bound; the scheduler said:\n{log[-2000:]}")
+                raise SystemExit(f"Pods were not bound; scheduler log:\n{log[-2000:]}")
             time.sleep(0.1)

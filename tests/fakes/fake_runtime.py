@@ -161,13 +161,13 @@ class FakeRuntime:
     async def exec_url(
         self, container_id: str, command: Sequence[str], *, stdin: bool, stdout: bool, stderr: bool, tty: bool
     ) -> str:
-        raise RuntimeFault("the fake runtime streams nothing", "UNIMPLEMENTED")
+        raise RuntimeFault("the fake runtime does not support streaming", "UNIMPLEMENTED")
 
     async def attach_url(self, container_id: str, *, stdin: bool, stdout: bool, stderr: bool, tty: bool) -> str:
-        raise RuntimeFault("the fake runtime streams nothing", "UNIMPLEMENTED")
+        raise RuntimeFault("the fake runtime does not support streaming", "UNIMPLEMENTED")
 
     async def port_forward_url(self, sandbox_id: str, ports: Sequence[int]) -> str:
-        raise RuntimeFault("the fake runtime streams nothing", "UNIMPLEMENTED")
+        raise RuntimeFault("the fake runtime does not support streaming", "UNIMPLEMENTED")
 
     async def usage(self) -> Sequence[ContainerUsage]:
         return []

@@ -22,10 +22,10 @@ class Request:
 def find(traffic: Traffic, request: Request) -> Route | None:
     """Return the route for a request, or None for a 404."""
     host = request.host.lower().partition(":")[0]
-    ours = [each for each in traffic.listeners if each.port == request.port and each.host.matches(host)]
-    if not ours:
+    matching = [each for each in traffic.listeners if each.port == request.port and each.host.matches(host)]
+    if not matching:
         return None
-    table = min(ours, key=lambda each: each.host.precedence).table
+    table = min(matching, key=lambda each: each.host.precedence).table
     hosts = {route.host for route in traffic.routes if route.table == table and route.host.matches(host)}
     if hosts:
         closest = min(hosts, key=lambda each: each.precedence)

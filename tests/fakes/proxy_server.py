@@ -73,7 +73,7 @@ class ProxyServer:
         await reader.readexactly((await reader.readexactly(1))[0])
         writer.write(b"\x05\x00")
         _, _, _, kind = await reader.readexactly(4)
-        assert kind == 3, "the name is for the proxy to look up"
+        assert kind == 3, "the client must let the proxy resolve the name"
         host = (await reader.readexactly((await reader.readexactly(1))[0])).decode()
         self.asked.append(f"{host}:{int.from_bytes(await reader.readexactly(2))}")
         writer.write(b"\x05\x00\x00\x01" + bytes(6))

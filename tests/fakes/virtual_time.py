@@ -25,7 +25,7 @@ class _Leaping(selectors.SelectSelector):
     def select(self, timeout: float | None = None) -> Any:
         ready = super().select(0)
         if not ready and timeout is None:
-            raise RuntimeError("everybody waits for something that nobody will do")
+            raise RuntimeError("deadlock: all tasks are waiting and no timer is scheduled")
         if not ready and timeout > 0:
             self.now += timeout
         return ready

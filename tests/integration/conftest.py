@@ -56,7 +56,7 @@ def dialled(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     def heed(host: Any, port: Any) -> None:
         found.add(f"{host}:{port}")
         if host not in ("127.0.0.1", "localhost"):
-            raise OSError(f"{host} is somebody else's")
+            raise OSError(f"{host} is not a loopback address")
 
     def asking(host: Any, port: Any, *more: Any, **named: Any) -> Any:
         heed(host, port)
@@ -82,7 +82,7 @@ def release_program(name: str) -> str:
     directories = [os.environ.get("HANSE_ETCD_BIN", ""), "/opt/hanse/current/bin"]
     found = shutil.which(name) or shutil.which(name, path=os.pathsep.join(d for d in directories if d))
     if found is None:
-        pytest.skip(f"{name} is not installed; put it on PATH or name its folder in HANSE_ETCD_BIN")
+        pytest.skip(f"{name} is not installed; put it on PATH or set HANSE_ETCD_BIN to its directory")
     return found
 
 
@@ -116,7 +116,7 @@ def _wait_healthy(url: str, process: "subprocess.Popen[bytes]") -> None:
     deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         if process.poll() is not None:
-            pytest.fail(f"etcd ended with {process.returncode} before it was healthy")
+            pytest.fail(f"etcd exited with {process.returncode} before it was healthy")
         try:
             with urllib.request.urlopen(url, timeout=1) as answer:
                 if json.load(answer).get("health") == "true":

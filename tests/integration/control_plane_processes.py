@@ -140,7 +140,7 @@ def wait_ready(home: pathlib.Path, port: int, apiserver: "subprocess.Popen[bytes
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
         if apiserver.poll() is not None:
-            pytest.fail(f"the apiserver ended with {apiserver.returncode}: {log()}")
+            pytest.fail(f"the apiserver exited with {apiserver.returncode}: {log()}")
         with contextlib.suppress(OSError, ssl.SSLError):
             context = ssl.create_default_context(cafile=home / "certs" / "apiserver.crt")
             url = f"https://127.0.0.1:{port}/readyz"

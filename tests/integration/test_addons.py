@@ -86,7 +86,7 @@ async def _story(world: World) -> None:
         return bool(await world.data(name) == (None if value is None else {"a": value}))
 
     await until(lambda: reads("made", "one"), "both are made", timeout=60)
-    await until(world.events, "the broken file is told", timeout=60)
+    await until(world.events, "the invalid file is reported", timeout=60)
     assert "broken.yaml: yaml: line" in (await world.events())[0]["message"]
 
     # Manual changes are reverted, except on EnsureExists objects.

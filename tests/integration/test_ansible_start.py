@@ -16,7 +16,7 @@ from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
 
 HERE: dict[str, Any] = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable}
-PATIENCE = 25.0
+PROCESS_TIMEOUT = 25.0
 
 # A script that starts Ansible, prints its directory, and sleeps forever.
 OPERATOR = """
@@ -50,14 +50,14 @@ async def wait_started(folder: Path, program: str = "") -> None:
         found = processes(folder)
         return "" if any(program in told for told in found.values()) else f"only {found}"
 
-    assert not await still_pending(hindrance, PATIENCE, again=0.05)
+    assert not await still_pending(hindrance, PROCESS_TIMEOUT, again=0.05)
 
 
 async def wait_ended(folder: Path) -> None:
     async def left() -> str:
         return str(processes(folder) or "")
 
-    assert not await still_pending(left, PATIENCE)
+    assert not await still_pending(left, PROCESS_TIMEOUT)
 
 
 async def run_late(ansible: Ansible, *hosts: str) -> dict[str, HostResult]:

@@ -122,9 +122,9 @@ async def add_node(client: ApiClient, name: str) -> None:
         resources.NODES,
         {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}},
     )
-    room = {"cpu": "4", "memory": "8Gi", "pods": "110"}
+    amounts = {"cpu": "4", "memory": "8Gi", "pods": "110"}
     ready = {"type": "Ready", "status": "True", "reason": "KubeletReady"}
-    status = {"capacity": room, "allocatable": room, "conditions": [ready]}
+    status = {"capacity": amounts, "allocatable": amounts, "conditions": [ready]}
     await client.patch(resources.NODES, name, {"status": status}, subresource="status")
 
 

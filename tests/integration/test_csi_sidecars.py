@@ -179,7 +179,7 @@ def is_deleted(plane: ControlPlane) -> None:
     path = f"{attachments}/{attachment['metadata']['name']}"
     eventually(lambda: "deletionTimestamp" in call(plane, path)["metadata"], "the volume is to be detached")
     patch(plane, path, {"metadata": {"finalizers": None}}, MERGE)
-    eventually(lambda: volume_of(plane)["status"]["phase"] == "Released", "the volume is nobody's")
+    eventually(lambda: volume_of(plane)["status"]["phase"] == "Released", "the volume is released")
 
     assert send(plane, "DELETE", f"{VOLUMES}/{name}", {"apiVersion": "v1", "kind": "DeleteOptions"}, PROTOBUF)[0] == 200
     eventually(

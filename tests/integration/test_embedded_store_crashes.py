@@ -125,7 +125,7 @@ def fill_up(file: Path) -> None:
 @pytest.mark.needs_root
 async def test_deletes_free_space_on_a_full_disk(small_disk: Path) -> None:
     store = EmbeddedStore(Address(small_disk / "store.db"))
-    fill = small_disk / "of-somebody-else"
+    fill = small_disk / "other-data"
     taken: list[bytes] = []
     refused: StoreError | None = None
     while refused is None:

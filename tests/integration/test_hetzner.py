@@ -133,7 +133,7 @@ def test_federation_hosts_expose_dns_publicly_and_other_ports_to_admins(
     assert sorted(ready.spec.name_servers) == sorted(addresses)
     [firewall] = project.of("firewalls").values()
     assert {rule["port"] for rule in firewall["rules"] if "0.0.0.0/0" in rule["source_ips"]} == {"53"}
-    assert not project.of("load_balancers"), "no firewall goes before them"
+    assert not project.of("load_balancers"), "no firewall may be deleted before the servers"
     assert sorted(ready.spec.api_urls) == sorted(f"https://{address}:6443" for address in addresses)
     assert asyncio.run(ensure_endpoints(home, ready, PlainProgress(sys.stderr))) is ready
 
@@ -155,7 +155,7 @@ def test_admin_cidrs_can_be_changed(project: Project, tmp_path: pathlib.Path) ->
         assert open_to() == {"22": networks, "6443": networks}
         changes = len(project.calls)
         asyncio.run(ensure_endpoints(home, describe_options(home, given()), PlainProgress(sys.stderr)))
-        assert len(project.calls) == changes, "who says nothing of them leaves them as they are"
+        assert len(project.calls) == changes, "omitting the option must keep the current values"
     assert described.record.cloud is not None
     with pytest.raises(InventoryError, match="not a valid IPv4 network"):
         describe_options(home, given("home"))

@@ -49,7 +49,7 @@ def test_status_shows_the_command_that_completes_a_killed_run(site: StubbedSite,
         assert site.run(typed, f"#{point}=kill").code == -9, where
         told = site.unfinished()
         if not told:
-            assert set(site.did()) <= {"snapshot"}, f"{where}: something was done, and nobody says so"
+            assert set(site.did()) <= {"snapshot"}, f"{where}: status does not report the unfinished work"
             told = [{"command": typed}]
         for one in told:
             ended = site.run(one["command"])

@@ -109,7 +109,7 @@ async def test_prometheus_scrapes_the_api_server_and_is_proxied_by_it(etcd_url: 
             body = b"query=up"
             posted = await api.call("POST", "/prometheus/api/v1/query", body, "application/x-www-form-urlencoded")
             assert posted[1]["data"]["result"]
-            others = {"Impersonate-User": "somebody"}
+            others = {"Impersonate-User": "other-user"}
             assert (await api.call("GET", "/prometheus/api/v1/query?query=up", **others))[0] == 403
             assert (await api.call("GET", "/metrics/nodes")) == (200, [])
             await only_apiservers_can_connect(tmp_path, own)

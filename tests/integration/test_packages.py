@@ -51,7 +51,7 @@ def folder(tmp_path: pathlib.Path) -> pathlib.Path:
     """Return a user project whose packages have the same names as Hanse's."""
     for name in ("cluster", "inventory"):
         (tmp_path / name).mkdir()
-        (tmp_path / name / "__init__.py").write_text("raise RuntimeError('this is somebody else')")
+        (tmp_path / name / "__init__.py").write_text("raise RuntimeError('imported the user package')")
     return tmp_path
 
 

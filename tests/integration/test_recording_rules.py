@@ -82,8 +82,8 @@ def test_dashboard_queries_are_valid_promql(promtool: str, tmp_path: pathlib.Pat
         for target in panel["targets"]
     ]
     rules = [{"record": f"asked:{number}", "expr": query} for number, query in enumerate(asked)]
-    file = tmp_path / "boards.yml"
-    file.write_text(yaml.safe_dump({"groups": [{"name": "boards", "rules": rules}]}))
+    file = tmp_path / "dashboards.yml"
+    file.write_text(yaml.safe_dump({"groups": [{"name": "dashboards", "rules": rules}]}))
     done = subprocess.run([promtool, "check", "rules", str(file)], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 

@@ -51,16 +51,16 @@ def node_of(plane: ControlPlane, name: str) -> str:
 
 def test_higher_priority_pod_preempts_for_a_device_and_others_wait_for_claims() -> None:
     with cluster() as plane:
-        room = {GPU: "1"}
-        patch(plane, "node node-1 --subresource=status", {"status": {"capacity": room, "allocatable": room}})
+        one_gpu = {GPU: "1"}
+        patch(plane, "node node-1 --subresource=status", {"status": {"capacity": one_gpu, "allocatable": one_gpu}})
         important = {"metadata": {"name": "important"}, "value": 1000}
         call(plane, "/apis/scheduling.k8s.io/v1/priorityclasses", important)
         apart = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "elsewhere"}}}
         rules = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart]}}
-        call(plane, PODS, pod("lesser", limits=room, affinity=rules))
+        call(plane, PODS, pod("lesser", limits=one_gpu, affinity=rules))
         eventually(lambda: node_of(plane, "lesser") == "node-1", "the first pod has the device")
 
-        call(plane, PODS, pod("greater", limits=room, priorityClassName="important"))
+        call(plane, PODS, pod("greater", limits=one_gpu, priorityClassName="important"))
         eventually(lambda: node_of(plane, "greater") == "node-1", "the more important one has it")
         names = [one["metadata"]["name"] for one in call(plane, PODS)["items"]]
         assert names == ["greater"]

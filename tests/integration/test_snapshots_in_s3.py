@@ -149,7 +149,7 @@ async def test_host_snapshots_are_fetched_and_uploaded_once(bucket: S3Folder, tm
     done = await collect_snapshots(run, keep=4, bucket=bucket)
 
     assert [one.name for one in done.fetched] == [first, third]
-    assert "does not open" in done.wrong[damaged]
+    assert "cannot decrypt" in done.wrong[damaged]
     assert sorted(os.listdir(home.snapshots)) == [first, third, newest]
     assert list(done.stored) == [one.name for one in bucket.snapshots("c")] == [first, third, newest]
     again = await collect_snapshots(run, keep=4, bucket=bucket)

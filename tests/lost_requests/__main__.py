@@ -42,7 +42,7 @@ spec:
         image: "hanse.local/web:1"
         imagePullPolicy: Never
         readinessProbe: {httpGet: {path: /, port: 80}, periodSeconds: 1}
-        # As every Deployment that shall lose nothing: who is asked hears later than the Pod that it ends.
+        # Needed for lossless rollouts: proxies learn that a Pod is terminating later than the Pod does.
         lifecycle: {preStop: {exec: {command: [sleep, "3"]}}}
 ---
 apiVersion: policy/v1
@@ -66,7 +66,7 @@ def main() -> int:
     parser.add_argument("name")
     parser.add_argument("--home", type=Path, default=Path(os.environ.get("HANSE_HOME", "")))
     parser.add_argument(
-        "--verbs", default="", help="parts of titles, with commas; `;` is the end of one; all when empty"
+        "--verbs", default="", help="comma-separated title substrings (`;` matches a title's end); default: all"
     )
     given = parser.parse_args()
     site = Site(given.home, given.name)
@@ -85,7 +85,7 @@ def main() -> int:
             time.sleep(REST)
         cells = f"{done.seconds:.0f} | {len(client.service.lost)} | {len(client.api.lost)}"
         print(f"| `{verb.title}` | {cells} | {client.api.longest_gap():.1f} |", flush=True)
-        print(f"  {' '.join(arguments)} ended with {done.code}. Service: {client.service.summary()}. "
+        print(f"  {' '.join(arguments)} exited with {done.code}. Service: {client.service.summary()}. "
               f"API: {client.api.summary()}", file=sys.stderr, flush=True)  # fmt: skip
         if done.code:
             failed = True
@@ -99,7 +99,7 @@ def _targets(site: Site) -> tuple[Target, Target]:
     route = json.loads(subprocess.run(["ip", "-j", "route", "get", host], capture_output=True, check=True).stdout)
     device = route[0]["dev"]
     if not device.startswith(BRIDGE_PREFIX):
-        raise SystemExit(f"{host} is behind {device}, which is no bridge of local machines: nothing is asked")
+        raise SystemExit(f"{host} is behind {device}, which is not a local machine bridge; not sending requests")
     port = int(site.kubectl("get", "service", "asked", "-o", "jsonpath={.spec.ports[0].nodePort}"))
     page, path = http("GET", "/", host), "/api/v1/namespaces/default/configmaps/asked"
 

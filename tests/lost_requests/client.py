@@ -53,7 +53,7 @@ class Target:
     port: int
     request: Callable[[int], bytes]
     """Returns the bytes of the nth request."""
-    patience: float
+    timeout: float
     tls: Callable[[], ssl.SSLContext] | None = None
     """Called for each attempt, because keys and CAs can be rotated."""
 
@@ -106,7 +106,7 @@ async def _twice(target: Target, number: int, asked: Outcomes) -> None:
 async def _once(target: Target, number: int, address: str) -> str:
     """Send one request. Return the error, or "" for a 2xx response."""
     try:
-        async with asyncio.timeout(target.patience):
+        async with asyncio.timeout(target.timeout):
             plain = await _dial(target.device, address, target.port)
             tls = target.tls() if target.tls else None
             # From here on, the connection owns and closes the socket.

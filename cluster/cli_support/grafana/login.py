@@ -71,10 +71,10 @@ def _objects(namespace: str, labels: Mapping[str, str]) -> list[tuple[resources.
     ]
 
 
-def provisioning(name: str, api: str, authority: str, token: str, boards: Iterable[str]) -> dict[str, str]:
+def provisioning(name: str, api: str, authority: str, token: str, dashboards: Iterable[str]) -> dict[str, str]:
     """Return Grafana's provisioning files by relative path. The data source file contains the token."""
     return {
         f"datasources/hanse-{name}.yaml": yaml.safe_dump(render.source(name, api, authority, token), sort_keys=False),
         "dashboards/hanse.yaml": yaml.safe_dump(render.provider(), sort_keys=False),
-        **{f"dashboards/hanse/{one}.json": json.dumps(render.board(one), indent=1) + "\n" for one in boards},
+        **{f"dashboards/hanse/{one}.json": json.dumps(render.board(one), indent=1) + "\n" for one in dashboards},
     }

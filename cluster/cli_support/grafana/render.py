@@ -25,7 +25,7 @@ _NUMBER, _LINES = (4, 4), (12, 8)
 """Panel width (out of 24) and height."""
 
 
-def described(name: str) -> dict[str, Any]:
+def load_definition(name: str) -> dict[str, Any]:
     """Load a dashboard definition."""
     found: dict[str, Any] = yaml.safe_load(
         files("cluster.cli_support.grafana").joinpath("boards", f"{name}.yaml").read_text("utf-8")
@@ -35,7 +35,7 @@ def described(name: str) -> dict[str, Any]:
 
 def board(name: str) -> dict[str, Any]:
     """Return a dashboard's Grafana JSON model."""
-    about = described(name)
+    about = load_definition(name)
     asked = {"cluster": "label_values(up, cluster)", **about.get("variables", {})}
     source = {"name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus"}
     return {
@@ -56,7 +56,7 @@ def _variable(name: str, query: str) -> dict[str, Any]:
 
 
 def _panels(described: list[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
-    """Lay out panels from left to right, starting a new row when one is full or the height changes."""
+    """Arrange panels from left to right, starting a new row when one is full or the height changes."""
     x = y = height_before = 0
     for number, panel in enumerate(described, 1):
         is_number = panel.get("show") == "number"

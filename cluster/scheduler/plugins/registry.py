@@ -85,7 +85,7 @@ def read_plugins(reading: ConfigReader, given: Fields, path: str) -> Plugins:
     for first, then in (("preFilter", "filter"), ("preScore", "score")):
         for name in on[then]:
             if first in POINTS[name] and name not in on[first]:
-                text = f"must be enabled here because it is enabled at {then}"
+                text = f"is disabled here but enabled at {then}, which requires it"
                 reading.errors.append(invalid(f"{path}.{first}", name, text))
     return Plugins(
         filters=FILTERS & frozenset(on["filter"]),

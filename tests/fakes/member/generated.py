@@ -29,7 +29,7 @@ def _nodes(number: int, zones: tuple[str, ...], region: str) -> list[Stored]:
             "resourceVersion": "1",
             "creationTimestamp": "2026-01-01T00:00:00Z",
         }
-        room = {"cpu": "8", "memory": "32Gi", "pods": "110", "ephemeral-storage": "100Gi"}
+        amounts = {"cpu": "8", "memory": "32Gi", "pods": "110", "ephemeral-storage": "100Gi"}
         ready = {
             "type": "Ready",
             "status": "True",
@@ -42,8 +42,8 @@ def _nodes(number: int, zones: tuple[str, ...], region: str) -> list[Stored]:
             "metadata": metadata,
             "spec": {"podCIDR": f"10.{at // 250}.{at % 250}.0/24"},
             "status": {
-                "capacity": room,
-                "allocatable": room,
+                "capacity": amounts,
+                "allocatable": amounts,
                 "conditions": [ready],
                 "addresses": [{"type": "InternalIP", "address": f"10.1.{at // 250}.{at % 250 + 1}"}],
                 "nodeInfo": {"kubeletVersion": "v1.36.2", "operatingSystem": "linux", "architecture": "amd64"},

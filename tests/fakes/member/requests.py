@@ -253,7 +253,7 @@ class Api:
             )
         applied = orjson.loads(body) if body[:1] == b"{" else decode_yaml(body)[0]
         if not isinstance(applied, dict):
-            raise BadRequest("error decoding YAML: it is no object")
+            raise BadRequest("error decoding YAML: expected an object")
         force = query.get("force") == "true"
 
         def merge(live: Object | None) -> Object:

@@ -57,8 +57,8 @@ def test_deployment_produces_the_series_that_dashboards_use() -> None:
 
     text = virtual_time.run(play())
     names = {line.split()[2] for line in text.splitlines() if line.startswith("# TYPE")}
-    for board, needed in DASHBOARD_SERIES.items():
-        assert needed <= names, (board, needed - names)
+    for dashboard, needed in DASHBOARD_SERIES.items():
+        assert needed <= names, (dashboard, needed - names)
     assert 'kube_deployment_spec_replicas{deployment="web",namespace="default"} 2' in text
     assert text.count('resource="cpu",unit="core"} 0.25') == 2
     assert text.count('resource="memory",unit="byte"} 67108864') == 4  # a limit is a request, too

@@ -132,7 +132,7 @@ def _check_preemption(plain: Plain, state: ClusterState, cycle: Cycle, one: PodI
             fits = bool(lesser) and not plain.reasons(one, info, lesser)
             refused = cycle._class_of(one).refusal_of(info.name)
             assert not fits or refused is None or refused.final, (info.name, plan)
-        return "nobody to evict"
+        return "no victims"
     info, victims = state.ready[plan.node_name], frozenset(victim.uid for victim in plan.victims)
     assert all(victim.priority < one.priority for victim in plan.victims)
     assert plain.reasons(one, info, victims) == ()
@@ -146,7 +146,7 @@ def _apply_random_change(rng: random.Random, state: ClusterState, placed: list[P
     if placed and rng.random() < 0.1:
         leaving = placed[rng.randrange(len(placed))]
         metadata = {**leaving.pod["metadata"], "deletionTimestamp": "2026-01-01T00:00:00Z"}
-        spec = {**leaving.pod["spec"], "nodeName": state._place[leaving.uid]}
+        spec = {**leaving.pod["spec"], "nodeName": state._node_of_pod[leaving.uid]}
         state.set_pod(PodInfo.of({"metadata": metadata, "spec": spec}))
     if step % 9 == 0:
         state.set_node(node(rng, rng.randrange(18)))

@@ -80,7 +80,7 @@ REFUSED = {
         'profiles[0].plugins.bind: Invalid value: "DefaultBinder": cannot be disabled'
     ),
     "profiles: [{plugins: {preFilter: {disabled: [{name: NodePorts}]}}}]": (
-        'profiles[0].plugins.preFilter: Invalid value: "NodePorts": must be enabled here because it is enabled at filter'
+        'profiles[0].plugins.preFilter: Invalid value: "NodePorts": is disabled here but enabled at filter'
     ),
     "profiles: [{schedulerName: a}, {schedulerName: a}]": 'profiles[1].schedulerName: Duplicate value: "a"',
     "profiles: [{schedulerName: a}, {}]": "profiles[1].schedulerName: Required value",

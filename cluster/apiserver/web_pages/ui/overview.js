@@ -14,7 +14,7 @@ const SHOWN = 8;
 const WARNINGS = 5;
 const CHANGES = 6;
 const DAY = 86_400_000;
-const JUDGED = ["pods", "nodes", ...WORKLOADS, "ingresses", "persistentvolumeclaims", "horizontalpodautoscalers"];
+const CHECKED_KINDS = ["pods", "nodes", ...WORKLOADS, "ingresses", "persistentvolumeclaims", "horizontalpodautoscalers"];
 
 export function overviewPage(app, root) {
   let all = false;
@@ -29,7 +29,7 @@ export function overviewPage(app, root) {
       update(root, el("h1", { class: "sentence" }, t("overview.choose")), el("p", { class: "lead" }, t(app.scope ? "overview.closed" : "overview.name", { namespace: app.scope })));
       return;
     }
-    const isKnown = JUDGED.map((one) => app.live.store(one)).every((one) => one.whole || one.state === "forbidden");
+    const isKnown = CHECKED_KINDS.map((one) => app.live.store(one)).every((one) => one.whole || one.state === "forbidden");
     const usage = app.live.measured();
     const ingresses = of("ingresses");
     const others = otherProblems({ claims: of("persistentvolumeclaims"), scalers: of("horizontalpodautoscalers"), ingresses, events: of("events"), stateOf: ingresses.length ? statesNow(app.live) : null });

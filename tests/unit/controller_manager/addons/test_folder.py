@@ -17,7 +17,7 @@ def write(folder: Path, **files: str) -> None:
 def test_invalid_file_does_not_affect_the_others(tmp_path: Path) -> None:
     write(tmp_path, a="a: [", b=CONFIG_MAP.format(name="b"), c=CONFIG_MAP.format(name="b"))
     (tmp_path / ".b.yaml.swp.yaml").write_text("half")
-    (tmp_path / "notes.txt").write_text("none of ours")
+    (tmp_path / "notes.txt").write_text("not a manifest")
     found = read_folder(tmp_path)
     assert [str(key) for key in found.addons] == ["ConfigMap default/b"]
     assert found.broken.keys() == {"a.yaml", "c.yaml"}

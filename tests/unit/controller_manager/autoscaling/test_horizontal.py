@@ -249,10 +249,10 @@ def test_target_scaled_to_zero_is_ignored_and_a_missing_target_is_reported() -> 
             await asyncio.sleep(20)
             text = "scaling is disabled since the replica count of the target is zero"
             assert conditions(client)["ScalingActive"] == ("False", "ScalingDisabled", text)
-        nobody = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "nobody"}
-        async with scaled(scaleTargetRef=nobody) as client:
+        absent = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "absent"}
+        async with scaled(scaleTargetRef=absent) as client:
             await asyncio.sleep(20)
-            text = 'deployments.apps "nobody" not found'
+            text = 'deployments.apps "absent" not found'
             unable = f"the HPA controller was unable to get the target's current scale: {text}"
             assert conditions(client) == {"AbleToScale": ("False", "FailedGetScale", unable)}
             assert events(client) == {("Warning", "FailedGetScale", text)}

@@ -41,14 +41,21 @@ def test_node_can_renew_each_of_its_four_certificates() -> None:
 @pytest.mark.parametrize(
     ("requester", "signer", "name", "groups", "names", "why"),
     [
-        (KUBELET, KUBELET_CLIENT, "system:node:n2", NODES, (), "it names 'system:node:n2'"),
-        (KUBELET, KUBELET_SERVING, "system:node:n2", NODES, ("n2", "192.0.2.22"), "it names 'system:node:n2'"),
+        (KUBELET, KUBELET_CLIENT, "system:node:n2", NODES, (), "the common name is 'system:node:n2'"),
+        (
+            KUBELET,
+            KUBELET_SERVING,
+            "system:node:n2",
+            NODES,
+            ("n2", "192.0.2.22"),
+            "the common name is 'system:node:n2'",
+        ),
         (KUBELET, KUBELET_SERVING, "system:node:n1", NODES, ("n1", "192.0.2.21", "192.0.2.100"), "its addresses are"),
         (KUBELET, KUBELET_SERVING, "system:node:n1", NODES, ("n1", "192.0.2.22"), "its addresses are"),
         (KUBELET, KUBELET_SERVING, "system:node:n1", NODES, ("n1", "kubernetes", "192.0.2.21"), "its names are"),
         (KUBELET, KUBELET_CLIENT, "system:node:n1", ("system:masters", *NODES), (), "its groups are system:masters"),
         (KUBELET, KUBELET_CLIENT, "system:node:n1", (), (), "its groups are none"),
-        (KUBELET, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n1",), (), "it names 'system:kube-proxy'"),
+        (KUBELET, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n1",), (), "the common name is 'system:kube-proxy'"),
         (
             KUBELET,
             CLIENT_SIGNER,

@@ -81,7 +81,7 @@ def test_services_of_other_controllers_are_ignored() -> None:
 @pytest.mark.parametrize(
     ("annotations", "spec", "said"),
     [
-        ({"proxy-protocol": "80"}, {}, "can only be"),
+        ({"proxy-protocol": "80"}, {}, r"must be \*, got '80'"),
         ({"healthcheck-interval": "soon"}, {}, "must be a number"),
         ({"target-group-attributes": "x"}, {}, "KEY=VALUE"),
         ({}, {"ports": [{"port": 53, "nodePort": 1, "protocol": "SCTP"}]}, "only TCP and UDP"),

@@ -138,7 +138,7 @@ def test_a_pod_that_lost_its_owner_is_readopted_and_one_that_lost_its_label_is_r
     assert adopted["metadata"]["ownerReferences"][0]["name"] == "work"
     assert adopted["metadata"]["finalizers"] == [FINALIZER]
     assert "ownerReferences" not in released["metadata"]
-    assert "finalizers" not in released["metadata"], "nobody would ever take it off"
+    assert "finalizers" not in released["metadata"], "nothing else would remove the finalizer"
     assert len(made) == 1
 
 
@@ -286,4 +286,6 @@ def test_backoff_doubles_per_failure_and_resets_on_success() -> None:
 
     assert (once.left(NOW), twice.left(NOW)) == (5.0, 18.0)
     assert twice.after([ended(59)], []).left(NOW) == 0.0
-    assert twice.after([ended(56)], [ended(55), ended(58)]).left(NOW) == 8.0, "what failed before it counts no more"
+    assert twice.after([ended(56)], [ended(55), ended(58)]).left(NOW) == 8.0, (
+        "failures before the success are not counted"
+    )

@@ -227,7 +227,7 @@ async def test_uncached_content_is_deleted_with_its_snapshot() -> None:
     spec = {"deletionPolicy": "Delete", "driver": "example.com", "source": {}, "volumeSnapshotRef": about}
     await api.create(kinds.CONTENTS, {"metadata": {"name": name}, "spec": spec})
     nothing = [Informer(client, kind) for kind in (CLAIMS, VOLUMES)]
-    await Snapshots(client, EventRecorder(client, "test"), *nothing)._end(wanted)
+    await Snapshots(client, EventRecorder(client, "test"), *nothing)._finalize(wanted)
     assert api.list(kinds.CONTENTS) == []
 
 
@@ -249,7 +249,7 @@ async def test_claim_is_protected_while_any_snapshot_is_in_progress() -> None:
     running = [asyncio.create_task(informer.run()) for informer in informers]
     for informer in informers:
         await informer.wait_synced()
-    await snapshots._guard_claim(taken)
+    await snapshots._sync_claim_finalizer(taken)
     for task in running:
         task.cancel()
     await asyncio.gather(*running, return_exceptions=True)

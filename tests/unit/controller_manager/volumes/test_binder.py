@@ -112,7 +112,7 @@ def test_retained_volume_stays_released_after_its_claim_is_deleted() -> None:
             assert phases(api) == {"disk": "Released"}
             await api.create(CLAIMS, claim())
             await settle(api)
-            assert phases(api) == {"data": "Pending", "disk": "Released"}, "the data is somebody else's"
+            assert phases(api) == {"data": "Pending", "disk": "Released"}, "the data belongs to the previous claim"
             await api.patch(VOLUMES, "", "disk", {"spec": {"claimRef": None}})
             await settle(api)
             assert phases(api) == {"data": "Bound", "disk": "Bound"}

@@ -306,9 +306,9 @@ def test_leftover_directory_on_another_node_is_removed() -> None:
             await ask(api, "data", "n1")
             await settle(api)
             name = claim(api, "data")["spec"]["volumeName"]
-            api.disks.volumes["n2"] = {name: 2**30, "pvc-of-nobody": 2**30}
+            api.disks.volumes["n2"] = {name: 2**30, "pvc-unknown": 2**30}
             await asyncio.sleep(600)
-        assert api.disks.volumes == {"n1": {name: 2**30}, "n2": {"pvc-of-nobody": 2**30}}
+        assert api.disks.volumes == {"n1": {name: 2**30}, "n2": {"pvc-unknown": 2**30}}
 
     virtual_time.run(play())
 

@@ -81,7 +81,7 @@ def test_owner_references_must_match_in_every_field() -> None:
         api = MemoryApi()
         owner = await config_map(api, "owner")
         await config_map(api, "right", reference(owner))
-        await config_map(api, "wrong-name", reference(owner, name="nobody"))
+        await config_map(api, "wrong-name", reference(owner, name="absent"))
         await config_map(api, "elsewhere", reference(owner), namespace="other")
         await config_map(api, "gone", reference(owner, uid="former"))
         await config_map(api, "half", reference(owner, uid="former"), reference(owner))

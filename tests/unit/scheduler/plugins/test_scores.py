@@ -29,9 +29,9 @@ def state_of(*nodes: tuple[int, int, int], images: list[dict[str, int]] | None =
     """Return a state with Nodes a, b and so on, each given as (millicores, bytes, devices)."""
     state = ClusterState()
     for at, (cpu, memory, gpu) in enumerate(nodes):
-        room = {"cpu": f"{cpu}m", "memory": str(memory), "pods": "10", **({GPU: str(gpu)} if gpu else {})}
+        allocatable = {"cpu": f"{cpu}m", "memory": str(memory), "pods": "10", **({GPU: str(gpu)} if gpu else {})}
         there = [{"names": [name], "sizeBytes": size * MB} for name, size in (images[at] if images else {}).items()]
-        state.set_node({"metadata": {"name": "abc"[at]}, "status": {"allocatable": room, "images": there}})
+        state.set_node({"metadata": {"name": "abc"[at]}, "status": {"allocatable": allocatable, "images": there}})
     return state
 
 
@@ -41,7 +41,7 @@ CURVE = ScoringStrategy("RequestedToCapacityRatio", shape=((0, 100), (100, 0)))
 
 
 @pytest.mark.parametrize(
-    ("strategy", "room", "used", "wanted", "points"),
+    ("strategy", "allocatable", "used", "wanted", "points"),
     [
         (LEAST, (4000, 10000), None, (3000, 5000), 37),
         (LEAST, (6000, 10000), None, (3000, 5000), 50),
@@ -61,8 +61,8 @@ CURVE = ScoringStrategy("RequestedToCapacityRatio", shape=((0, 100), (100, 0)))
         (CURVE, (4000, 10000), None, None, 100),
     ],
 )
-def test_fit(strategy: ScoringStrategy, room: Any, used: Any, wanted: Any, points: int) -> None:
-    state = state_of((*room, 0))
+def test_fit(strategy: ScoringStrategy, allocatable: Any, used: Any, wanted: Any, points: int) -> None:
+    state = state_of((*allocatable, 0))
     if used:
         state.set_pod(pod(*used, on="a"))
 
@@ -70,7 +70,7 @@ def test_fit(strategy: ScoringStrategy, room: Any, used: Any, wanted: Any, point
 
 
 @pytest.mark.parametrize(
-    ("room", "used", "wanted", "points"),
+    ("allocatable", "used", "wanted", "points"),
     [
         ((4000, 10000, 0), None, (3000, 5000), 68),
         ((6000, 10000, 0), None, (3000, 5000), 75),
@@ -87,8 +87,8 @@ def test_fit(strategy: ScoringStrategy, room: Any, used: Any, wanted: Any, point
         ((3500, 40000, 0), None, None, 0),
     ],
 )
-def test_balanced_allocation(room: Any, used: Any, wanted: Any, points: int) -> None:
-    state = state_of(room)
+def test_balanced_allocation(allocatable: Any, used: Any, wanted: Any, points: int) -> None:
+    state = state_of(allocatable)
     if used:
         state.set_pod(pod(*used, on="a"))
 

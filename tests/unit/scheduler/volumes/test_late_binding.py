@@ -190,7 +190,9 @@ def test_static_volume_is_reserved_and_determines_the_node() -> None:
 
             await make_volume(api, "disk-2", "by-hand", "a")
             await asyncio.sleep(LITTLE)
-            assert "claimRef" in found(api, VOLUMES, "disk-2")["spec"], "a new volume wakes who waits for one"
+            assert "claimRef" in found(api, VOLUMES, "disk-2")["spec"], (
+                "a new volume requeues Pods that are waiting for one"
+            )
 
     virtual_time.run(play())
 
