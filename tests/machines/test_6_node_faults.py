@@ -20,13 +20,13 @@ MASTERS = (1, 2, 3)
 VICTIM = 5
 NODE = f"{NAME}-{VICTIM}"
 GRACE = 50  # seconds without a heartbeat until a node is marked unreachable
-TOLERATION_SECONDS = 5  # seconds that the test Pods tolerate an unreachable node
+TOLERATION = 5  # seconds that the test Pods tolerate an unreachable node
 
 POD = f"""
       terminationGracePeriodSeconds: 1
       tolerations:
-      - {{key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: {TOLERATION_SECONDS}}}
-      - {{key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: {TOLERATION_SECONDS}}}
+      - {{key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: {TOLERATION}}}
+      - {{key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: {TOLERATION}}}
       containers: [{{name: web, image: {WEB}, imagePullPolicy: Never}}]
 """
 APPLICATIONS = f"""
@@ -181,7 +181,7 @@ def test_no_pods_are_evicted_when_most_nodes_are_unreachable(cluster: Operator) 
             "all three are given up",
             timeout=GRACE + 30,
         )
-        time.sleep(TOLERATION_SECONDS + 15)
+        time.sleep(TOLERATION + 15)
         after = pods(cluster, "moves") + pods(cluster, "once")
         assert ("node.kubernetes.io/unreachable", "NoExecute") not in taints(cluster, NODE)
         assert {pod["metadata"]["uid"] for pod in after} == before

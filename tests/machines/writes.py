@@ -1,5 +1,6 @@
-"""Fifty writes a second while something is done to the cluster: how long nothing was written, and whether all that was
-acknowledged is there."""
+"""
+Write fifty times per second during an operation, measure the longest gap, and check that no acknowledged write is lost.
+"""
 
 import asyncio
 import collections
@@ -19,42 +20,42 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError
 
 RATE = 50
-TRY = 5.0  # seconds that one write has
+WRITE_TIMEOUT = 5.0  # timeout of one write in seconds
 
 
 @dataclasses.dataclass
 class Writes:
-    """What became of them."""
+    """The results of the writes."""
 
     namespace: str
     acknowledged: list[tuple[float, str]] = dataclasses.field(default_factory=list)
-    """When, and which ConfigMap."""
+    """The time and ConfigMap name of each acknowledged write."""
     failed: int = 0
     why: list[str] = dataclasses.field(default_factory=list)
-    """What those that failed were told."""
+    """The error of each failed write."""
     lost: list[str] = dataclasses.field(default_factory=list)
-    """Acknowledged, and not there in the end."""
+    """Writes that were acknowledged but are missing at the end."""
 
     @property
     def longest_gap(self) -> float:
-        """Seconds between two answers that said yes."""
+        """The longest time in seconds between two acknowledged writes."""
         times = sorted(when for when, _ in self.acknowledged)
         return max((b - a for a, b in itertools.pairwise(times)), default=0.0)
 
     def __str__(self) -> str:
-        """With the reason that most of the others were told, without the names that differ."""
+        """Summarize the writes, with the most common error stripped of object names."""
         reasons = collections.Counter(one.partition(": ")[2][:160] for one in self.why)
         most = "".join(f", most by {reason}" for reason, _ in reasons.most_common(1))
         return f"{len(self.acknowledged)} writes, {self.failed} failed{most}; the longest gap {self.longest_gap:.1f} s"
 
     def since(self, seconds: float) -> bool:
-        """Whether one was acknowledged in the last `seconds`."""
+        """Return whether a write was acknowledged in the last `seconds`."""
         return bool(self.acknowledged) and time.monotonic() - self.acknowledged[-1][0] < seconds
 
 
 @contextlib.contextmanager
 def writing(kubeconfig: pathlib.Path, rate: float = RATE) -> Iterator[Writes]:
-    """So many a second through the address that kubectl uses, from a thread of its own, for the length of the block."""
+    """Write at this rate to kubectl's endpoint from a background thread, for the duration of the block."""
     told = Writes(f"writes-{uuid.uuid4().hex[:6]}")
     stop = threading.Event()
     failed: list[BaseException] = []
@@ -73,7 +74,7 @@ def writing(kubeconfig: pathlib.Path, rate: float = RATE) -> Iterator[Writes]:
         stop.set()
         thread.join()
     if failed:
-        raise failed[0]  # what was acknowledged could not be counted
+        raise failed[0]  # the acknowledged writes could not be verified
 
 
 async def _write(kubeconfig: pathlib.Path, told: Writes, stop: threading.Event, rate: float) -> None:
@@ -114,7 +115,7 @@ async def _one(client: ApiClient, told: Writes, name: str) -> None:
         "data": {"x": "y" * 100},
     }
     try:
-        async with asyncio.timeout(TRY):
+        async with asyncio.timeout(WRITE_TIMEOUT):
             await client.create(resources.CONFIG_MAPS, body)
     except AlreadyExists:
         pass

@@ -1,4 +1,4 @@
-"""Hosts in a cloud: where they are, at which addresses, and how the operator comes to them."""
+"""Cloud hosts: their zones, addresses and SSH routes."""
 
 import dataclasses
 import ipaddress
@@ -28,7 +28,7 @@ def test_masters_are_in_three_zones_and_each_host_has_an_address_of_its_zone() -
     assert len({host.address for host in spec.hosts}) == 5
 
 
-def test_a_host_keeps_its_address_when_others_come() -> None:
+def test_host_keeps_its_address_when_others_are_added() -> None:
     assert [host.address for host in described(9).hosts[:5]] == [host.address for host in described(5).hosts]
 
 
@@ -43,7 +43,7 @@ def test_workers_are_reached_through_a_master_and_masters_at_their_own_public_ad
     assert spec.api_servers != spec.api_urls
 
 
-def test_who_comes_by_a_vpn_needs_neither() -> None:
+def test_private_cluster_needs_no_bastion_or_public_address() -> None:
     spec = described(4, is_public=False)
 
     assert {(host.reached_at == host.address, host.ssh.bastion) for host in spec.hosts} == {(True, "")}
@@ -53,11 +53,11 @@ def test_who_comes_by_a_vpn_needs_neither() -> None:
     ("machines", "changes", "said"),
     [
         (60, {"network": "10.90.0.0/24"}, "addresses for 60 hosts"),
-        (3, {"zones": ("a", "b", "c", "d", "e")}, "5 zones are more than 4"),
-        (3, {"network": "10.90.0.1/24"}, "is no network"),
-        (3, {"network": "10.96.0.0/16"}, "hosts need addresses of their own"),
+        (3, {"zones": ("a", "b", "c", "d", "e")}, "at most 4 zones are supported, got 5"),
+        (3, {"network": "10.90.0.1/24"}, "is not a valid network"),
+        (3, {"network": "10.96.0.0/16"}, "host addresses must be outside it"),
     ],
 )
-def test_what_does_not_fit_is_refused(machines: int, changes: dict[str, object], said: str) -> None:
+def test_invalid_settings_are_rejected(machines: int, changes: dict[str, object], said: str) -> None:
     with pytest.raises(DescriptionError, match=said):
         described(machines, **changes)

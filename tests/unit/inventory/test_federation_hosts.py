@@ -1,4 +1,4 @@
-"""Hosts of a federation: one, three or five that all do the same, and clear words for everything else."""
+"""A federation has one, three or five identical hosts; other configurations are rejected with a clear error."""
 
 import pytest
 
@@ -19,25 +19,25 @@ def test_three_hosts_are_a_quorum_and_share_an_address() -> None:
     assert spec.service_account_issuer == "https://prod.fed.example.com"
 
 
-def test_one_host_keeps_the_store_itself() -> None:
+def test_single_host_uses_an_embedded_store() -> None:
     spec = local_federation("prod", 1, "10.89.4.0/24", "/key", ZONE)
     assert spec.hosts[0].roles == {Role.FEDERATION, Role.NAME_SERVER}
     assert spec.api_endpoint == "https://10.89.4.11:6443"
 
 
-@pytest.mark.parametrize(("machines", "why"), [(2, "an even number"), (4, "an even number"), (7, "one, three or five")])
-def test_other_sizes_are_refused(machines: int, why: str) -> None:
-    with pytest.raises(DescriptionError, match=f"{machines} hosts make no federation: .*{why}"):
+@pytest.mark.parametrize(("machines", "why"), [(2, "an even number"), (4, "an even number"), (7, "use 1, 3 or 5")])
+def test_other_sizes_are_rejected(machines: int, why: str) -> None:
+    with pytest.raises(DescriptionError, match=f"a federation cannot have {machines} hosts: .*{why}"):
         local_federation("prod", machines, "10.89.4.0/24", "/key", ZONE)
 
 
 @pytest.mark.parametrize("zone", ["", "com", "-x.example.com", "a..b", "x" * 64 + ".com", ".".join(["abcdefghi"] * 30)])
-def test_a_zone_that_is_none_is_refused(zone: str) -> None:
-    with pytest.raises(DescriptionError, match="is no zone for names"):
+def test_invalid_zone_is_rejected(zone: str) -> None:
+    with pytest.raises(DescriptionError, match="is not a valid DNS zone"):
         local_federation("prod", 1, "10.89.4.0/24", "/key", FederationSettings(zone=zone))
 
 
-def test_hosts_are_no_name_servers_of_a_zone_that_others_serve() -> None:
+def test_hosts_are_not_name_servers_for_an_external_zone() -> None:
     elsewhere = FederationSettings(zone="fed.example.com", served=ZoneSettings(provider="route53"))
     assert local_federation("prod", 1, "10.89.4.0/24", "/key", elsewhere).hosts[0].roles == {Role.FEDERATION}
 
@@ -45,31 +45,31 @@ def test_hosts_are_no_name_servers_of_a_zone_that_others_serve() -> None:
 @pytest.mark.parametrize(
     ("served", "why"),
     [
-        (ZoneSettings(provider="post"), 'there is no "post"'),
-        (ZoneSettings(provider="rfc2136", servers=("192.0.2.1 --v=9",)), "characters that no address"),
-        (ZoneSettings(provider="route53", zone_id="Z1\nUser=root"), "characters that no address"),
+        (ZoneSettings(provider="post"), 'unknown provider "post"'),
+        (ZoneSettings(provider="rfc2136", servers=("192.0.2.1 --v=9",)), "characters that are not allowed"),
+        (ZoneSettings(provider="route53", zone_id="Z1\nUser=root"), "characters that are not allowed"),
     ],
 )
-def test_what_would_be_more_than_a_word_in_a_unit_is_refused(served: ZoneSettings, why: str) -> None:
+def test_settings_that_are_unsafe_in_a_unit_are_rejected(served: ZoneSettings, why: str) -> None:
     with pytest.raises(DescriptionError, match=why):
         local_federation("p", 1, "10.89.4.0/24", "/key", FederationSettings(zone="fed.example.com", served=served))
 
 
-def test_a_file_may_not_give_roles() -> None:
+def test_inventory_must_not_specify_roles() -> None:
     text = "hosts: [{name: a, address: 192.0.2.1, roles: [master]}]"
-    with pytest.raises(DescriptionError, match="hosts of a federation do all the same"):
+    with pytest.raises(DescriptionError, match="all hosts of a federation have the same roles"):
         load_cluster(text, "f", federation=ZONE)
 
 
-def test_a_file_may_give_the_address_that_a_healthy_host_holds() -> None:
+def test_inventory_can_specify_a_virtual_address() -> None:
     hosts = "".join(f"- {{name: h{n}, address: 192.0.2.{n}}}\n" for n in (1, 2, 3))
     text = f"control_plane: {{virtual_address: 192.0.2.9}}\nhosts:\n{hosts}"
     spec = load_cluster(text, "f", federation=ZONE)
     assert spec.api_endpoint == "https://192.0.2.9:6443"
     assert all(host.has(Role.API_ADDRESS) for host in spec.hosts)
-    with pytest.raises(DescriptionError, match=r"192\.0\.2\.2 is a host's own"):
+    with pytest.raises(DescriptionError, match=r"192\.0\.2\.2 is a host's address"):
         load_cluster(text.replace("192.0.2.9", "192.0.2.2"), "f", federation=ZONE)
-    with pytest.raises(DescriptionError, match="nobody could take it over"):
+    with pytest.raises(DescriptionError, match="requires more than one host"):
         load_cluster(
             text.replace("- {name: h2, address: 192.0.2.2}\n- {name: h3, address: 192.0.2.3}\n", ""),
             "f",
@@ -80,5 +80,5 @@ def test_a_file_may_give_the_address_that_a_healthy_host_holds() -> None:
 def test_local_machines_of_a_cluster_can_be_in_a_region() -> None:
     spec = local_cluster("east", 2, "10.89.4.0/24", "/key", labels={"topology.kubernetes.io/region": "east"})
     assert [dict(host.labels) for host in spec.hosts] == [{"topology.kubernetes.io/region": "east"}] * 2
-    with pytest.raises(DescriptionError, match="is not a label's value"):
+    with pytest.raises(DescriptionError, match="is not a valid label value"):
         local_cluster("east", 1, "10.89.4.0/24", "/key", labels={"topology.kubernetes.io/region": "no no"})

@@ -1,9 +1,9 @@
-"""What others read of a description: Ansible's inventory and the JSON Schema."""
+"""Exports of an inventory: the Ansible inventory and the JSON Schema."""
 
 import pathlib
 import shlex
 
-import jsonschema  # type: ignore[import-untyped]  # its stubs are no dependency of ours
+import jsonschema  # type: ignore[import-untyped]  # its type stubs are not a dependency
 
 from inventory.ansible_export import ExportContext, ansible_inventory
 from inventory.json_schema import inventory_schema
@@ -31,7 +31,7 @@ def test_groups_hold_the_hosts_of_each_role() -> None:
     }
 
 
-def test_secrets_are_named_as_files_and_keys_are_checked() -> None:
+def test_secrets_are_passed_as_files_and_host_keys_are_checked() -> None:
     host = exported()["hosts"]["dev-1"]
 
     assert host["hanse_pki"] == {"ca.crt": "/state/pki/ca.crt"}  # type: ignore[index]
@@ -59,14 +59,14 @@ def test_cluster_variables_name_every_apiserver_and_member() -> None:
     assert [member["name"] for member in shared["etcd"]] == ["dev-1", "dev-2", "dev-3"]  # type: ignore[index]
 
 
-def test_every_example_fits_the_schema() -> None:
+def test_every_example_matches_the_schema() -> None:
     schema = inventory_schema()
     jsonschema.Draft202012Validator.check_schema(schema)
     for path in (ROOT / "inventory" / "examples").glob("*.yaml"):
         jsonschema.validate(read_yaml(path), schema)
 
 
-def test_the_schema_refuses_the_words_that_the_loader_refuses() -> None:
+def test_schema_rejects_the_same_strings_as_the_loader() -> None:
     schema = jsonschema.Draft202012Validator(inventory_schema())
     hosts = [{"name": "a", "address": "192.0.2.1"}]
 

@@ -1,4 +1,4 @@
-"""Files with faults are refused with every fault placed; good ones become the cluster they describe."""
+"""Invalid inventories are rejected with the position of every error, and valid ones produce the right spec."""
 
 import pathlib
 
@@ -31,7 +31,7 @@ def test_every_example_loads(path: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize("path", SCENARIOS, ids=lambda path: path.stem)
-def test_faults_are_named_with_their_place(path: pathlib.Path) -> None:
+def test_errors_are_reported_with_their_position(path: pathlib.Path) -> None:
     case = read_yaml(path)
 
     assert faults_of(case["inventory"]) == case["faults"]
@@ -74,13 +74,13 @@ def test_settings_of_every_section_reach_the_model() -> None:
         ("[" * 60_000, "nested more than 32 deep"),
         ("a: &a [x]\nb: [" + "*a," * 200 + "]", "more than 100 aliases"),
         ("x" * (MAX_BYTES + 1), "more than 1048576"),
-        ("a: 1\n---\nb: 2", "a second document"),
-        ("a: [1", "this is no YAML"),
+        ("a: 1\n---\nb: 2", "more than one YAML document"),
+        ("a: [1", "invalid YAML"),
         ("", "the file is empty"),
     ],
     ids=["nesting", "aliases", "size", "documents", "syntax", "nothing"],
 )
-def test_hostile_or_broken_text_is_refused_without_harm(text: str, said: str) -> None:
+def test_hostile_or_malformed_yaml_is_rejected_safely(text: str, said: str) -> None:
     (fault,) = faults_of(text)
 
     assert said in fault
@@ -93,5 +93,5 @@ def test_aliases_of_aliases_do_not_grow_without_bound() -> None:
     assert any("more than 100000 values" in fault for fault in faults_of("\n".join(lines)))
 
 
-def test_the_api_level_that_clusters_get_is_the_one_that_is_served() -> None:
+def test_default_kubernetes_version_matches_the_apiserver() -> None:
     assert ClusterSpec.__dataclass_fields__["kubernetes_version"].default == settings.KUBERNETES_MINOR

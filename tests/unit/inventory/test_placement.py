@@ -1,4 +1,4 @@
-"""Where a host in a cloud is tried next."""
+"""The order of fallback placements for a cloud host."""
 
 import dataclasses
 
@@ -13,7 +13,7 @@ SETTINGS = CloudSettings(
 
 
 def tried(name: str) -> list[str]:
-    """All places, one after the other, as the descriptions of the cluster say."""
+    """Return all placements of a host in order, as they appear in the cluster's specs."""
     settings: CloudSettings | None = SETTINGS
     home, found = "", []
     while settings is not None:
@@ -27,15 +27,15 @@ def tried(name: str) -> list[str]:
     return found
 
 
-def test_another_type_then_the_full_price_then_another_zone() -> None:
+def test_fallback_order_is_type_then_on_demand_then_zone() -> None:
     assert tried("prod-2") == ["b x spot", "b y spot", "b x", "b y", "a x spot", "a y spot", "a x", "a y"]
 
 
-def test_masters_stay_in_their_zone_and_are_never_taken_back() -> None:
+def test_masters_keep_their_zone_and_never_use_spot() -> None:
     assert tried("prod-1") == ["a x", "a y"]
 
 
-def test_whoever_comes_goes_where_there_are_fewest_of_its_kind() -> None:
+def test_new_host_goes_to_the_zone_with_fewest_of_its_kind() -> None:
     settings = dataclasses.replace(SETTINGS, zones=("a", "b", "c"))
     spec = cloud_cluster("prod", 8, settings, "/key", masters=3)
     roles = {host.name: host.roles for host in spec.hosts} | {"prod-6": spec.hosts[0].roles}
@@ -43,7 +43,7 @@ def test_whoever_comes_goes_where_there_are_fewest_of_its_kind() -> None:
 
     homes = placed_evenly(settings, changed.hosts, ["prod-6", "prod-7", "prod-8"]).home_of_host
 
-    # By their numbers they would be in c, a and b. The master takes the lost one's place; workers are in a and b.
+    # By number they would be in c, a and b. The master replaces the lost one; the existing workers are in a and b.
     assert homes == {"prod-6": "a", "prod-7": "c", "prod-8": "b"}
     placed = cloud_cluster("prod", 8, dataclasses.replace(settings, home_of_host=homes), "/key")
     assert [host.labels[ZONE_LABEL] for host in placed.hosts[5:]] == ["a", "c", "b"]

@@ -1,4 +1,4 @@
-"""Members take turns at snapshots: each its own, evenly, through the whole day."""
+"""Members take snapshots in evenly spaced turns throughout the day."""
 
 import datetime as dt
 import itertools
@@ -12,7 +12,7 @@ from inventory.topology import MAX_ETCD_MEMBERS
 
 
 def minutes_of(expressions: list[str]) -> list[int]:
-    """Of the day, as systemd reads `*-*-* H,…:M,…:00 UTC`."""
+    """Return the minutes of the day that `*-*-* H,…:M,…:00 UTC` expressions match."""
     found = []
     for expression in expressions:
         matched = re.fullmatch(r"\*-\*-\* ([\d,]+):([\d,]+):00 UTC", expression)
@@ -30,11 +30,11 @@ def test_every_turn_is_taken_by_one_member_and_every_member_has_some(interval: i
     assert sorted(minute for share in shares for minute in share) == list(range(0, 24 * 60, interval))
 
 
-def test_three_members_with_the_default_have_one_each_in_45_minutes() -> None:
+def test_by_default_each_of_three_members_takes_one_every_45_minutes() -> None:
     share = minutes_of(calendar(EtcdSettings().snapshot_interval, 3, 1))
     assert dt.timedelta(minutes=share[0]) == dt.timedelta(minutes=15)
     assert {later - earlier for earlier, later in itertools.pairwise(share)} == {45}
 
 
-def test_nobody_has_a_turn_when_it_is_switched_off() -> None:
+def test_schedule_is_empty_when_snapshots_are_disabled() -> None:
     assert calendar(0, 3, 1) == []

@@ -1,4 +1,4 @@
-"""Roles by number, and what numbers are refused."""
+"""Default roles by number of machines, and invalid counts."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def test_roles_follow_the_number_of_machines(machines: int, masters: int, member
 
 @pytest.mark.parametrize("machines", range(1, 12))
 @pytest.mark.parametrize("masters", [None, 1, 2, 3, 4, 5])
-def test_the_quorum_is_odd_whatever_is_asked(machines: int, masters: int | None) -> None:
+def test_etcd_member_count_is_always_odd(machines: int, masters: int | None) -> None:
     if masters is not None and masters > machines:
         assert topology.validate_counts(machines, masters, None)
         return
@@ -35,20 +35,18 @@ def test_the_quorum_is_odd_whatever_is_asked(machines: int, masters: int | None)
 @pytest.mark.parametrize(
     ("machines", "masters", "members", "said"),
     [
-        (0, None, None, "0 machines make no cluster"),
+        (0, None, None, "a cluster needs at least 1 machine, got 0"),
         (3, 4, None, "4 is not between 1 and the number of machines, 3"),
         (5, None, 2, "2 etcd members are an even number"),
         (3, None, 5, "5 is not between 1 and 3"),
     ],
 )
-def test_numbers_that_make_no_cluster_are_refused(
-    machines: int, masters: int | None, members: int | None, said: str
-) -> None:
+def test_invalid_counts_are_rejected(machines: int, masters: int | None, members: int | None, said: str) -> None:
     with pytest.raises(DescriptionError, match=said):
         local_cluster("dev", machines, "10.89.0.0/24", "/key", masters=masters, etcd_members=members)
 
 
-def test_masters_take_pods_again_when_the_last_worker_leaves() -> None:
+def test_masters_are_untainted_when_the_last_worker_is_removed() -> None:
     masters, grown = (local_cluster("dev", many, "10.89.0.0/24", "/key", masters=3) for many in (3, 5))
     names = [host.name for host in grown.hosts]
 
@@ -67,7 +65,7 @@ def test_masters_carry_the_taint_when_another_node_remains() -> None:
     assert [bool(host.taints) for host in spec.hosts] == [True, True, True, False, False]
 
 
-def test_masters_take_pods_when_all_nodes_are_masters() -> None:
+def test_masters_are_untainted_when_all_nodes_are_masters() -> None:
     spec = local_cluster("dev", 3, "10.89.0.0/24", "/key", masters=3)
 
     assert not any(host.taints for host in spec.hosts)

@@ -1,4 +1,4 @@
-"""What masters in a cloud are told of it."""
+"""Cloud settings in the masters' units."""
 
 import pathlib
 
@@ -20,7 +20,7 @@ def unit(control_role: str) -> str:
     return environment.get_template("kube-controller-manager.service.j2").render(hanse_cluster=shared)
 
 
-def test_where_masters_have_a_role_their_controllers_ask_the_cloud() -> None:
+def test_controller_manager_uses_the_cloud_only_with_a_role() -> None:
     asking, silent = unit(MADE).splitlines(), unit("").splitlines()
 
     told = ["HANSE_CLOUD=aws", "HANSE_CLOUD_CLUSTER_ID=1-2", "AWS_DEFAULT_REGION=r"]

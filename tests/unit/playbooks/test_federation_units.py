@@ -1,4 +1,4 @@
-"""What a federation's units say of its zone: by whom it is served, and which keys lie beside the certificates."""
+"""DNS provider settings and zone keys in a federation's units."""
 
 import pathlib
 import shlex
@@ -17,7 +17,7 @@ TEMPLATES = pathlib.Path(playbooks.__path__[0]) / "roles" / "federation" / "temp
 
 
 def command(unit: str, served: ZoneSettings, **keys: str) -> list[str]:
-    """The words that systemd would run."""
+    """Return the unit's command line as a list of arguments."""
     spec = local_federation(
         "prod", 3, "10.89.4.0/24", "/key", FederationSettings(zone="fed.example.com", served=served)
     )
@@ -36,7 +36,7 @@ def command(unit: str, served: ZoneSettings, **keys: str) -> list[str]:
     return shlex.split(line.removeprefix("ExecStart="))
 
 
-def test_a_zone_elsewhere_is_changed_by_controllers_with_their_key() -> None:
+def test_controller_manager_gets_the_key_for_an_external_zone() -> None:
     served = ZoneSettings(provider="rfc2136", servers=("192.0.2.1", "192.0.2.2:5353"))
     words = command("federation-controller-manager", served, **{"zone-update.key": "/k"})
     expected = {
@@ -57,18 +57,18 @@ def test_a_hosted_zone_has_its_id_and_credentials() -> None:
 
 
 @pytest.mark.parametrize("secondaries", [(), ("192.0.2.7", "ns9.example.com=192.0.2.9")])
-def test_name_servers_know_who_follows_them(secondaries: tuple[str, ...]) -> None:
+def test_name_servers_get_their_secondaries(secondaries: tuple[str, ...]) -> None:
     words = command("federation-dns", ZoneSettings(secondaries=secondaries))
     assert [word for word in words if "secondary" in word] == [f"--secondary={one}" for one in secondaries]
     assert sum(word.startswith("--name-server=") for word in words) == 3
     assert not any("transfer" in word for word in words)
 
 
-def test_an_api_server_serves_on_while_another_host_takes_the_address() -> None:
+def test_apiserver_keeps_serving_during_virtual_ip_handover() -> None:
     assert "--shutdown-delay-duration=4s" in command("federation-apiserver", ZoneSettings())
 
 
-def test_another_transfer_key_is_another_unit(tmp_path: pathlib.Path) -> None:
+def test_changed_transfer_key_changes_the_unit(tmp_path: pathlib.Path) -> None:
     key = tmp_path / "key"
     key.write_text("one")
     words = command("federation-dns", ZoneSettings(secondaries=("192.0.2.7",)), **{"zone-transfer.key": str(key)})

@@ -1,4 +1,4 @@
-"""The module that lays files down: true diffs, nothing twice, nothing left, nothing of others touched."""
+"""The `hanse_files` module: accurate diffs, idempotence, complete cleanup, and no changes to unrelated files."""
 
 import base64
 import importlib.util
@@ -14,7 +14,7 @@ MODULE = pathlib.Path(__file__).parents[3] / "playbooks" / "library" / "hanse_fi
 
 @pytest.fixture
 def module(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
-    """The module, with a folder of its own for units and records, and files owned by whoever runs the tests."""
+    """The module, with temporary unit and record directories, and files owned by the user running the tests."""
     spec = importlib.util.spec_from_file_location("hanse_files", MODULE)
     assert spec is not None
     assert spec.loader is not None
@@ -33,7 +33,7 @@ def state(**given: Any) -> dict[str, Any]:
     return {"role": "r", "release": "1", **lists, **given}
 
 
-def lay(module: ModuleType, params: dict[str, Any], check: bool = False) -> Any:
+def install(module: ModuleType, params: dict[str, Any], check: bool = False) -> Any:
     laying = module.Laying(check)
     module.write_files(params, laying)
     return laying
@@ -47,7 +47,7 @@ def test_second_run_changes_nothing(module: ModuleType, tmp_path: pathlib.Path) 
         units=[{"name": "x.service", "content": "[Service]\nExecStart=/bin/true\n"}],
     )
 
-    first, second = lay(module, wanted), lay(module, wanted)
+    first, second = install(module, wanted), install(module, wanted)
 
     assert len(first.paths) == 5
     assert second.paths == []
@@ -55,12 +55,12 @@ def test_second_run_changes_nothing(module: ModuleType, tmp_path: pathlib.Path) 
     assert (tmp_path / "etc/a.conf").stat().st_mode & 0o777 == 0o640
 
 
-def test_check_mode_tells_the_difference_and_makes_nothing(module: ModuleType, tmp_path: pathlib.Path) -> None:
+def test_check_mode_reports_the_diff_and_changes_nothing(module: ModuleType, tmp_path: pathlib.Path) -> None:
     path = tmp_path / "a.conf"
     path.write_text("old\n")
     wanted = state(files=[{"path": str(path), "content": "new\n"}])
 
-    laying = lay(module, wanted, check=True)
+    laying = install(module, wanted, check=True)
 
     assert laying.diffs == [
         {"before_header": str(path), "after_header": str(path), "before": "old\n", "after": "new\n"}
@@ -69,11 +69,11 @@ def test_check_mode_tells_the_difference_and_makes_nothing(module: ModuleType, t
     assert not module.RECORDS.exists()
 
 
-def test_a_secret_is_written_and_told_without_its_content(module: ModuleType, tmp_path: pathlib.Path) -> None:
+def test_secret_is_written_and_reported_without_its_content(module: ModuleType, tmp_path: pathlib.Path) -> None:
     path = tmp_path / "a.key"
     content = base64.b64encode(b"topsecret").decode()
 
-    laying = lay(module, state(secrets=[{"path": str(path), "content": content, "mode": "0600"}]))
+    laying = install(module, state(secrets=[{"path": str(path), "content": content, "mode": "0600"}]))
 
     assert path.read_bytes() == b"topsecret"
     assert path.stat().st_mode & 0o777 == 0o600
@@ -81,27 +81,27 @@ def test_a_secret_is_written_and_told_without_its_content(module: ModuleType, tm
     assert laying.diffs == []
 
 
-def test_what_is_no_longer_wanted_goes_and_strangers_stay(module: ModuleType, tmp_path: pathlib.Path) -> None:
-    ours, theirs = tmp_path / "d/ours", tmp_path / "d/theirs"
-    lay(module, state(directories=[{"path": str(tmp_path / "d")}], files=[{"path": str(ours), "content": "1"}]))
-    theirs.write_text("2")
+def test_obsolete_files_are_removed_and_unmanaged_files_are_kept(module: ModuleType, tmp_path: pathlib.Path) -> None:
+    managed, unmanaged = tmp_path / "d/ours", tmp_path / "d/theirs"
+    install(module, state(directories=[{"path": str(tmp_path / "d")}], files=[{"path": str(managed), "content": "1"}]))
+    unmanaged.write_text("2")
 
-    lay(module, state())
+    install(module, state())
 
-    assert not ours.exists()
-    assert theirs.read_text() == "2"
+    assert not managed.exists()
+    assert unmanaged.read_text() == "2"
 
 
-def test_a_role_that_wants_nothing_makes_nothing(module: ModuleType) -> None:
-    laying = lay(module, state())
+def test_empty_role_creates_nothing(module: ModuleType) -> None:
+    laying = install(module, state())
 
     assert laying.paths == []
     assert not module.RECORDS.exists()
 
 
-def test_taking_away_removes_all_that_was_made(module: ModuleType, tmp_path: pathlib.Path) -> None:
+def test_uninstall_removes_everything_that_was_created(module: ModuleType, tmp_path: pathlib.Path) -> None:
     made = tmp_path / "made"
-    lay(
+    install(
         module,
         state(
             directories=[{"path": str(made)}, {"path": str(made / "sub")}],
@@ -119,15 +119,15 @@ def test_taking_away_removes_all_that_was_made(module: ModuleType, tmp_path: pat
 
 
 @pytest.mark.parametrize("change", ["release", "content", "input"])
-def test_a_unit_knows_what_it_runs_from(module: ModuleType, tmp_path: pathlib.Path, change: str) -> None:
-    def laid(release: str, content: str, setting: str) -> str:
+def test_unit_input_hash_changes_with_its_inputs(module: ModuleType, tmp_path: pathlib.Path, change: str) -> None:
+    def installed(release: str, content: str, setting: str) -> str:
         config = str(tmp_path / "x.conf")
         unit = {"name": "x.service", "content": content, "inputs": [config]}
-        lay(module, state(release=release, files=[{"path": config, "content": setting}], units=[unit]))
+        install(module, state(release=release, files=[{"path": config, "content": setting}], units=[unit]))
         return (tmp_path / "units/x.service").read_text()
 
-    before = laid("1", "[Service]\nExecStart=/a\n", "s")
-    after = laid(
+    before = installed("1", "[Service]\nExecStart=/a\n", "s")
+    after = installed(
         "2" if change == "release" else "1",
         "[Service]\nExecStart=/b\n" if change == "content" else "[Service]\nExecStart=/a\n",
         "t" if change == "input" else "s",
@@ -139,7 +139,7 @@ def test_a_unit_knows_what_it_runs_from(module: ModuleType, tmp_path: pathlib.Pa
     assert inputs(before) != inputs(after)
 
 
-def test_a_failed_write_leaves_the_old_file_and_no_scrap(
+def test_failed_write_keeps_the_old_file_and_leaves_no_temporary_file(
     module: ModuleType, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "etc" / "a.conf"
@@ -157,23 +157,23 @@ def test_a_failed_write_leaves_the_old_file_and_no_scrap(
     assert [p.name for p in path.parent.iterdir()] == ["a.conf"]
 
 
-def test_a_unit_is_started_by_whom_it_names(module: ModuleType) -> None:
+def test_unit_is_enabled_for_its_wanted_by_target(module: ModuleType) -> None:
     units = [
         {"name": "a.service", "content": "[Service]\n"},
         {"name": "b.timer", "content": "[Timer]\n", "wanted_by": "a.service"},
         {"name": "c.service", "content": "[Service]\n", "wanted_by": ""},
     ]
-    lay(module, state(units=units))
+    install(module, state(units=units))
 
     links = sorted(str(path.relative_to(module.UNIT_DIR)) for path in module.UNIT_DIR.glob("*.wants/*"))
     assert links == ["a.service.wants/b.timer", "multi-user.target.wants/a.service"]
 
-    lay(module, state(units=units[:1]))
+    install(module, state(units=units[:1]))
     assert [path.name for path in module.UNIT_DIR.glob("*.wants/*")] == ["a.service"]
     assert not (module.UNIT_DIR / "c.service").exists()
 
 
-def test_a_pair_that_the_host_renewed_stays_until_another_is_sent(module: ModuleType, tmp_path: pathlib.Path) -> None:
+def test_pair_renewed_by_the_host_is_kept_until_another_is_sent(module: ModuleType, tmp_path: pathlib.Path) -> None:
     stem, certificate, key = (tmp_path / name for name in ("a", "a.crt", "a.key"))
 
     def sent(word: str) -> dict[str, Any]:
@@ -181,22 +181,22 @@ def test_a_pair_that_the_host_renewed_stays_until_another_is_sent(module: Module
         secrets = [{"path": str(path), "content": content, "mode": "0600"} for path in (certificate, key)]
         return state(secrets=secrets, renewed=[str(stem)])
 
-    lay(module, sent("first"))
+    install(module, sent("first"))
     for path in (certificate, key):
         path.write_bytes(b"the host's own")
 
-    assert lay(module, sent("first")).paths == []
+    assert install(module, sent("first")).paths == []
     assert certificate.read_bytes() == b"the host's own"
-    assert lay(module, sent("second")).paths == [module.SECRETS] * 2
+    assert install(module, sent("second")).paths == [module.SECRETS] * 2
     assert certificate.read_bytes() == key.read_bytes() == b"second"
 
 
-def test_half_a_pair_is_replaced_whole(module: ModuleType, tmp_path: pathlib.Path) -> None:
+def test_incomplete_pair_is_replaced_entirely(module: ModuleType, tmp_path: pathlib.Path) -> None:
     files = [str(tmp_path / name) for name in ("a.crt", "a.key")]
     secrets = [{"path": path, "content": base64.b64encode(b"sent").decode()} for path in files]
     wanted = state(secrets=secrets, renewed=[str(tmp_path / "a")])
-    lay(module, wanted)
+    install(module, wanted)
     pathlib.Path(files[0]).write_bytes(b"the host's own")
     pathlib.Path(files[1]).unlink()
 
-    assert lay(module, wanted).paths == [module.SECRETS] * 2
+    assert install(module, wanted).paths == [module.SECRETS] * 2

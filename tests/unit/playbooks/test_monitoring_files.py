@@ -1,4 +1,4 @@
-"""What Prometheus is told to ask, and how it and its neighbours are started."""
+"""The Prometheus configuration and the units of the monitoring services."""
 
 import dataclasses
 import json
@@ -27,7 +27,7 @@ ON = dataclasses.replace(OFF, monitoring=SETTINGS)
 
 
 def variables(*, monitored: bool) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-    """Those of the cluster, and of each host."""
+    """Return the cluster variables and each host's variables."""
     spec = topology.with_monitoring(ON if monitored else OFF)
     context = ExportContext(release="r1", known_hosts="", pki={}, interfaces={})
     everyone = ansible_inventory(spec, context)["all"]
@@ -47,7 +47,7 @@ def scraped() -> list[dict[str, Any]]:
     return list(yaml.safe_load(rendered("monitoring", "prometheus.yml.j2"))["scrape_configs"])
 
 
-def test_one_master_monitors_and_every_node_tells_its_load() -> None:
+def test_one_master_runs_prometheus_and_every_node_exports_metrics() -> None:
     shared, hosts = variables(monitored=True)
     assert [name for name, host in hosts.items() if host["monitors"]] == ["prod-1"]
     assert all(host["measured"] for host in hosts.values())
@@ -57,7 +57,7 @@ def test_one_master_monitors_and_every_node_tells_its_load() -> None:
     assert shared["hanse_cluster"]["monitoring"] == {}
 
 
-def test_every_page_is_asked_over_tls_as_prometheus_itself_and_named_as_the_stock_boards_name_it() -> None:
+def test_every_target_is_scraped_over_tls_with_the_job_names_of_stock_dashboards() -> None:
     jobs = scraped()
     own = {"ca_file": "ca.crt", "cert_file": "prometheus.crt", "key_file": "prometheus.key"}
     [pods] = [job for job in jobs if job["job_name"] == "kubernetes-pods"]
@@ -80,34 +80,35 @@ def test_every_page_is_asked_over_tls_as_prometheus_itself_and_named_as_the_stoc
     }  # fmt: skip
 
 
-def test_alerts_and_samples_go_where_the_description_says() -> None:
+def test_alerts_and_samples_are_sent_to_the_configured_endpoints() -> None:
     config = yaml.safe_load(rendered("monitoring", "prometheus.yml.j2"))
     assert config["alerting"]["alertmanagers"] == [{"static_configs": [{"targets": ["192.0.2.9:9093"]}]}]
     login = {"username": "u", "password": 'p"@w'}
     assert config["remote_write"] == [{"url": f"http://{PLACE}", "basic_auth": login}, {"url": f"https://{PLACE}"}]
 
 
-def test_the_masters_are_a_file_that_prometheus_follows() -> None:
+def test_masters_are_listed_in_a_service_discovery_file() -> None:
     shared, _ = variables(monitored=True)
     text = rendered("monitoring", "targets.json.j2", hosts=shared["hanse_cluster"]["monitoring"]["masters"])
     assert json.loads(text) == [{"targets": ["10.89.4.11"], "labels": {"instance": "prod-1"}}]
 
 
 @pytest.mark.parametrize("unit", ["kube-controller-manager", "kube-scheduler"])
-def test_masters_listen_to_others_only_where_somebody_monitors(unit: str) -> None:
+def test_metrics_bind_to_all_addresses_only_with_monitoring(unit: str) -> None:
     assert "--bind-address=0.0.0.0 " in rendered("control_plane", f"{unit}.service.j2")
     assert "--bind-address=127.0.0.1 " in rendered("control_plane", f"{unit}.service.j2", monitored=False)
 
 
-def test_apiservers_learn_where_prometheus_is_and_others_keep_their_unit() -> None:
+def test_monitoring_only_adds_the_prometheus_url_to_the_apiserver_unit() -> None:
     line = "Environment=HANSE_PROMETHEUS_URL=https://10.89.4.11:10252\n"
     on, off = (rendered("control_plane", "kube-apiserver.service.j2", monitored=told) for told in (True, False))
     assert line in on
     assert on.replace(line, "") == off
 
 
-def test_prometheus_is_limited_in_what_it_keeps_and_uses() -> None:
+def test_prometheus_has_retention_and_memory_limits() -> None:
     unit = rendered("monitoring", "hanse-prometheus.service.j2")
     for word in ("--storage.tsdb.retention.time=3d ", "--storage.tsdb.retention.size=5GB ", "\nMemoryMax=1024M\n"):
         assert word in unit
-    assert "$$" in rendered("monitoring", "hanse-node-exporter.service.j2")  # systemd would look for a variable
+    # systemd would expand a single $ as a variable
+    assert "$$" in rendered("monitoring", "hanse-node-exporter.service.j2")

@@ -1,4 +1,4 @@
-"""Routers that hear of Services' addresses: who tells them, and which releases cannot."""
+"""BGP announcements of Service addresses: which hosts send them, and which releases lack support."""
 
 import dataclasses
 import pathlib
@@ -25,16 +25,16 @@ bgp: {asn: 64512, routers: [{address: 192.0.2.9, asn: 64500}]}
 """
 
 
-def test_nodes_tell_the_routers_of_the_description() -> None:
+def test_nodes_announce_to_the_configured_routers() -> None:
     spec = with_node_services(load_cluster(TEXT, "f"))
     assert spec.bgp == BgpSettings(asn=64512, routers=(BgpRouter(address="192.0.2.9", asn=64500),))
     assert [BGP_UNIT in units_of(host) for host in spec.hosts] == [False, True]
     told_no_more = with_node_services(dataclasses.replace(spec, bgp=None)).hosts[1]
     assert BGP_UNIT not in units_of(told_no_more)
-    assert BGP_UNIT in OPTIONAL_UNITS, "it is stopped then"
+    assert BGP_UNIT in OPTIONAL_UNITS, "optional units are stopped when they are disabled"
 
 
-def test_a_release_without_bird_is_refused_as_the_next_one_and_as_the_one_to_come_back_to(
+def test_release_without_bird_is_rejected_for_upgrade_and_rollback(
     tmp_path: pathlib.Path,
 ) -> None:
     home = ClusterHome(tmp_path, "dev")
@@ -46,8 +46,8 @@ def test_a_release_without_bird_is_refused_as_the_next_one_and_as_the_one_to_com
     run.facts.update({host.name: HostFacts(release="new", releases=releases) for host in spec.hosts})
 
     require_bird(run, "new")
-    with pytest.raises(ProvisionError, match="release old has no BGP"):
+    with pytest.raises(ProvisionError, match="release old does not support BGP"):
         require_bird(run, "old")
     run.facts["b"] = HostFacts(release="old", releases=releases)
-    with pytest.raises(ProvisionError, match="Leave that out, run `provision upgrade dev`, and put it back"):
+    with pytest.raises(ProvisionError, match="Remove the field, run `provision upgrade dev`, then add it again"):
         require_bird(run, "new")

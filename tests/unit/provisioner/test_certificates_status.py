@@ -1,4 +1,4 @@
-"""How long certificates last, and which are due."""
+"""Certificate expiry, and which certificates are due for renewal."""
 
 import datetime as dt
 import pathlib
@@ -16,7 +16,7 @@ SPEC = local_cluster("dev", 3, "10.89.0.0/24", "/key")
 MADE = dt.datetime(2026, 3, 1, tzinfo=dt.UTC)
 
 
-def test_every_certificate_is_told_with_its_days(tmp_path: pathlib.Path) -> None:
+def test_every_certificate_is_listed_with_its_days_left(tmp_path: pathlib.Path) -> None:
     count = issue_certificates(SPEC, tmp_path, MADE)
     found = read_certificates(SPEC, tmp_path, MADE)
     assert len(found) == count + 3
@@ -33,18 +33,18 @@ def test_leaves_are_due_in_the_last_third_of_their_life(tmp_path: pathlib.Path) 
     assert not any(one.due for one in late if one.name.endswith("ca"))
 
 
-def test_what_is_missing_damaged_or_expired_is_said(tmp_path: pathlib.Path) -> None:
+def test_missing_corrupt_and_expired_certificates_are_reported(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
     (tmp_path / "hosts" / "dev-2" / "apiserver-kubelet-client.crt").unlink(missing_ok=True)
     (tmp_path / "hosts" / "dev-1" / "apiserver.crt").write_text("nonsense")
     (tmp_path / "hosts" / "dev-3" / "kubelet-client.crt").unlink()
     text = "\n".join(lines(read_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=120))))
     assert "expired" in text
-    assert "there is none" in text
+    assert "missing" in text
     assert sum(one.days_left is None for one in read_certificates(SPEC, tmp_path, MADE)) == 2
 
 
-def test_rotation_issues_leaves_anew_and_leaves_cas_alone(tmp_path: pathlib.Path) -> None:
+def test_rotation_reissues_leaves_and_keeps_cas(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
     cas = {path: path.read_bytes() for path in tmp_path.rglob("*ca.*")}
     before = {path: path.read_bytes() for path in tmp_path.rglob("*.crt") if path not in cas}
@@ -55,25 +55,25 @@ def test_rotation_issues_leaves_anew_and_leaves_cas_alone(tmp_path: pathlib.Path
     assert all(path.read_bytes() != content for path, content in before.items())
 
 
-def test_what_ends_soon_is_told_with_what_to_do(tmp_path: pathlib.Path) -> None:
+def test_certificates_that_expire_soon_are_reported_with_advice(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
     assert advice(read_certificates(SPEC, tmp_path, MADE), ClusterHome(tmp_path, "dev")) == ""
     assert pending_leaves(SPEC, tmp_path, MADE) == 0
     soon = read_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=80))
     assert all(one.expires_soon for one in soon if one.host)
-    assert "ends soon" in "\n".join(lines(soon))
+    assert "expires soon" in "\n".join(lines(soon))
     assert "certs rotate --due dev" in advice(soon, ClusterHome(tmp_path, "dev"))
     assert pending_leaves(SPEC, tmp_path, MADE + dt.timedelta(days=80)) == sum(bool(one.host) for one in soon) + 1
 
 
-def test_a_ca_that_ends_before_its_leaves_would_is_to_be_replaced(tmp_path: pathlib.Path) -> None:
+def test_ca_that_expires_before_a_new_leaf_is_due_for_rotation(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
     assert "certs rotate-ca dev" in advice(
         read_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=3600)), ClusterHome(tmp_path, "dev")
     )
 
 
-def test_both_generations_of_cas_are_told_while_they_are_rotated(tmp_path: pathlib.Path) -> None:
+def test_both_ca_generations_are_listed_during_a_rotation(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
     rotation.begin(SPEC, tmp_path, MADE)
     rotation.settle(tmp_path, rotation.Stage.TRUST)
@@ -81,7 +81,7 @@ def test_both_generations_of_cas_are_told_while_they_are_rotated(tmp_path: pathl
     assert names[:2] == ["ca", "ca, trusted too"]
 
 
-def test_nothing_is_given_up_that_could_not_be_issued_anew(tmp_path: pathlib.Path) -> None:
+def test_no_leaf_is_discarded_if_it_cannot_be_reissued(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
     before = sorted(tmp_path.rglob("*.crt"))
     with pytest.raises(ProvisionError, match=r"etcd-ca, front-proxy-ca has expired.*rotate-ca dev"):

@@ -1,4 +1,4 @@
-"""The command line's contract: exit codes, and words without tracebacks."""
+"""The command line's contract: exit codes, and error messages without tracebacks."""
 
 import json
 import os
@@ -27,7 +27,7 @@ def call(*arguments: str) -> Result:
     return CliRunner().invoke(provision, arguments)
 
 
-def test_an_even_quorum_is_refused_with_exit_code_2_and_nothing_is_made(home: pathlib.Path) -> None:
+def test_even_etcd_member_count_exits_with_2_and_creates_nothing(home: pathlib.Path) -> None:
     result = call("cluster", "dev", "--nodes", "4", "--etcd", "2")
 
     assert result.exit_code == 2
@@ -35,7 +35,7 @@ def test_an_even_quorum_is_refused_with_exit_code_2_and_nothing_is_made(home: pa
     assert not home.exists()
 
 
-def test_a_faulty_inventory_is_refused_with_all_faults(tmp_path: pathlib.Path) -> None:
+def test_invalid_inventory_is_rejected_with_all_errors(tmp_path: pathlib.Path) -> None:
     file = tmp_path / "hosts.yaml"
     file.write_text("hosts:\n  - {name: A, address: x}\n")
 
@@ -46,7 +46,7 @@ def test_a_faulty_inventory_is_refused_with_all_faults(tmp_path: pathlib.Path) -
     assert f"{file}:2:15: hosts[0].address" in result.stderr
 
 
-def test_faults_are_json_for_scripts(tmp_path: pathlib.Path) -> None:
+def test_inventory_errors_are_available_as_json(tmp_path: pathlib.Path) -> None:
     file = tmp_path / "hosts.yaml"
     file.write_text("hosts: []\n")
 
@@ -57,7 +57,7 @@ def test_faults_are_json_for_scripts(tmp_path: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize("command", ["status", "verify", "kubeconfig", "ui", "destroy"])
-def test_an_unknown_cluster_is_named_with_the_way_to_make_it(command: str) -> None:
+def test_unknown_cluster_error_explains_how_to_create_it(command: str) -> None:
     result = call(command, "nowhere")
 
     assert result.exit_code == 2
@@ -76,9 +76,7 @@ def test_the_schema_is_json() -> None:
     assert json.loads(call("schema").stdout)["title"] == "Hanse inventory"
 
 
-def test_hosts_and_networks_that_clash_are_told_together_with_their_places(
-    tmp_path: pathlib.Path, home: pathlib.Path
-) -> None:
+def test_conflicting_hosts_and_networks_are_reported_with_positions(tmp_path: pathlib.Path, home: pathlib.Path) -> None:
     file = tmp_path / "hosts.yaml"
     file.write_text(
         "hosts:\n  - {name: a, address: 192.0.2.1}\n  - {name: a, address: 192.0.2.1}\n"
@@ -95,7 +93,7 @@ def test_hosts_and_networks_that_clash_are_told_together_with_their_places(
 
 
 @pytest.mark.parametrize("command", [["status"], ["stop"], ["destroy"], ["kill", "m"], ["start", "m"]])
-def test_an_unknown_federation_is_named_with_the_way_to_make_it(command: list[str]) -> None:
+def test_unknown_federation_error_explains_how_to_create_it(command: list[str]) -> None:
     result = call("federation", command[0], "nowhere", *command[1:])
 
     assert result.exit_code == 2
@@ -107,18 +105,21 @@ def test_an_unknown_federation_is_named_with_the_way_to_make_it(command: list[st
     ("arguments", "why"),
     [
         (["--nodes", "1"], "needs a DNS zone"),
-        (["--dns-zone", "com", "--nodes", "1"], "is no zone for names"),
-        (["--dns-zone", "a.example", "--nodes", "2"], "2 hosts make no federation"),
+        (["--dns-zone", "com", "--nodes", "1"], "is not a valid DNS zone"),
+        (["--dns-zone", "a.example", "--nodes", "2"], "a federation cannot have 2 hosts"),
         (["--dns-zone", "a.example", "--hosts", "192.0.2.1,x,192.0.2.3"], '"x" is not an IP address'),
         (
             ["--dns-zone", "a.example", "--hosts", "192.0.2.1", "--inventory", "/dev/null"],
-            "both say which hosts there are",
+            "both specify the hosts",
         ),
-        (["--dns-zone", "a.example", "--hosts", "192.0.2.1", "--nodes", "1"], "--nodes does not go with"),
-        (["--dns-zone", "a.example", "--provider", "local", "--hosts", "192.0.2.1"], "do not go with local machines"),
+        (["--dns-zone", "a.example", "--hosts", "192.0.2.1", "--nodes", "1"], "--nodes cannot be combined with"),
+        (
+            ["--dns-zone", "a.example", "--provider", "local", "--hosts", "192.0.2.1"],
+            "cannot be used with local machines",
+        ),
     ],
 )
-def test_a_federation_that_cannot_be_is_refused_and_nothing_is_made(
+def test_invalid_federation_is_rejected_and_nothing_is_created(
     home: pathlib.Path, arguments: list[str], why: str
 ) -> None:
     result = call("federation", "init", "prod", *arguments)
@@ -128,20 +129,20 @@ def test_a_federation_that_cannot_be_is_refused_and_nothing_is_made(
 
 
 @pytest.mark.parametrize("command", [["upgrade"], ["certs", "status"], ["certs", "rotate-ca"], ["etcd", "snapshot"]])
-def test_commands_below_federation_are_about_federations(command: list[str]) -> None:
+def test_federation_subcommands_look_up_federations(command: list[str]) -> None:
     result = call("federation", *command, "nowhere")
 
     assert result.exit_code == 2
     assert "there is no federation nowhere" in result.stderr
 
 
-def test_nodes_of_members_are_not_deleted_by_what_a_federation_restores() -> None:
-    """`restore-on-new-hosts` deletes Nodes without a host: at a federation's API these are all that there are."""
+def test_restore_on_new_hosts_is_not_available_for_federations() -> None:
+    """It deletes Nodes without a host, which in a federation's API would be all Nodes."""
     assert "No such command" in call("federation", "etcd", "restore-on-new-hosts", "prod").stderr
 
 
 @pytest.mark.parametrize("typed", ["dve", ""])
-def test_a_terminal_has_to_type_the_name_of_what_is_destroyed(home: pathlib.Path, typed: str) -> None:
+def test_destroy_on_a_terminal_requires_typing_the_name(home: pathlib.Path, typed: str) -> None:
     found = ClusterHome(home, "dev")
     found.write_record(ClusterRecord(provider="local", nodes=1, subnet="10.89.0.0/24"))
     command = [sys.executable, "-m", "provisioner", "destroy", "dev"]
@@ -153,12 +154,12 @@ def test_a_terminal_has_to_type_the_name_of_what_is_destroyed(home: pathlib.Path
     os.close(operator)
 
     assert (process.returncode, found.read_record() is not None) == (1, True), said
-    assert "all that runs or is stored on dev-1" in said
-    assert "No snapshot of it is kept here: nothing brings it back." in said
-    assert "nothing was taken away: the name typed is not dev. Run it again, or with --yes" in said
+    assert "all workloads and data on dev-1" in said
+    assert "There is no snapshot on this machine, so this cannot be undone." in said
+    assert "nothing was destroyed: the name typed is not dev. Run the command again, or use --yes" in said
 
 
-def test_a_script_is_not_asked(home: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_destroy_does_not_prompt_in_scripts(home: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ClusterHome(home, "dev").write_record(ClusterRecord(provider="local", nodes=1, subnet="10.89.0.0/24"))
     taken: list[str] = []
 
@@ -167,12 +168,12 @@ def test_a_script_is_not_asked(home: pathlib.Path, monkeypatch: pytest.MonkeyPat
 
     monkeypatch.setattr(lifecycle, "destroy_cluster", destroy)
 
-    assert call("destroy", "dev").output == "Cluster dev is gone.\n"
+    assert call("destroy", "dev").output == "Cluster dev was destroyed.\n"
     assert call("destroy", "dev", "--yes").exit_code == 0
     assert taken == ["dev", "dev"]
 
 
-def test_who_holds_a_lock_is_named_with_its_verb(home: pathlib.Path) -> None:
+def test_lock_holder_is_reported_with_its_command(home: pathlib.Path) -> None:
     found = ClusterHome(home, "dev")
 
     @click.command("add")

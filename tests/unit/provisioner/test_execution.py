@@ -1,4 +1,4 @@
-"""Plans of actions, carrying them out, and what is written down meanwhile."""
+"""Action plans, their execution, and the ledger."""
 
 import asyncio
 import os
@@ -18,7 +18,7 @@ from provisioner.execution.ledger import Ledger, read_entries
 
 
 class World:
-    """Things that are so or not; actions make them so."""
+    """A set of conditions that actions make true."""
 
     def __init__(self, *holds: str) -> None:
         self.holds = set(holds)
@@ -31,7 +31,7 @@ class World:
             self.order.append(thing)
             await asyncio.sleep(0)
             if thing in self.broken:
-                raise ProvisionError("broken", why="it was told to", next_step="Mend it.")
+                raise ProvisionError("broken", why="the test injected a failure", next_step="Fix it.")
             if thing not in self.idle:
                 self.holds.add(thing)
 
@@ -45,7 +45,7 @@ class World:
 
 
 def a_plan() -> ActionPlan:
-    """a and b; c after both; d after c; e alone."""
+    """Return a plan in which c depends on a and b, d depends on c, and e is independent."""
     return ActionPlan(
         "grow",
         "dev",
@@ -59,7 +59,7 @@ def a_plan() -> ActionPlan:
     )
 
 
-def test_a_plan_says_what_changes_and_has_a_digest_of_its_own() -> None:
+def test_plan_lists_its_changes_and_has_a_unique_digest() -> None:
     plan = ActionPlan("grow", "dev", (Action("a", "give it a role", "one", changes=(Difference("role", "", "node"),)),))
     assert plan.lines() == ["one: give it a role", "  role: (none) -> node"]
     other = ActionPlan(
@@ -77,16 +77,16 @@ def test_a_plan_says_what_changes_and_has_a_digest_of_its_own() -> None:
         (Action("a", "x", after=("a",)),),
     ],
 )
-def test_plans_that_cannot_be_carried_out_are_refused(actions: tuple[Action, ...]) -> None:
+def test_invalid_plans_are_rejected(actions: tuple[Action, ...]) -> None:
     with pytest.raises(InvalidPlanError):
         ActionPlan("grow", "dev", actions)
 
 
-def test_a_chain_is_one_after_the_other() -> None:
+def test_chain_makes_each_action_depend_on_the_previous_one() -> None:
     assert [action.after for action in chain([Action("a", "x"), Action("b", "y", after=("z",))])] == [(), ("z", "a")]
 
 
-async def test_actions_come_after_what_they_need(tmp_path: pathlib.Path) -> None:
+async def test_actions_run_after_their_dependencies(tmp_path: pathlib.Path) -> None:
     world, plan = World(), a_plan()
     done = await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
     assert [action.id for action in done] == ["a", "b", "c", "d", "e"]
@@ -94,7 +94,7 @@ async def test_actions_come_after_what_they_need(tmp_path: pathlib.Path) -> None
     assert world.order.index("d") > world.order.index("c")
 
 
-async def test_what_holds_already_is_not_done(tmp_path: pathlib.Path) -> None:
+async def test_completed_actions_are_skipped(tmp_path: pathlib.Path) -> None:
     world, plan = World("a", "c"), a_plan()
     done = await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
     assert [action.id for action in done] == ["b", "d", "e"]
@@ -103,7 +103,7 @@ async def test_what_holds_already_is_not_done(tmp_path: pathlib.Path) -> None:
     assert {("b", "begun"), ("b", "done")} <= events
 
 
-async def test_a_failure_keeps_back_what_needs_it_and_nothing_else(tmp_path: pathlib.Path) -> None:
+async def test_failure_blocks_only_dependent_actions(tmp_path: pathlib.Path) -> None:
     world, plan = World(), a_plan()
     world.broken = {"b"}
     with pytest.raises(ProvisionError, match="two: broken"):
@@ -114,7 +114,7 @@ async def test_a_failure_keeps_back_what_needs_it_and_nothing_else(tmp_path: pat
     assert [action.id for action in done] == ["b", "c", "d"]
 
 
-async def test_all_failures_go_up_together(tmp_path: pathlib.Path) -> None:
+async def test_all_failures_are_raised_together(tmp_path: pathlib.Path) -> None:
     world, plan = World(), a_plan()
     world.broken = {"a", "b"}
     with pytest.raises(SeveralHostsError, match="2 of 5"):
@@ -124,13 +124,13 @@ async def test_all_failures_go_up_together(tmp_path: pathlib.Path) -> None:
 async def test_an_action_without_effect_has_failed(tmp_path: pathlib.Path) -> None:
     world, plan = World(), a_plan()
     world.idle = {"e"}
-    with pytest.raises(ProvisionError, match="did not hold"):
+    with pytest.raises(ProvisionError, match="postcondition is not met"):
         await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
     failed = [entry.why for entry in read_entries(tmp_path / "ledger") if entry.event == "failed"]
-    assert failed[0].startswith("make e: it did not hold")
+    assert failed[0].startswith("make e: the postcondition is not met")
 
 
-def test_a_run_is_written_down_with_who_and_how_it_ended(tmp_path: pathlib.Path) -> None:
+def test_ledger_records_the_operator_and_the_outcome(tmp_path: pathlib.Path) -> None:
     ledger = Ledger(tmp_path / "ledger", "grow", operator="ann@desk")
     with ledger.running("grow dev by one"):
         pass
@@ -146,7 +146,7 @@ def test_a_run_is_written_down_with_who_and_how_it_ended(tmp_path: pathlib.Path)
     ]
 
 
-def test_lines_cut_short_are_left_out(tmp_path: pathlib.Path) -> None:
+def test_truncated_ledger_lines_are_skipped(tmp_path: pathlib.Path) -> None:
     Ledger(tmp_path / "ledger", "grow").write("begun", action="a")
     with (tmp_path / "ledger").open("a") as file:
         file.write('{"at": "2026')
@@ -154,13 +154,13 @@ def test_lines_cut_short_are_left_out(tmp_path: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize("place", ["before x", "#1"])
-def test_a_failpoint_ends_the_process(place: str) -> None:
+def test_failpoint_kills_the_process(place: str) -> None:
     code = "from provisioner.execution.failpoints import reach; reach('before x'); print('alive')"
     ended = subprocess.run([sys.executable, "-c", code], env={**os.environ, VARIABLE: f"{place}=kill"}, check=False)
     assert ended.returncode == -signal.SIGKILL
 
 
-def test_a_trace_names_every_place(tmp_path: pathlib.Path) -> None:
+def test_trace_lists_every_failpoint(tmp_path: pathlib.Path) -> None:
     code = "from provisioner.execution.failpoints import reach; reach('one'); reach('two')"
     trace = tmp_path / "trace"
     subprocess.run([sys.executable, "-c", code], env={**os.environ, VARIABLE: f"trace={trace}"}, check=True)
@@ -172,7 +172,7 @@ def a_loss() -> ConnectionLostError:
 
 
 @pytest.mark.parametrize(("before_the_loss", "times"), [(True, 1), (False, 2)])
-async def test_what_a_lost_connection_left_undone_is_done_again(
+async def test_incomplete_action_is_retried_after_a_lost_connection(
     tmp_path: pathlib.Path, before_the_loss: bool, times: int
 ) -> None:
     world = World()
@@ -196,7 +196,7 @@ async def test_what_a_lost_connection_left_undone_is_done_again(
     assert [entry.event for entry in read_entries(tmp_path / "ledger")] == ["begun", "done"]
 
 
-async def test_connections_that_are_lost_again_and_again_end_it() -> None:
+async def test_repeated_connection_loss_fails_the_run() -> None:
     tries = 0
 
     async def do() -> None:

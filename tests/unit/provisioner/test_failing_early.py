@@ -1,4 +1,4 @@
-"""What fails is told before work that takes minutes, and who stops a command does not wait for that work."""
+"""Errors are reported before slow work starts, and an interrupted command does not wait for that work."""
 
 import asyncio
 import pathlib
@@ -16,14 +16,14 @@ from provisioner.cli import provision
 
 @pytest.fixture
 def refusing() -> Iterator[int]:
-    """A port of ours that nobody listens on."""
+    """A reserved port with no listener."""
     with socket.socket() as held:
         held.bind(("127.0.0.1", 0))
         yield held.getsockname()[1]
 
 
 @pytest.mark.parametrize("more", [(), ("--dry-run",)], ids=["for real", "dry run"])
-def test_a_host_that_does_not_answer_is_told_before_a_bundle_is_built(
+def test_unreachable_host_is_reported_before_a_bundle_is_built(
     more: tuple[str, ...], refusing: int, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     built: list[object] = []
@@ -36,10 +36,10 @@ def test_a_host_that_does_not_answer_is_told_before_a_bundle_is_built(
 
     assert (result.exit_code, built) == (4, [])
     assert f"a: no answer: 127.0.0.1:{refusing}" in result.stderr
-    assert ("asks over SSH, and changes nothing there: a (root@127.0.0.1)" in result.stderr) == bool(more)
+    assert ("over SSH without changing them: a (root@127.0.0.1)" in result.stderr) == bool(more)
 
 
-async def test_work_in_the_background_is_left_alone_by_who_is_stopped() -> None:
+async def test_cancelled_caller_does_not_wait_for_background_work() -> None:
     begun, end = threading.Event(), threading.Event()
 
     def work() -> None:
@@ -54,7 +54,7 @@ async def test_work_in_the_background_is_left_alone_by_who_is_stopped() -> None:
     end.set()
 
 
-async def test_work_in_the_background_gives_its_result_or_its_error() -> None:
+async def test_background_work_returns_its_result_or_error() -> None:
     assert await in_background(lambda: 7) == 7
     with pytest.raises(ValueError, match="no"):
         await in_background(lambda: int("no"))

@@ -1,4 +1,4 @@
-"""Who comes while work for many goes on is done with the next ones, once."""
+"""Hosts submitted while a batch is running are processed once, in the next batch."""
 
 import asyncio
 from collections.abc import Sequence
@@ -10,7 +10,7 @@ from provisioner.execution.fan_out import Batcher
 HOSTS = [HostSpec(name=name, address=f"10.0.0.{number}") for number, name in enumerate("abcd", 1)]
 
 
-async def test_all_who_wait_go_together_and_nobody_twice() -> None:
+async def test_waiting_hosts_form_one_batch() -> None:
     parties: list[str] = []
     begun, all_there = asyncio.Event(), asyncio.Event()
 
@@ -41,7 +41,7 @@ async def test_a_host_that_fails_stops_no_other() -> None:
     assert [type(result) for result in results] == [type(None), HostUnfitError, type(None), type(None)]
 
 
-async def test_what_is_no_hosts_failure_is_that_of_all() -> None:
+async def test_error_without_a_host_fails_all_hosts() -> None:
     async def do(hosts: Sequence[HostSpec]) -> None:
         raise ProvisionError("no Ansible", why="it is gone", next_step="Install it.")
 

@@ -1,4 +1,4 @@
-"""Another key of a host takes the place of its old ones, and touches nobody else's."""
+"""A host's new key replaces its old ones and does not affect other hosts."""
 
 import pytest
 
@@ -15,11 +15,11 @@ KNOWN = "10.0.0.1 ssh-ed25519 AAA\n10.0.0.1 ssh-rsa BBB\n[10.0.0.1]:2222 ssh-ed2
         ("10.0.0.2", ["AAA", "BBB", "CCC", "DDD"]),
     ],
 )
-def test_one_key_a_host(host: str, kept: list[str]) -> None:
+def test_each_host_has_one_pinned_key(host: str, kept: list[str]) -> None:
     lines = with_pin(KNOWN, host, "ssh-ed25519", "NEW").splitlines()
     assert [line.split()[2] for line in lines] == [*kept, "NEW"]
     assert lines[-1] == f"{host} ssh-ed25519 NEW"
 
 
-def test_names_that_share_a_line_are_known_by_each() -> None:
+def test_line_with_several_names_matches_each_of_them() -> None:
     assert with_pin("web,10.0.0.1 ssh-rsa AAA", "10.0.0.1", "ssh-rsa", "NEW") == "10.0.0.1 ssh-rsa NEW\n"

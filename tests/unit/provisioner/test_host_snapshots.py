@@ -1,4 +1,4 @@
-"""What hosts took by themselves: read, judged by its age, and what of it is fetched."""
+"""Automatic snapshots: parsing, freshness, and which ones are downloaded."""
 
 import asyncio
 import datetime as dt
@@ -30,7 +30,7 @@ def has(*minutes_ago: int, failed: bool = False, since: int = 600) -> HostSnapsh
     return HostSnapshots({taken(ago): 5 for ago in minutes_ago}, failed, NOW - dt.timedelta(minutes=since))
 
 
-def test_what_a_host_says_is_read_and_strangers_are_left_out() -> None:
+def test_host_output_is_parsed_and_unrelated_files_are_ignored() -> None:
     newer, older = taken(3).name, taken(50).name
     said = f"failed\n1772000000\n77 ./{newer}\n5 ./{older}\n5 ./other-20260301T110000Z-5.snapshot\n5 ./x.snapshot\n"
 
@@ -55,34 +55,36 @@ def test_what_a_host_says_is_read_and_strangers_are_left_out() -> None:
         ({}, "No host has taken", []),
     ],
 )
-def test_it_is_said_how_old_the_newest_is(found: dict[str, HostSnapshots], said: str, warnings: list[str]) -> None:
+def test_age_of_the_newest_snapshot_is_reported(
+    found: dict[str, HostSnapshots], said: str, warnings: list[str]
+) -> None:
     told = freshness(found, 15, NOW)
     assert said in told.said
     assert len(told.warnings) == len(warnings)
     assert all(part in whole for part, whole in zip(warnings, told.warnings, strict=True))
 
 
-def test_hosts_that_shall_take_none_are_not_blamed() -> None:
+def test_no_warning_if_snapshots_are_disabled() -> None:
     told = freshness({"a": has(5000)}, 0, NOW)
     assert "snapshot_interval" in told.said
     assert told.warnings == ()
 
 
-def test_what_is_here_or_would_go_is_not_fetched() -> None:
+def test_local_and_expired_snapshots_are_not_fetched() -> None:
     here, hosts = [taken(60, "/here"), taken(5, "/here")], [taken(60), taken(30), taken(5), taken(1)]
     assert missing_snapshots(here, hosts, 48) == [taken(30), taken(1)]
     assert missing_snapshots(here, hosts, 1) == [taken(1)]
     assert missing_snapshots([*here, taken(1, "/here")], hosts, 1) == []
 
 
-def test_a_snapshot_is_listed_once_with_all_its_places() -> None:
+def test_snapshot_is_listed_once_with_all_its_locations() -> None:
     [first, second] = merged({"here": [taken(5, "/here")], "a": [taken(30), taken(5)]})
     assert (first.places, first.to_json()["snapshot"]) == (("a",), taken(30).name)
     assert (second.places, second.to_json()["snapshot"]) == (("here", "a"), str(taken(5, "/here").path))
 
 
 class Pouring(FakeTransport):
-    """Sends more pieces than fit between network and disk, from a thread as the real one does."""
+    """Sends more chunks than the queue holds, from a thread like the real transport."""
 
     async def stream_out(self, argv: Sequence[str], take: Callable[[bytes], None]) -> CommandResult:
         def pour() -> None:
@@ -93,15 +95,15 @@ class Pouring(FakeTransport):
         return CommandResult(0, "", "")
 
 
-async def test_a_file_comes_whole_or_leaves_nothing(tmp_path: pathlib.Path) -> None:
+async def test_download_is_complete_or_leaves_no_file(tmp_path: pathlib.Path) -> None:
     await fetch_file(Pouring(), "/there", tmp_path / "a", 500)
     assert (tmp_path / "a").read_bytes() == b"12345" * 100
-    with pytest.raises(ProvisionError, match="b did not arrive whole: 500 of 501 bytes"):
+    with pytest.raises(ProvisionError, match="the download of b is incomplete: received 500 of 501 bytes"):
         await fetch_file(Pouring(), "/there", tmp_path / "b", 501)
     assert os.listdir(tmp_path) == ["a"]
 
 
-async def test_a_full_disk_here_ends_it_and_nobody_waits(tmp_path: pathlib.Path) -> None:
+async def test_full_local_disk_fails_the_download_without_blocking(tmp_path: pathlib.Path) -> None:
     def full(pieces: Iterable[bytes]) -> Iterable[bytes]:
         yield next(iter(pieces))
         raise OSError(28, "No space left on device")

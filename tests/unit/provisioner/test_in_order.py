@@ -1,4 +1,4 @@
-"""Parts of a work begin when those before them are done, and the phases of `provision cluster` are such parts."""
+"""Tasks start when their dependencies are done, including the phases of `provision cluster`."""
 
 import asyncio
 import contextlib
@@ -14,7 +14,7 @@ from provisioner.plan import PHASES
 AFTER = {"roof": ("walls",), "walls": ("ground",), "ground": (), "garden": ("ground",)}
 
 
-async def test_each_part_waits_for_those_before_it() -> None:
+async def test_each_part_waits_for_its_dependencies() -> None:
     done: list[str] = []
 
     async def do(part: str) -> None:
@@ -26,7 +26,7 @@ async def test_each_part_waits_for_those_before_it() -> None:
     assert sorted(done) == sorted(AFTER)
 
 
-async def test_nothing_begins_after_a_failure_and_its_cause_is_kept() -> None:
+async def test_nothing_starts_after_a_failure_and_its_cause_is_kept() -> None:
     begun: list[str] = []
 
     async def do(part: str) -> None:
@@ -42,6 +42,6 @@ async def test_nothing_begins_after_a_failure_and_its_cause_is_kept() -> None:
     assert "roof" not in begun
 
 
-def test_every_phase_of_the_table_can_be_done() -> None:
+def test_every_phase_has_an_implementation() -> None:
     nothing = cast(Any, None)
     assert list(_Applying(nothing, nothing, nothing, contextlib.AsyncExitStack()).phases()) == list(PHASES)

@@ -15,14 +15,16 @@ POOL = "load_balancer_addresses: [192.0.2.200]"
     [
         (False, "", None, False),
         (False, POOL, None, True),
-        (True, POOL, None, False),  # nobody asked for it
+        (True, POOL, None, False),  # an existing cluster gets no ingress by default
         (True, f"{POOL}, ingress: true", None, True),
         (False, f"{POOL}, ingress: false", None, False),
         (True, "", True, True),
         (False, POOL, False, False),
     ],
 )
-def test_who_serves_ingresses(tmp_path: Path, exists: bool, network: str, said: bool | None, serves: bool) -> None:
+def test_ingress_role_follows_option_inventory_and_default(
+    tmp_path: Path, exists: bool, network: str, said: bool | None, serves: bool
+) -> None:
     home = ClusterHome(tmp_path, "prod")
     hosts = "hosts: [{name: a, address: 192.0.2.1}, {name: b, address: 192.0.2.2}]"
     if exists:

@@ -1,4 +1,4 @@
-"""Which cluster an inventory makes, where it looks for keys, and what is judged without asking a host."""
+"""Inventory files: the cluster name, relative key paths, and offline validation."""
 
 import json
 import pathlib
@@ -52,20 +52,20 @@ STATIC = ClusterRecord(provider="static", inventory=f"name: shop\n{HOSTS}", inve
         ("", "shop", None, "shop", ""),
         ("shop", "shop", None, "shop", ""),
         ("east", "", None, "east", ""),
-        ("east", "shop", None, "east", "the file's name is shop; east, as you typed, is what holds"),
-        ("", "shop", STATIC, "dev", "this file's cluster exists as dev, though its name is shop"),
+        ("east", "shop", None, "east", "the inventory names the cluster shop; using east from the command line"),
+        ("", "shop", STATIC, "dev", "this inventory's cluster already exists as dev, although the file names it shop"),
         ("", "other", STATIC, "other", ""),
         ("", "shop", ClusterRecord(provider="local", nodes=1), "shop", ""),
     ],
 )
-def test_the_files_name_holds_where_none_is_typed(
+def test_inventory_name_is_used_unless_one_is_given(
     typed: str, in_file: str, default: ClusterRecord | None, name: str, said: str
 ) -> None:
     assert choose_name(typed, in_file, default) == (name, said)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_an_inventory_as_an_editor_saves_it_is_read(encoding: str, tmp_path: pathlib.Path, home: pathlib.Path) -> None:
+def test_inventory_with_a_byte_order_mark_is_read(encoding: str, tmp_path: pathlib.Path, home: pathlib.Path) -> None:
     file = tmp_path / "hosts.yaml"
     file.write_bytes(HOSTS.replace("\n", "\r\n").encode(encoding))
 
@@ -75,7 +75,7 @@ def test_an_inventory_as_an_editor_saves_it_is_read(encoding: str, tmp_path: pat
     assert record.inventory == HOSTS
 
 
-def test_a_file_that_is_no_text_is_told_with_its_line(tmp_path: pathlib.Path) -> None:
+def test_binary_file_is_reported_with_its_line(tmp_path: pathlib.Path) -> None:
     file = tmp_path / "hosts.yaml"
     file.write_bytes(b"hosts:\n  # Gr\xfc\xdfe\n")
 
@@ -85,7 +85,7 @@ def test_a_file_that_is_no_text_is_told_with_its_line(tmp_path: pathlib.Path) ->
         read_inventory(tmp_path / "none.yaml")
 
 
-def test_keys_lie_beside_the_file_that_names_them(tmp_path: pathlib.Path, home: pathlib.Path) -> None:
+def test_key_paths_are_relative_to_the_inventory(tmp_path: pathlib.Path, home: pathlib.Path) -> None:
     text = "ssh: {key: keys/id}\nhosts:\n  - {name: a, address: 192.0.2.1}\n"
     text += "  - {name: b, address: 192.0.2.2, ssh: {key: /etc/id}}\n"
 
@@ -97,11 +97,11 @@ def test_keys_lie_beside_the_file_that_names_them(tmp_path: pathlib.Path, home: 
 
 
 @pytest.mark.usefixtures("_no_sockets")
-def test_offline_a_description_is_judged_and_nobody_is_asked(tmp_path: pathlib.Path, home: pathlib.Path) -> None:
+def test_offline_preflight_validates_without_connecting(tmp_path: pathlib.Path, home: pathlib.Path) -> None:
     result = call("preflight", "--offline", "--inventory", written(tmp_path, f"name: shop\n{HOSTS}"))
 
     assert (result.exit_code, result.stderr) == (0, "")
-    assert "Cluster shop: alpha (control_plane, etcd, node), beta (node). No host was asked." in result.stdout
+    assert "Cluster shop: alpha (control_plane, etcd, node), beta (node). No host was contacted." in result.stdout
     assert not home.exists()
 
 
@@ -109,7 +109,7 @@ def test_offline_a_description_is_judged_and_nobody_is_asked(tmp_path: pathlib.P
 @pytest.mark.parametrize(
     "command", [("preflight", "--offline"), ("preflight",), ("cluster", "--dry-run"), ("cluster",)]
 )
-def test_a_missing_key_is_a_wrong_description_and_nobody_is_asked(
+def test_missing_key_is_an_inventory_error_without_connecting(
     command: tuple[str, ...], tmp_path: pathlib.Path, home: pathlib.Path
 ) -> None:
     result = call(*command, "--inventory", written(tmp_path, f"ssh: {{key: id}}\n{HOSTS}"))
@@ -120,7 +120,7 @@ def test_a_missing_key_is_a_wrong_description_and_nobody_is_asked(
 
 
 @pytest.mark.usefixtures("_no_sockets")
-def test_offline_findings_are_json_for_scripts(tmp_path: pathlib.Path) -> None:
+def test_offline_findings_are_available_as_json(tmp_path: pathlib.Path) -> None:
     result = call("preflight", "--offline", "--json", "--inventory", written(tmp_path, f"ssh: {{key: id}}\n{HOSTS}"))
 
     finding, checked = map(json.loads, result.stdout.splitlines())
@@ -133,7 +133,7 @@ def test_offline_findings_are_json_for_scripts(tmp_path: pathlib.Path) -> None:
     ("spared", "warned"),
     [("localhost", True), ("", True), ("192.0.2.0/24", False), ("*", False), ("192.0.2.11", False)],
 )
-def test_kubectl_through_a_proxy_is_a_warning_with_what_to_paste(
+def test_https_proxy_causes_a_warning_with_the_fix(
     spared: str, warned: bool, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("https_proxy", "http://secret:word@proxy.example:3128")
@@ -142,6 +142,6 @@ def test_kubectl_through_a_proxy_is_a_warning_with_what_to_paste(
     result = call("preflight", "--offline", "--inventory", written(tmp_path))
 
     said = "warning: kubectl will ask 192.0.2.11 through the proxy proxy.example [operator.proxy]."
-    cure = f"If that is not meant, run `export NO_PROXY={f'{spared},' if spared else ''}192.0.2.11`."
-    assert (result.exit_code, f"{said} {cure}" in result.stdout) == (0, warned)
+    fix = f"If that is not meant, run `export NO_PROXY={f'{spared},' if spared else ''}192.0.2.11`."
+    assert (result.exit_code, f"{said} {fix}" in result.stdout) == (0, warned)
     assert "secret" not in result.stdout

@@ -1,4 +1,4 @@
-"""Certificates: all of them once, none twice, and only those that have to be anew."""
+"""Each certificate is issued once, and reissued only when necessary."""
 
 import dataclasses
 import datetime as dt
@@ -30,7 +30,7 @@ def spec() -> ClusterSpec:
     return local_cluster("dev", 2, "10.89.0.0/24", "/key")
 
 
-def test_what_is_pending_is_what_is_issued(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
+def test_pending_certificates_match_those_issued(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     pending = [text for text in pending_certificates(spec, tmp_path, NOW) if text.startswith("issue ")]
 
     assert issue_certificates(spec, tmp_path, NOW) == len(pending)
@@ -46,7 +46,7 @@ def test_a_new_host_lacks_certificates_and_the_others_do_not(spec: ClusterSpec, 
     assert hosts_with_certificates(larger, tmp_path, NOW) == {"dev-1", "dev-2"}
 
 
-def test_keys_are_closed_to_others(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
+def test_keys_are_readable_only_by_the_owner(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     issue_certificates(spec, tmp_path, NOW)
 
     keys = list(tmp_path.rglob("*.key"))
@@ -65,7 +65,9 @@ def test_every_file_of_a_host_exists_and_workers_get_no_ca_key(spec: ClusterSpec
     assert "etcd/ca.key" not in master
 
 
-def test_the_key_of_secrets_is_made_once_and_lies_on_masters_alone(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
+def test_secret_encryption_key_is_created_once_and_sent_only_to_masters(
+    spec: ClusterSpec, tmp_path: pathlib.Path
+) -> None:
     issue_certificates(spec, tmp_path, NOW)
     made = tmp_path / "encryption.yaml"
     content = made.read_bytes()
@@ -89,9 +91,7 @@ def test_old_certificates_are_renewed_and_cas_stay(spec: ClusterSpec, tmp_path: 
     assert (tmp_path / "ca.crt").read_bytes() == authority
 
 
-def test_a_new_name_of_the_api_concerns_the_apiservers_certificate_alone(
-    spec: ClusterSpec, tmp_path: pathlib.Path
-) -> None:
+def test_new_api_name_reissues_only_the_apiserver_certificate(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     issue_certificates(spec, tmp_path, NOW)
     named = dataclasses.replace(spec, control_plane=ControlPlaneSettings(extra_names=("api.example.com",)))
 
@@ -100,14 +100,14 @@ def test_a_new_name_of_the_api_concerns_the_apiservers_certificate_alone(
     assert pending.startswith("issue apiserver for dev-1: its names are")
 
 
-def test_a_pair_cut_off_between_key_and_certificate_is_made_anew(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
+def test_key_without_its_certificate_is_reissued(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     issue_certificates(spec, tmp_path, NOW)
     (tmp_path / "hosts/dev-2/kube-proxy.crt").unlink()
 
     assert issue_certificates(spec, tmp_path, NOW) == 1
 
 
-def test_hosts_of_a_federation_get_every_file_and_the_one_key_that_signs_for_agents(tmp_path: pathlib.Path) -> None:
+def test_federation_hosts_get_their_files_and_only_the_agent_signing_ca_key(tmp_path: pathlib.Path) -> None:
     federation = local_federation("prod", 3, "10.89.0.0/24", "/key", FederationSettings(zone="fed.example.com"))
     issue_certificates(federation, tmp_path, NOW)
     assert pending_certificates(federation, tmp_path, NOW) == []
@@ -121,14 +121,14 @@ def test_hosts_of_a_federation_get_every_file_and_the_one_key_that_signs_for_age
 
 
 def renewed_on(host: str, pki: pathlib.Path, now: dt.datetime) -> dict[str, str]:
-    """What a host tells that has renewed its kubelet's certificate."""
+    """Return the report of a host that has renewed its kubelet certificate."""
     authority = load_authority((pki / "ca.crt").read_bytes(), (pki / "ca.key").read_bytes())
     content = inspect_certificate((pki / "hosts" / host / "kubelet-client.crt").read_bytes()).content
     pair = issue_key_pair(authority, content, now=now)
     return {"/etc/kubernetes/pki/kubelet-client.crt": pair.certificate_pem.decode()}
 
 
-def test_what_a_host_renewed_is_not_issued_again(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
+def test_certificate_renewed_by_a_host_is_not_reissued(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     issue_certificates(spec, tmp_path, NOW)
     later = NOW + dt.timedelta(days=61)
     due = "issue kubelet-client for dev-2: 29.0 days are left"
@@ -140,7 +140,7 @@ def test_what_a_host_renewed_is_not_issued_again(spec: ClusterSpec, tmp_path: pa
     assert "issue kube-proxy for dev-2: 29.0 days are left" in pending_certificates(spec, tmp_path, later)
 
 
-def test_a_host_that_was_made_anew_gets_another(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
+def test_recreated_host_gets_a_new_certificate(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     issue_certificates(spec, tmp_path, NOW)
     later = NOW + dt.timedelta(days=100)
     record_served_certificates(tmp_path, "dev-2", renewed_on("dev-2", tmp_path, NOW + dt.timedelta(days=57)))
@@ -152,18 +152,18 @@ def test_a_host_that_was_made_anew_gets_another(spec: ClusterSpec, tmp_path: pat
     )
 
 
-def test_a_pair_that_does_not_fit_on_its_host_is_issued_anew(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
+def test_mismatched_pair_on_a_host_is_reissued(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     issue_certificates(spec, tmp_path, NOW)
     record_served_certificates(tmp_path, "dev-2", {"/etc/kubernetes/pki/kubelet-client.crt": ""})
 
     assert pending_certificates(spec, tmp_path, NOW) == [
-        "issue kubelet-client for dev-2: the one there does not fit its key"
+        "issue kubelet-client for dev-2: the existing certificate does not match its key"
     ]
     assert issue_certificates(spec, tmp_path, NOW) == 1
     assert pending_certificates(spec, tmp_path, NOW) == []
 
 
-def test_status_names_what_was_not_renewed(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
+def test_status_lists_overdue_certificates(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     issue_certificates(spec, tmp_path, NOW)
     record_served_certificates(tmp_path, "dev-2", renewed_on("dev-2", tmp_path, NOW + dt.timedelta(days=57)))
     status = HostStatus("dev-2", "10.89.0.12", ["node"], "running")

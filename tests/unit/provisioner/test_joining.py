@@ -1,4 +1,4 @@
-"""The same `nodes add` goes on with the hosts that it began to add."""
+"""Repeating `nodes add` resumes adding the same hosts."""
 
 import contextlib
 import pathlib
@@ -22,13 +22,13 @@ from provisioner.transports.login import SshAccess
 ADD = ["provision", "nodes", "add", "dev"]
 
 
-def test_the_same_command_goes_on_and_another_one_is_told(tmp_path: pathlib.Path) -> None:
+def test_same_command_resumes_and_another_is_rejected(tmp_path: pathlib.Path) -> None:
     home, spec = ClusterHome(tmp_path, "dev"), local_cluster("dev", 3, "10.89.0.0/24", "/key")
     assert joining(home, spec, ADD) == []
     begin_joining(home, ADD, ["dev-3"])
 
     assert [host.name for host in joining(home, spec, ADD)] == ["dev-3"]
-    with pytest.raises(ProvisionError, match="dev-3 came to dev half way") as told:
+    with pytest.raises(ProvisionError, match="dev-3 did not finish joining dev") as told:
         joining(home, spec, [*ADD, "--count=2"])
     assert "`provision nodes add dev` again" in told.value.next_step
 
@@ -37,14 +37,14 @@ def test_the_same_command_goes_on_and_another_one_is_told(tmp_path: pathlib.Path
     assert joining(home, spec, ADD) == []
 
 
-def test_hosts_that_never_got_into_the_record_were_not_begun(tmp_path: pathlib.Path) -> None:
+def test_hosts_missing_from_the_record_count_as_not_started(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "dev")
     begin_joining(home, ADD, ["dev-4"])
 
     assert joining(home, local_cluster("dev", 3, "10.89.0.0/24", "/key"), ADD) == []
 
 
-def test_a_note_that_cannot_be_read_is_told(tmp_path: pathlib.Path) -> None:
+def test_corrupt_state_file_is_reported(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "dev")
     home.make()
     (home.path / "joining.json").write_text("[]")

@@ -1,4 +1,4 @@
-"""A key file that cannot be used is told before a host is asked, with what to do instead."""
+"""An unusable SSH key file is reported with a fix before any host is contacted."""
 
 import base64
 import pathlib
@@ -23,7 +23,7 @@ def made(path: pathlib.Path, passphrase: str = "", *more: str) -> pathlib.Path:
 
 
 @pytest.mark.parametrize("form", [(), ("-m", "PEM"), ("-m", "PKCS8")], ids=["OpenSSH", "PEM", "PKCS8"])
-def test_a_key_can_be_used_and_says_whether_it_has_a_passphrase(form: tuple[str, ...], tmp_path: pathlib.Path) -> None:
+def test_valid_key_is_accepted_and_its_passphrase_is_detected(form: tuple[str, ...], tmp_path: pathlib.Path) -> None:
     plain, closed = made(tmp_path / "plain", "", *form), made(tmp_path / "closed", "open sesame", *form)
 
     require_usable(str(plain))
@@ -32,7 +32,7 @@ def test_a_key_can_be_used_and_says_whether_it_has_a_passphrase(form: tuple[str,
     assert (is_encrypted(str(plain)), is_encrypted(str(closed))) == (False, True)
 
 
-def test_the_public_half_is_told_with_the_name_of_the_other(key: pathlib.Path) -> None:
+def test_public_key_error_suggests_the_private_key(key: pathlib.Path) -> None:
     with pytest.raises(KeyFileError, match=rf"the public half of a key. Name the other half: `ssh.key: {key}`"):
         require_usable(f"{key}.pub")
 
@@ -46,7 +46,7 @@ def test_the_public_half_is_told_with_the_name_of_the_other(key: pathlib.Path) -
     ],
     ids=["missing", "PuTTY", "empty"],
 )
-def test_what_is_no_key_is_told_without_dialling_as_a_wrong_description(
+def test_invalid_key_is_an_inventory_error_without_connecting(
     content: bytes | None, said: str, tmp_path: pathlib.Path
 ) -> None:
     if content is not None:
@@ -60,7 +60,7 @@ def test_what_is_no_key_is_told_without_dialling_as_a_wrong_description(
 
 
 @pytest.mark.parametrize("form", [(), ("-m", "PEM")], ids=["OpenSSH", "PEM"])
-def test_the_public_half_is_known_as_agents_name_it(form: tuple[str, ...], tmp_path: pathlib.Path) -> None:
+def test_public_key_matches_the_ssh_agent_format(form: tuple[str, ...], tmp_path: pathlib.Path) -> None:
     key = made(tmp_path / "id", "open sesame", *form)
     public = tmp_path / "id.pub"
     known = base64.b64decode(public.read_text().split()[1])
@@ -69,7 +69,7 @@ def test_the_public_half_is_known_as_agents_name_it(form: tuple[str, ...], tmp_p
     assert public_half(str(key)) == (b"" if form else known)
 
 
-def test_a_passphrase_without_an_agent_is_told_without_dialling(
+def test_passphrase_without_an_agent_is_reported_without_connecting(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)

@@ -1,4 +1,4 @@
-"""Another key for Secrets at rest: which files masters see in which order, whatever was cut off before."""
+"""Secret encryption key rotation: the sequence of key files on the masters, including after interruptions."""
 
 import itertools
 import pathlib
@@ -37,12 +37,12 @@ def steps(*names: str) -> list[str]:
         (["key1", "key2"], "key1", False, [*steps("use"), "rewrite", *steps("drop")]),
     ],
 )
-def test_what_is_left(keys: list[str], target: str, behind: bool, wanted: list[str]) -> None:
+def test_remaining_steps(keys: list[str], target: str, behind: bool, wanted: list[str]) -> None:
     assert ids(keys, target, behind=behind) == wanted
 
 
-def test_no_master_ever_seals_what_another_cannot_open() -> None:
-    """Between two gates masters have the file from before or the one after."""
+def test_no_master_encrypts_with_a_key_that_another_lacks() -> None:
+    """Between two gates, each master has either the previous or the next file."""
     plan = plan_key_rotation("dev", ["key1"], "key2", behind=False)
     files = [("key1",)] + [
         tuple(change.after.split(", ")) for action in plan for change in action.changes if action.id.endswith("/key")
@@ -62,16 +62,16 @@ def test_no_master_ever_seals_what_another_cannot_open() -> None:
         (["key10", "key9"], True, "key9"),
     ],
 )
-def test_the_way_forth_is_to_the_youngest_key_and_back_to_the_oldest(keys: list[str], back: bool, target: str) -> None:
+def test_rotation_targets_the_newest_key_and_rollback_the_oldest(keys: list[str], back: bool, target: str) -> None:
     assert target_of(keys, back=back) == target
 
 
-def test_there_is_nothing_to_take_back_when_there_is_one_key() -> None:
-    with pytest.raises(InventoryError, match="no rotation"):
+def test_rollback_is_rejected_with_a_single_key() -> None:
+    with pytest.raises(InventoryError, match="no key rotation"):
         target_of(["key1"], back=True)
 
 
-def test_the_file_says_the_same_to_us_and_to_the_apiserver(tmp_path: pathlib.Path) -> None:
+def test_provisioner_and_apiserver_parse_the_same_keys(tmp_path: pathlib.Path) -> None:
     write_keys(tmp_path, KEYS)
     content = (tmp_path / encryption_config.FILE).read_bytes()
     assert read_keys(tmp_path) == KEYS
@@ -92,14 +92,14 @@ def test_the_file_says_the_same_to_us_and_to_the_apiserver(tmp_path: pathlib.Pat
         (b"kind", b"\tkind"),
     ],
 )
-def test_a_file_that_somebody_takes_care_of_is_left_alone(old: bytes, new: bytes) -> None:
+def test_manually_managed_file_is_rejected(old: bytes, new: bytes) -> None:
     content = encryption_config.render([(key.name, key.secret) for key in KEYS]).replace(old, new, 1)
     with pytest.raises(ProvisionError, match="by hand") as told:
         parse_keys(content, "file")
     assert all(key.secret not in str(told.value) for key in KEYS)
 
 
-def test_names_count_up_over_keys_that_were_dropped(tmp_path: pathlib.Path) -> None:
+def test_key_numbers_continue_after_retired_keys(tmp_path: pathlib.Path) -> None:
     keys_file.retire(tmp_path, KEYS[:1])
     keys_file.retire(tmp_path, KEYS[2:])
     assert sorted(keys_file.retired_names(tmp_path)) == ["key1", "key10"]
@@ -108,7 +108,7 @@ def test_names_count_up_over_keys_that_were_dropped(tmp_path: pathlib.Path) -> N
     assert stat.S_IMODE((tmp_path / keys_file.RETIRED).stat().st_mode) == 0o600
 
 
-def test_a_snapshot_from_before_is_opened_with_what_was_dropped_since(tmp_path: pathlib.Path) -> None:
+def test_restore_adds_the_retired_keys(tmp_path: pathlib.Path) -> None:
     keys_file.retire(tmp_path, KEYS[:1])
     assert [key.name for key in keys_file.with_retired(tmp_path, KEYS[1:])] == ["key2", "key10", "key1"]
     spec = local_cluster("dev", 3, "10.89.0.0/24", "/key")

@@ -1,4 +1,4 @@
-"""Runs that are killed at any call of a cloud end with one of each thing; the cloud is a dictionary."""
+"""Runs that are killed at any cloud call end up with exactly one of each resource, in an in-memory cloud."""
 
 import asyncio
 import itertools
@@ -22,7 +22,7 @@ OF_MACHINES = ("address-of", "role-of")
 
 
 class MemoryCloud:
-    """Knows tokens of machines, as AWS does; whatever else is made again is there twice."""
+    """Supports idempotency tokens for machines, like AWS. Any other resource is duplicated if it is created twice."""
 
     kinds = KINDS
 
@@ -38,7 +38,7 @@ class MemoryCloud:
         if thing.kind == "machine" and token in self._tokens:
             return self._tokens[token]
         made = ExistingResource(str(next(self._ids)))
-        if thing.kind == "role-of":  # it is the machine that has it
+        if thing.kind == "role-of":  # the association has the machine's ID
             made = there[f"machine/{thing.name.partition('/')[2]}"]
         self._tokens[token] = made
         self.things.append((thing.name, made))
@@ -58,7 +58,7 @@ class MemoryCloud:
         return ()
 
 
-def test_one_of_each_thing_is_there_wherever_runs_were_killed(tmp_path: pathlib.Path) -> None:
+def test_each_resource_exists_once_wherever_runs_were_killed(tmp_path: pathlib.Path) -> None:
     cloud: Any = MemoryCloud()
     home = ClusterHome(tmp_path, "prod")
     home.make()

@@ -1,4 +1,4 @@
-"""The operator's kubeconfig where there is no virtual address: it names a master that answers."""
+"""Without a virtual IP, the kubeconfig points to a reachable master."""
 
 import contextlib
 import datetime as dt
@@ -38,7 +38,7 @@ def made_run(tmp_path: pathlib.Path, *addresses: str) -> Run:
 
 @contextlib.asynccontextmanager
 async def master(run: Run, host: str, address: str) -> AsyncIterator[None]:
-    """What answers /readyz on an apiserver's port, with the certificate that the host would have."""
+    """Serve /readyz on the apiserver port with the host's certificate."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(run.home.pki / "ca.crt"))
     context.verify_mode = ssl.CERT_REQUIRED
     stem = run.home.pki / "hosts" / host / "apiserver"
@@ -60,7 +60,7 @@ def server_in(path: pathlib.Path) -> str:
     return str(kubeconfig.read(path)["clusters"][0]["cluster"]["server"])
 
 
-async def test_the_kubeconfig_names_a_living_master_and_keeps_to_it(
+async def test_kubeconfig_points_to_a_reachable_master_and_keeps_it(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with socket.socket() as probe:
@@ -80,13 +80,13 @@ async def test_the_kubeconfig_names_a_living_master_and_keeps_to_it(
         assert server_in(users) == "https://127.7.7.2:6443"
         async with master(run, "m0", "127.7.7.1"):
             await kubeconfig_files.ensure_reachable_server(run)
-            assert server_in(run.home.kubeconfig) == "https://127.7.7.2:6443", "it answers, so nothing changes"
+            assert server_in(run.home.kubeconfig) == "https://127.7.7.2:6443", "the current master is reachable"
 
     await kubeconfig_files.ensure_reachable_server(run)
-    assert server_in(run.home.kubeconfig) == "https://127.7.7.2:6443", "nobody answers, so nothing is known better"
+    assert server_in(run.home.kubeconfig) == "https://127.7.7.2:6443", "no master is reachable"
 
 
-async def test_a_master_that_is_down_keeps_nobody_from_looking_into_pods(
+async def test_verify_fails_over_to_another_master_for_exec(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run, asked = made_run(tmp_path, "192.0.2.1", "192.0.2.2"), list[str]()

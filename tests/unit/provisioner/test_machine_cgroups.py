@@ -1,4 +1,4 @@
-"""Machines' share of a busy machine, where nobody hands out cgroups."""
+"""The CPU shares of local machines on a host without a cgroup manager."""
 
 from pathlib import Path
 
@@ -7,7 +7,7 @@ import pytest
 from provisioner.machines import nspawn_process
 
 
-def test_as_many_machines_count_as_many_processes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cpu_shares_scale_with_the_number_of_machines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(nspawn_process, "_CGROUPS", tmp_path)
     shares = tmp_path / "cpu" / "hanse" / "cpu.shares"
     shares.parent.mkdir(parents=True)

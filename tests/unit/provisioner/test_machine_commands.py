@@ -1,4 +1,4 @@
-"""`provision machines`: which machine, whose, and what is said when it is none of ours."""
+"""`provision machines` with unknown machines and with hosts that are not local machines."""
 
 import pathlib
 
@@ -22,7 +22,7 @@ def call(*arguments: str) -> Result:
 
 
 @pytest.mark.parametrize("verb", ["kill", "start"])
-def test_an_unknown_machine_is_answered_with_those_that_are_known(home: pathlib.Path, verb: str) -> None:
+def test_unknown_machine_error_lists_the_known_ones(home: pathlib.Path, verb: str) -> None:
     ClusterHome(home, "dev").write_record(ClusterRecord(provider="local", nodes=2, subnet="10.89.0.0/24"))
 
     result = call(verb, "dev", "dev-9")
@@ -32,7 +32,7 @@ def test_an_unknown_machine_is_answered_with_those_that_are_known(home: pathlib.
 
 
 @pytest.mark.parametrize("verb", ["kill", "start"])
-def test_hosts_of_others_are_left_alone(home: pathlib.Path, verb: str) -> None:
+def test_static_hosts_are_rejected(home: pathlib.Path, verb: str) -> None:
     ClusterHome(home, "dev").write_record(ClusterRecord(provider="static", inventory=HOSTS, inventory_name="h.yaml"))
 
     result = call(verb, "dev", "one")
@@ -41,10 +41,10 @@ def test_hosts_of_others_are_left_alone(home: pathlib.Path, verb: str) -> None:
     assert "its provider is static" in result.stderr
 
 
-def test_a_machine_that_was_never_made_cannot_be_started(home: pathlib.Path) -> None:
+def test_machine_that_was_never_created_cannot_be_started(home: pathlib.Path) -> None:
     ClusterHome(home, "dev").write_record(ClusterRecord(provider="local", nodes=1, subnet="10.89.0.0/24"))
 
     result = call("start", "dev", "dev-1")
 
     assert result.exit_code == 2
-    assert "machine dev-1 was never made" in result.stderr
+    assert "machine dev-1 has not been created" in result.stderr

@@ -1,4 +1,4 @@
-"""Steps of etcd's membership, over every state that 1 to 7 members can be in: quorum before and after each."""
+"""etcd membership steps keep quorum before and after each step, in every state of 1 to 7 members."""
 
 import itertools
 from collections.abc import Iterator
@@ -19,14 +19,14 @@ from provisioner.operations.membership import (
 
 
 def states(most: int) -> Iterator[tuple[Member, ...]]:
-    """Members m0, m1, … of which any are dead: by symmetry it is their number that counts."""
+    """Yield members m0, m1, … with any number of them dead. By symmetry, only the number matters."""
     for number in range(1, most + 1):
         for dead in range(number + 1):
             yield tuple(Member(f"m{index}", healthy=index >= dead) for index in range(number))
 
 
 def changes(members: tuple[Member, ...]) -> Iterator[tuple[tuple[str, ...], tuple[str, ...]]]:
-    """(coming, going), every number of dead and of living ones that go with every number that comes."""
+    """Yield (coming, going) for every combination of added, removed dead and removed live members."""
     dead = [one.name for one in members if not one.healthy]
     alive = [one.name for one in members if one.healthy]
     for gone, left, come in itertools.product(range(len(dead) + 1), range(len(alive) + 1), range(4)):
@@ -65,18 +65,18 @@ def test_no_step_of_any_plan_risks_the_quorum() -> None:
     assert refusals > 100
 
 
-def test_whatever_could_be_done_is_not_refused() -> None:
+def test_every_safe_change_is_allowed() -> None:
     for members in states(7):
         dead = [one.name for one in members if not one.healthy]
         if not have_quorum(members) or len(members) % 2 == 0:
             continue
-        # Every dead one replaced, in one go.
+        # Replace all dead members in one change.
         assert plan_membership(members, tuple(f"n{index}" for index in range(len(dead))), dead)[: len(dead)] == tuple(
             MembershipStep(StepKind.REMOVE, name) for name in dead
         )
 
 
-def test_a_plan_that_was_cut_off_anywhere_leads_to_the_same_end() -> None:
+def test_plan_interrupted_at_any_step_reaches_the_same_result() -> None:
     for members in states(5):
         for coming, going in changes(members):
             try:
@@ -93,7 +93,7 @@ def test_a_plan_that_was_cut_off_anywhere_leads_to_the_same_end() -> None:
                 assert {one.name for one in then} == {one.name for one in members} - set(going) | set(coming)
 
 
-def test_a_step_that_is_taken_needs_no_proof() -> None:
+def test_applied_step_needs_no_safety_check() -> None:
     members = (Member("a", healthy=False), Member("b", healthy=False), Member("c"))
 
     for step in (MembershipStep(StepKind.ADD, "c"), MembershipStep(StepKind.REMOVE, "gone")):
@@ -117,9 +117,7 @@ ONE_DEAD = (Member("a", healthy=False), Member("b"), Member("c"))
         ((*THREE, Member("x", voter=False)), ("d", "e"), (), "remove x, add d, promote d, add e, promote e"),
     ],
 )  # fmt: skip
-def test_who_goes_first(
-    members: tuple[Member, ...], coming: tuple[str, ...], going: tuple[str, ...], steps: str
-) -> None:
+def test_step_order(members: tuple[Member, ...], coming: tuple[str, ...], going: tuple[str, ...], steps: str) -> None:
     planned = plan_membership(members, coming, going)
 
     assert ", ".join(f"{step.kind} {step.member}" for step in planned) == steps
@@ -130,15 +128,15 @@ def test_who_goes_first(
     [
         (THREE, ("d",), (), "4 etcd members are an even number"),
         (THREE, (), ("a",), "or replace one"),
-        (THREE, (), ("a", "b", "c"), "no member of etcd would be left"),
-        (ONE_DEAD, ("d", "e"), (), "etcd takes nobody in while a is a member and does not answer"),
+        (THREE, (), ("a", "b", "c"), "no etcd member would be left"),
+        (ONE_DEAD, ("d", "e"), (), "etcd accepts no new member while member a is down"),
         (ONE_DEAD, (), ("a", "b"), ""),
-        ((*ONE_DEAD, Member("d"), Member("e", healthy=False)), (), ("b", "c"), "2 of 4 members would answer"),
-        ((*ONE_DEAD[:1], Member("b", healthy=False), Member("c")), ("d",), ("a",), "1 of 3 members answer"),
+        ((*ONE_DEAD, Member("d"), Member("e", healthy=False)), (), ("b", "c"), "2 of 4 members would respond"),
+        ((*ONE_DEAD[:1], Member("b", healthy=False), Member("c")), ("d",), ("a",), "1 of 3 members respond"),
         (tuple(Member(f"m{index}") for index in range(7)), ("n", "o"), (), "more than 7"),
     ],
 )  # fmt: skip
-def test_refusals_say_why(
+def test_rejections_give_the_reason(
     members: tuple[Member, ...], coming: tuple[str, ...], going: tuple[str, ...], said: str
 ) -> None:
     if not said:

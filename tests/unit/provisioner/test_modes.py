@@ -1,4 +1,4 @@
-"""What services read has the modes that they need, whatever the umask was of who made it, here or on a host."""
+"""Files that services read have the required modes, regardless of the local or remote umask."""
 
 import json
 import pathlib
@@ -12,7 +12,7 @@ from provisioner.machines.nspawn_process import _escaped
 from provisioner.transports import host_agent, ssh
 
 
-def test_a_release_can_be_read_by_services_though_its_parts_were_closed(tmp_path: pathlib.Path) -> None:
+def test_release_is_readable_by_services_even_if_its_sources_were_not(tmp_path: pathlib.Path) -> None:
     wanted = {"bin/kubelet": (0o700, 0o755), "cluster/a.py": (0o600, 0o644), "cluster/b.py": (0o666, 0o644)}
     for name, (had, _) in wanted.items():
         (tmp_path / name).parent.mkdir(exist_ok=True, mode=0o700)
@@ -26,7 +26,7 @@ def test_a_release_can_be_read_by_services_though_its_parts_were_closed(tmp_path
     assert {path.stat().st_mode & 0o777 for path in (tmp_path, tmp_path / "bin")} == {0o755}
 
 
-def test_commands_on_a_hardened_host_make_what_others_can_read() -> None:
+def test_commands_on_a_hardened_host_use_a_standard_umask() -> None:
     question = json.dumps({"id": 1, "op": "run", "argv": ["sh", "-c", "umask"], "stdin": ""}).encode()
     argv = [sys.executable, "-I", host_agent.__file__]
 
@@ -49,5 +49,5 @@ def _answer(stream: object) -> dict[str, str]:
     return json.loads(stream.read(size))  # type: ignore[attr-defined,no-any-return]
 
 
-def test_a_folder_with_colons_is_bound_into_a_machine_as_one() -> None:
+def test_colons_in_a_bind_mount_path_are_escaped() -> None:
     assert _escaped(pathlib.Path("/srv/a:b\\c d")) == r"/srv/a\:b\\c d"

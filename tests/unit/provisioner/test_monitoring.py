@@ -1,4 +1,4 @@
-"""A cluster's Prometheus: who runs it, what is refused, and what is said of it."""
+"""A cluster's Prometheus: which host runs it, enabling and disabling it, and its status."""
 
 import dataclasses
 import pathlib
@@ -20,14 +20,14 @@ HOSTS = "hosts: [{name: a, address: 192.0.2.1}, {name: b, address: 192.0.2.2}]\n
 
 
 def described(home: ClusterHome, text: str = "", said: bool | None = None) -> ClusterRecord:
-    """As it is remembered after `provision cluster`."""
+    """Return the record stored by `provision cluster`."""
     file = InventoryFile(text, "prod.yaml") if text else None
     record = describe_options(home, ClusterOptions(inventory=file, monitoring=said)).record
     home.write_record(record)
     return record
 
 
-def test_monitoring_stays_until_somebody_says_otherwise(tmp_path: pathlib.Path) -> None:
+def test_monitoring_setting_is_kept_until_it_is_changed(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "prod")
 
     def is_on(record: ClusterRecord) -> bool:
@@ -46,7 +46,7 @@ def test_monitoring_stays_until_somebody_says_otherwise(tmp_path: pathlib.Path) 
     assert own.retention_days == 3
 
 
-def test_the_first_master_that_is_left_runs_it(tmp_path: pathlib.Path) -> None:
+def test_first_remaining_master_runs_prometheus(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "prod")
     record = described(home, HOSTS, said=True)
     a, b = describe_record(home, record).hosts
@@ -57,7 +57,7 @@ def test_the_first_master_that_is_left_runs_it(tmp_path: pathlib.Path) -> None:
     assert set(MONITORING_UNITS) <= set(units_of(b))
 
 
-def test_what_is_not_wished_any_more_is_stopped_and_forgotten(tmp_path: pathlib.Path) -> None:
+def test_disabling_monitoring_stops_its_units_and_removes_its_objects(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "prod")
     on = describe_record(home, described(home, HOSTS, said=True))
     off = describe_record(home, described(home, said=False))
@@ -72,14 +72,14 @@ def test_what_is_not_wished_any_more_is_stopped_and_forgotten(tmp_path: pathlib.
 @pytest.mark.parametrize(
     ("told", "words"),
     [
-        (Monitoring("", 9), "Prometheus sees all of its 9 targets."),
-        (Monitoring(""), "Prometheus has just started: it has not looked at its targets yet."),
-        (Monitoring("connection refused"), "Prometheus does not answer: connection refused"),
-        (Monitoring("", 9, ("etcd a: HTTP 500",)), "Prometheus misses 1 of 9 targets: etcd a: HTTP 500"),
-        (Monitoring("", 9, tuple("abcdefg")), "Prometheus misses 7 of 9 targets: a; b; c; d; e; and 2 more"),
+        (Monitoring("", 9), "All 9 Prometheus targets are up."),
+        (Monitoring(""), "Prometheus has just started and has not scraped its targets yet."),
+        (Monitoring("connection refused"), "Prometheus does not respond: connection refused"),
+        (Monitoring("", 9, ("etcd a: HTTP 500",)), "1 of 9 Prometheus targets are down: etcd a: HTTP 500"),
+        (Monitoring("", 9, tuple("abcdefg")), "7 of 9 Prometheus targets are down: a; b; c; d; e; and 2 more"),
     ],
 )
-def test_status_says_whether_it_is_well(told: Monitoring, words: str) -> None:
+def test_status_reports_prometheus_health(told: Monitoring, words: str) -> None:
     told = dataclasses.replace(told, alerts=tuple(f"A{number}: bad" for number in range(12)))
     status = ClusterStatus("prod", "cluster", "static", True, [], [], monitoring=told)
     lines = status_lines(status)

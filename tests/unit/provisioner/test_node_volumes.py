@@ -1,4 +1,4 @@
-"""Whose data leaves with a host, and that it is said before anything is moved."""
+"""Which claims lose their data with a host, and that they are handled before Pods are evicted."""
 
 from typing import Any
 
@@ -30,7 +30,7 @@ def names(found: Object) -> dict[str, list[str]]:
 HOST = "kubernetes.io/hostname"
 
 
-def test_data_is_lost_where_no_node_that_stays_reaches_it() -> None:
+def test_data_is_lost_if_no_remaining_node_can_access_it() -> None:
     nodes = [node("n1"), node("n2"), node("n3", "b")]
     volumes = [volume("here", HOST, "n1"), volume("there", HOST, "n2"), volume("zone-a", "zone", "a")]
     claims = [claim("here"), claim("there"), claim("zone-a")]
@@ -43,7 +43,7 @@ def test_data_is_lost_where_no_node_that_stays_reaches_it() -> None:
     assert names(data_on({"n1"}, nodes[1:], volumes, claims)) == {"n1": ["shop/here"]}, "its Node is deleted already"
 
 
-def test_what_is_given_up_already_holds_nobody() -> None:
+def test_terminating_objects_do_not_block_removal() -> None:
     going = claim("going", deletionTimestamp="2026-01-01T00:00:00Z")
     volumes = [
         volume("going", HOST, "n1"),

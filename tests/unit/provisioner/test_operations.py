@@ -14,7 +14,7 @@ from provisioner.transports.base import CommandResult
 from tests.fakes.fake_transport import FakeTransport
 
 
-async def test_a_unit_that_does_not_start_is_reported_with_its_own_words() -> None:
+async def test_unit_that_fails_to_start_is_reported_with_its_log() -> None:
     transport = FakeTransport("dev-1")
     transport.answers["systemctl"] = lambda argv, given: (
         CommandResult(1, "", "Job failed")
@@ -29,7 +29,7 @@ async def test_a_unit_that_does_not_start_is_reported_with_its_own_words() -> No
         await start_units(transport, ["etcd"])
 
 
-async def test_units_that_start_take_one_command() -> None:
+async def test_units_are_started_with_one_command() -> None:
     transport = FakeTransport()
     transport.answers["systemctl"] = lambda argv, given: CommandResult(0, "", "")
 
@@ -47,7 +47,7 @@ async def test_etcd_members_are_read_and_a_dead_etcd_has_none() -> None:
     assert await etcd.members(transport) == [etcd.EtcdMember("a", "ff", ("https://x:2380",), True)]
 
 
-def test_what_the_server_adds_is_no_difference() -> None:
+def test_fields_added_by_the_server_are_not_a_difference() -> None:
     have = {"metadata": {"name": "x", "uid": "1"}, "ports": [{"port": 53, "nodePort": 0}]}
 
     assert contains(have, {"metadata": {"name": "x"}, "ports": [{"port": 53}]})
@@ -55,7 +55,7 @@ def test_what_the_server_adds_is_no_difference() -> None:
     assert not contains(have, {"ports": []})
 
 
-def test_the_dns_service_has_the_tenth_address_and_is_not_the_proxys() -> None:
+def test_dns_service_has_the_tenth_address_and_is_ignored_by_kube_proxy() -> None:
     spec = local_cluster("dev", 1, "10.89.0.0/24", "/key")
 
     service = next(wanted for _, wanted in addons(spec) if wanted["kind"] == "Service")
@@ -64,7 +64,7 @@ def test_the_dns_service_has_the_tenth_address_and_is_not_the_proxys() -> None:
     assert service["metadata"]["labels"]["service.kubernetes.io/service-proxy-name"] == "cluster-dns"
 
 
-def test_the_descriptions_addresses_for_services_are_a_pool_of_the_cluster() -> None:
+def test_load_balancer_addresses_become_an_address_pool() -> None:
     text = "hosts: [{name: a, address: 192.0.2.1}]\nnetwork: {load_balancer_addresses: [192.0.2.7, 192.0.2.8/29]}"
 
     pool = next(wanted for _, wanted in addons(load_cluster(text, "f")) if wanted["kind"] == "ConfigMap")
@@ -98,7 +98,7 @@ def test_exit_codes_come_from_the_status_channel(status: bytes, code: int) -> No
 
 
 @pytest.mark.parametrize("takes_long", [True, False])
-async def test_a_member_of_etcd_that_waits_for_silent_peers_is_killed(takes_long: bool) -> None:
+async def test_etcd_member_that_stops_too_slowly_is_killed(takes_long: bool) -> None:
     transport = FakeTransport()
     if takes_long:
         transport.answers["timeout"] = lambda argv, given: CommandResult(124, "", "")
@@ -113,7 +113,7 @@ async def test_a_member_of_etcd_that_waits_for_silent_peers_is_killed(takes_long
     assert other == ["systemctl", "stop", "kubelet.service"]
 
 
-async def test_a_unit_that_is_ended_is_not_started_again_meanwhile() -> None:
+async def test_killed_unit_is_not_restarted_by_systemd() -> None:
     transport = FakeTransport()
     await kill_unit(transport, "etcd")
     assert [command[1] for command in transport.commands] == ["stop", "kill", "stop", "reset-failed"]

@@ -1,4 +1,4 @@
-"""The operator's files that go to hosts: read with the description, kept, and forgotten when nothing names them."""
+"""The operator's files for hosts are read with the inventory, stored, and removed when they are no longer listed."""
 
 import dataclasses
 from pathlib import Path
@@ -28,17 +28,17 @@ def described(home: ClusterHome, folder: Path, text: str, *addons: str) -> Clust
 
 
 def _own(spec: ClusterSpec, home: ClusterHome) -> dict[str, Path]:
-    """Without those of the cluster's features."""
+    """Return the addon files, excluding built-in ones."""
     return {name: file for name, file in addon_files(spec, home.files).items() if not name.startswith("hanse/")}
 
 
-def test_addons_come_and_go_with_the_description(home: ClusterHome, tmp_path: Path) -> None:
+def test_addons_follow_the_inventory(home: ClusterHome, tmp_path: Path) -> None:
     (tmp_path / "web").mkdir()
     for name in ("web/a.yaml", "web/.a.yaml", "web/notes.txt", "b.yaml", "c.yaml"):
         (tmp_path / name).write_text(MANIFEST)
     spec = described(home, tmp_path, HOSTS + "addons: [web, b.yaml]\n", str(tmp_path / "c.yaml"))
     given = read_operator_files(spec)
-    assert pending_operator_files(given, home.files) == [f"take over addons/{name}.yaml" for name in "abc"]
+    assert pending_operator_files(given, home.files) == [f"store addons/{name}.yaml" for name in "abc"]
     keep_operator_files(given, home.files)
     assert pending_operator_files(given, home.files) == pending_operator_files(None, home.files) == []
     assert _own(spec, home).keys() == {"a.yaml", "b.yaml", "c.yaml"}
@@ -50,7 +50,7 @@ def test_addons_come_and_go_with_the_description(home: ClusterHome, tmp_path: Pa
     assert _own(spec, home).keys() == {"b.yaml", "c.yaml"}
 
 
-def test_what_the_command_line_named_stays_until_it_names_others(home: ClusterHome, tmp_path: Path) -> None:
+def test_command_line_addons_are_kept_until_others_are_given(home: ClusterHome, tmp_path: Path) -> None:
     file = InventoryFile(HOSTS, str(tmp_path / "prod.yaml"))
     home.write_record(describe_options(home, ClusterOptions(inventory=file, addons=("/a.yaml",))).record)
     assert describe_options(home, ClusterOptions()).spec.addons == ("/a.yaml",)
@@ -60,7 +60,7 @@ def test_what_the_command_line_named_stays_until_it_names_others(home: ClusterHo
 @pytest.mark.parametrize(
     ("text", "said"), [(None, "No such file"), ("a: [", "line"), ("kind: Pod", "lacks its kind or apiVersion")]
 )
-def test_a_file_that_cannot_be_applied_is_refused_before_hosts_are_asked(
+def test_invalid_manifest_is_rejected_before_hosts_are_contacted(
     home: ClusterHome, tmp_path: Path, text: str | None, said: str
 ) -> None:
     if text is not None:
@@ -69,7 +69,7 @@ def test_a_file_that_cannot_be_applied_is_refused_before_hosts_are_asked(
         read_operator_files(described(home, tmp_path, HOSTS + "addons: [a.yaml]\n"))
 
 
-def test_two_addons_of_one_name_are_refused(home: ClusterHome, tmp_path: Path) -> None:
+def test_two_addons_with_the_same_name_are_rejected(home: ClusterHome, tmp_path: Path) -> None:
     for name in ("a.yaml", "x/a.yaml"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(MANIFEST)
@@ -77,14 +77,14 @@ def test_two_addons_of_one_name_are_refused(home: ClusterHome, tmp_path: Path) -
         read_operator_files(described(home, tmp_path, HOSTS + "addons: [a.yaml, x]\n"))
 
 
-def test_what_command_line_and_inventory_both_name_is_one_addon(home: ClusterHome, tmp_path: Path) -> None:
+def test_addon_listed_twice_is_read_once(home: ClusterHome, tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(MANIFEST)
     spec = described(home, tmp_path, HOSTS + "addons: [a.yaml, .]\n", str(tmp_path / "a.yaml"))
     assert read_operator_files(spec) == {"addons/a.yaml": MANIFEST.encode()}
 
 
 @pytest.mark.parametrize("name", ["a.txt", "a", ".a.yaml"])
-def test_a_name_that_masters_pass_over_is_refused(home: ClusterHome, tmp_path: Path, name: str) -> None:
+def test_file_name_that_masters_ignore_is_rejected(home: ClusterHome, tmp_path: Path, name: str) -> None:
     (tmp_path / name).write_text(MANIFEST)
     with pytest.raises(InventoryError, match="Rename it"):
         read_operator_files(described(home, tmp_path, HOSTS, str(tmp_path / name)))

@@ -1,4 +1,4 @@
-"""What the operator's side keeps: kubeconfig entries, the journal, the lock."""
+"""State on the operator's machine: kubeconfig entries, the journal and the lock."""
 
 import contextlib
 import itertools
@@ -25,7 +25,7 @@ def config(name: str, server: str) -> kubeconfig.Config:
     }
 
 
-def test_merging_keeps_other_clusters_and_what_we_do_not_know(tmp_path: pathlib.Path) -> None:
+def test_merging_keeps_other_clusters_and_unknown_fields(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "config"
     path.write_bytes(kubeconfig.to_bytes({**config("work", "https://w"), "preferences": {"colors": True}}))
 
@@ -46,7 +46,7 @@ def test_merging_twice_writes_once(tmp_path: pathlib.Path) -> None:
     assert not kubeconfig.merge_into_file(path, config("hanse-dev", "https://d"))
 
 
-def test_a_new_server_replaces_our_own_entry() -> None:
+def test_new_server_replaces_the_existing_entry() -> None:
     merged = kubeconfig.merge(config("hanse-dev", "https://old"), config("hanse-dev", "https://new"))
 
     assert merged["clusters"] == [{"name": "hanse-dev", "cluster": {"server": "https://new"}}]
@@ -62,7 +62,7 @@ def test_removing_leaves_the_others() -> None:
 
 
 @pytest.mark.parametrize("content", ["[1, 2]", "a: [", "just words"])
-def test_a_file_that_is_no_kubeconfig_is_left_alone(tmp_path: pathlib.Path, content: str) -> None:
+def test_malformed_kubeconfig_is_left_unchanged(tmp_path: pathlib.Path, content: str) -> None:
     path = tmp_path / "config"
     path.write_text(content)
 
@@ -80,7 +80,7 @@ def test_the_journal_remembers_the_value_from_before_the_first_run(tmp_path: pat
     assert [made.before for made in journal.entries()] == ["0"]
 
 
-def test_a_journal_line_cut_short_by_a_crash_is_left_out(tmp_path: pathlib.Path) -> None:
+def test_journal_line_truncated_by_a_crash_is_skipped(tmp_path: pathlib.Path) -> None:
     journal = Journal(tmp_path / "journal")
     journal.record_creation("bridge", "br0")
     with (tmp_path / "journal").open("a") as file:
@@ -89,7 +89,7 @@ def test_a_journal_line_cut_short_by_a_crash_is_left_out(tmp_path: pathlib.Path)
     assert [made.name for made in journal.entries()] == ["br0"]
 
 
-def test_removed_things_leave_the_journal(tmp_path: pathlib.Path) -> None:
+def test_removed_resources_are_deleted_from_the_journal(tmp_path: pathlib.Path) -> None:
     journal = Journal(tmp_path / "journal")
     journal.record_creation("bridge", "br0")
     journal.record_creation("machine", "dev-1")
@@ -99,7 +99,7 @@ def test_removed_things_leave_the_journal(tmp_path: pathlib.Path) -> None:
     assert [made.kind for made in journal.entries()] == ["bridge"]
 
 
-def test_two_runs_on_one_cluster_are_told_of_each_other(tmp_path: pathlib.Path) -> None:
+def test_second_run_on_a_locked_cluster_is_rejected(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "dev")
 
     with home.lock(), pytest.raises(LockedError, match="being changed by another run"), home.lock():
@@ -108,7 +108,7 @@ def test_two_runs_on_one_cluster_are_told_of_each_other(tmp_path: pathlib.Path) 
         pass
 
 
-def test_what_a_killed_run_had_half_written_goes_with_the_next_lock(tmp_path: pathlib.Path) -> None:
+def test_partial_files_of_a_killed_run_are_removed_on_the_next_lock(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "dev")
     keys = home.pki / "hosts" / "dev-1"
     keys.mkdir(parents=True)
@@ -134,13 +134,11 @@ def test_a_record_is_read_as_it_was_written(tmp_path: pathlib.Path) -> None:
     assert stat.S_IMODE(home.path.stat().st_mode) == 0o700
 
 
-def test_a_cluster_that_was_never_made_has_no_record(tmp_path: pathlib.Path) -> None:
+def test_cluster_that_was_never_created_has_no_record(tmp_path: pathlib.Path) -> None:
     assert ClusterHome(tmp_path, "dev").read_record() is None
 
 
-def test_a_removal_that_is_cut_off_leaves_no_half_of_a_cluster(
-    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_interrupted_removal_leaves_no_partial_cluster(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
     home = ClusterHome(tmp_path, "dev")
     home.write_record(ClusterRecord(provider="local", nodes=1, subnet="10.89.0.0/24"))
@@ -155,7 +153,7 @@ def test_a_removal_that_is_cut_off_leaves_no_half_of_a_cluster(
     assert (home.read_record(), cluster_names(tmp_path)) == (None, [])
     assert [path.name for path in (tmp_path / "clusters").iterdir()] == [".dev.removed"]
 
-    assert CliRunner().invoke(provision, ["destroy", "dev"]).stdout == "Cluster dev is gone.\n"
+    assert CliRunner().invoke(provision, ["destroy", "dev"]).stdout == "Cluster dev was destroyed.\n"
     assert list((tmp_path / "clusters").iterdir()) == []
     assert CliRunner().invoke(provision, ["destroy", "dev"]).exit_code == 2
 
@@ -184,7 +182,7 @@ def test_snapshots_stay_with_their_keys_until_they_are_purged(
     assert (home.read_record(), files_of(home)) == (None, ["pki/ca.key", "snapshots/one.snapshot"])
     again = CliRunner().invoke(provision, ["destroy", "dev"])
     assert (again.exit_code, "there is no cluster dev" in again.stderr) == (2, True)
-    assert CliRunner().invoke(provision, ["destroy", "dev", "--purge"]).stdout == "Cluster dev is gone.\n"
+    assert CliRunner().invoke(provision, ["destroy", "dev", "--purge"]).stdout == "Cluster dev was destroyed.\n"
     assert list((tmp_path / "clusters").iterdir()) == []
 
 

@@ -1,4 +1,4 @@
-"""The plan is a function of what is wished and what was found."""
+"""The plan is a function of the desired and the observed state."""
 
 import dataclasses
 
@@ -9,6 +9,7 @@ from inventory.sources.nspawn import local_cluster, local_federation
 from provisioner.bundle.versions import ReleaseVersions
 from provisioner.facts.host_facts import HostFacts, UnitFacts, units_of
 from provisioner.machines.base import MachineState
+from provisioner.phase_titles import INSTALL_FILES
 from provisioner.plan import FileChanges, Observed, make_plan
 
 RELEASE = "abc"
@@ -20,7 +21,7 @@ def spec() -> ClusterSpec:
 
 
 def finished(spec: ClusterSpec) -> Observed:
-    """A cluster as apply leaves it."""
+    """Return the observed state of a fully converged cluster."""
     facts = {
         host.name: HostFacts(
             release=RELEASE,
@@ -58,7 +59,7 @@ def test_phases_of_a_fresh_cluster_come_in_order(spec: ClusterSpec) -> None:
         "Create machines",
         "Issue certificates",
         "Push the bundle",
-        "Lay down files",
+        INSTALL_FILES,
         "Start etcd",
         "Start the control plane",
         "Join nodes",
@@ -81,13 +82,13 @@ def test_phases_of_a_fresh_federation_end_with_its_name_servers() -> None:
     ]
 
 
-def test_only_the_host_whose_file_was_changed_is_laid_down_again(spec: ClusterSpec) -> None:
+def test_files_are_reinstalled_only_on_the_modified_host(spec: ClusterSpec) -> None:
     plan = make_plan(spec, with_facts(finished(spec), "dev-4", laid_down="changed by hand"))
 
-    assert [(change.phase, change.host) for change in plan] == [("Lay down files", "dev-4")]
+    assert [(change.phase, change.host) for change in plan] == [(INSTALL_FILES, "dev-4")]
 
 
-def test_a_stopped_machine_is_started_not_made(spec: ClusterSpec) -> None:
+def test_stopped_machine_is_started_and_not_created(spec: ClusterSpec) -> None:
     observed = finished(spec)
     observed = dataclasses.replace(observed, machines={**observed.machines, "dev-2": MachineState.STOPPED})
 
@@ -102,7 +103,7 @@ def test_a_unit_that_runs_from_old_files_is_restarted_and_a_dead_one_started(spe
     assert [str(change) for change in plan] == ["dev-1: start etcd", "dev-1: restart kubelet"]
 
 
-def test_a_unit_that_says_that_it_fails_is_restarted(spec: ClusterSpec) -> None:
+def test_unit_that_reports_an_error_is_restarted(spec: ClusterSpec) -> None:
     units = {**finished(spec).facts["dev-1"].units, "kube-proxy": UnitFacts(active=True, fault="nftables refused")}
 
     plan = make_plan(spec, with_facts(finished(spec), "dev-1", units=units))
@@ -110,14 +111,14 @@ def test_a_unit_that_says_that_it_fails_is_restarted(spec: ClusterSpec) -> None:
     assert [str(change) for change in plan] == ["dev-1: restart kube-proxy"]
 
 
-def test_a_new_release_concerns_every_host(spec: ClusterSpec) -> None:
+def test_new_release_affects_every_host(spec: ClusterSpec) -> None:
     plan = make_plan(spec, dataclasses.replace(finished(spec), release="new"))
 
     assert sum(change.phase == "Push the bundle" for change in plan) == 5
     assert sum(change.what == "restart etcd" for change in plan) == 3
 
 
-def test_files_that_a_host_was_asked_about_are_named_with_the_restarts_that_follow(spec: ClusterSpec) -> None:
+def test_diffed_files_are_listed_with_the_resulting_restarts(spec: ClusterSpec) -> None:
     units = {
         **finished(spec).facts["dev-4"].units,
         "kubelet": UnitFacts(active=True, inputs="old"),
@@ -133,7 +134,7 @@ def test_files_that_a_host_was_asked_about_are_named_with_the_restarts_that_foll
     assert [str(c) for c in plan] == ["dev-4: change /etc/x", "dev-4: change /etc/y", "dev-4: restart kubelet"]
 
 
-def test_without_the_operators_record_files_are_laid_down_again(spec: ClusterSpec) -> None:
+def test_files_are_reinstalled_without_the_operators_record(spec: ClusterSpec) -> None:
     plan = make_plan(spec, dataclasses.replace(finished(spec), recorded={}))
 
-    assert {change.phase for change in plan} == {"Lay down files"}
+    assert {change.phase for change in plan} == {INSTALL_FILES}

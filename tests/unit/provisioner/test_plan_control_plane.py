@@ -1,4 +1,4 @@
-"""What it takes that masters come and go: who waits for whom, over every size of a cluster."""
+"""The dependencies between actions when masters are added and removed, for every cluster size."""
 
 import dataclasses
 import itertools
@@ -41,7 +41,7 @@ def planned(wanted: ControlPlaneChange, members: tuple[Member, ...]) -> ActionPl
 
 
 def before(plan: ActionPlan, action: str) -> set[str]:
-    """Everything that is done when the action begins, whatever else happens at what time."""
+    """Return all actions that are guaranteed to be done before this one starts."""
     needs = {one.id: one.after for one in plan}
     found: set[str] = set()
     waiting = list(needs[action])
@@ -77,12 +77,12 @@ def test_every_change_of_one_to_seven_masters_keeps_its_order() -> None:
             if one.name in wanted.dead:
                 assert not {f"{one.name}/drain", f"{one.name}/stop", f"{one.name}/clean"} & ids
                 assert f"{one.name}/revoke" in gone
-                # Their Pods leave the Services at once, whatever else takes long.
+                # Their Pods are removed from Services immediately, without waiting for slow steps.
                 assert before(plan, f"{one.name}/pods") == {f"{one.name}/cordon"}
                 assert f"{one.name}/pods" in before(plan, f"{one.name}/node")
             else:
                 assert {f"{one.name}/drain", f"{one.name}/stop"} <= gone
-                # Revoked once nothing of it runs, told to everybody before its keys are gone.
+                # Revoked after its services have stopped, and distributed to all hosts before its keys are deleted.
                 assert gone <= before(plan, f"{one.name}/revoke")
                 assert "clients" in before(plan, f"{one.name}/clean")
         if wanted.concerns_masters:
@@ -96,7 +96,7 @@ def test_the_only_master_serves_until_its_successor_does() -> None:
     assert "n0/control-plane" in before(plan, "m0/stop")
 
 
-def test_dead_machines_of_ours_are_removed_and_hosts_of_others_are_left() -> None:
+def test_dead_local_machines_are_removed_and_dead_static_hosts_are_not() -> None:
     local = planned(*change(3, 1, 1, 1, Provider.LOCAL))
     static = planned(*change(3, 1, 1, 1))
 
@@ -104,14 +104,14 @@ def test_dead_machines_of_ours_are_removed_and_hosts_of_others_are_left() -> Non
     assert "m0/clean" not in {action.id for action in static}
 
 
-def test_a_plan_says_what_it_changes_and_is_the_same_each_time() -> None:
+def test_plan_lists_its_changes_and_is_deterministic() -> None:
     first, again = planned(*change(3, 1, 1, 1)), planned(*change(3, 1, 1, 1))
 
     assert first.digest == again.digest
     assert "  etcd: m0, m1, m2 -> m1, m2, n0" in first.lines()
 
 
-def test_a_worker_is_replaced_without_a_word_to_anybody_else() -> None:
+def test_replacing_a_worker_affects_no_other_host() -> None:
     one, other = host("w1", WORKER), host("w2", WORKER)
     wanted = ControlPlaneChange("nodes replace", spec(host("m0"), one), spec(host("m0"), other), (other,), (one,))
 
@@ -126,10 +126,10 @@ def test_a_worker_is_replaced_without_a_word_to_anybody_else() -> None:
         (spec(), "no master would be left"),
         (
             ClusterSpec(name="c", hosts=(dataclasses.replace(host("m0"), taints=("a:NoSchedule",)),)),
-            "no node would be left that takes Pods",
+            "no schedulable node would be left",
         ),
     ],
 )
-def test_what_would_be_no_cluster_is_refused(after: ClusterSpec, said: str) -> None:
+def test_change_that_leaves_an_invalid_cluster_is_rejected(after: ClusterSpec, said: str) -> None:
     with pytest.raises(InventoryError, match=said):
         check_change(ControlPlaneChange("nodes remove", spec(host("m0")), after, (), (host("m0"),)))

@@ -1,4 +1,4 @@
-"""Waiting ends when nothing is in the way, and else says what is."""
+"""Polling ends when the condition holds, and otherwise returns the last reason."""
 
 import asyncio
 
@@ -7,17 +7,17 @@ import pytest
 from provisioner.polling import still_pending
 
 
-async def test_returns_nothing_as_soon_as_nothing_is_in_the_way() -> None:
+async def test_returns_empty_as_soon_as_the_condition_holds() -> None:
     answers = iter(["it starts", "it starts", ""])
 
     async def ask() -> str:
         return next(answers)
 
     assert await still_pending(ask, 5.0, again=0) == ""
-    assert next(answers, None) is None, "each answer was heard"
+    assert next(answers, None) is None, "every result was consumed"
 
 
-async def test_the_last_reason_is_what_remains() -> None:
+async def test_timeout_returns_the_last_reason() -> None:
     answers = iter(["no answer yet", "disk full"])
 
     async def ask() -> str:
@@ -26,15 +26,15 @@ async def test_the_last_reason_is_what_remains() -> None:
     assert await still_pending(ask, 0.3, again=0.001) == "disk full"
 
 
-async def test_a_question_that_hangs_is_given_up() -> None:
+async def test_hanging_check_is_cancelled() -> None:
     async def ask() -> str:
         await asyncio.sleep(60)
         return ""
 
-    assert await still_pending(ask, 0.1) == "no answer"
+    assert await still_pending(ask, 0.1) == "no response"
 
 
-async def test_a_failure_of_the_question_itself_goes_up() -> None:
+async def test_exception_from_the_check_propagates() -> None:
     async def ask() -> str:
         raise TimeoutError("the question's own")
 

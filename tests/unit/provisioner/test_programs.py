@@ -1,4 +1,4 @@
-"""A machine that lacks programs is told all of them at once, with the command that installs them."""
+"""All missing programs are reported together, with the command that installs them."""
 
 import os
 import shutil
@@ -9,7 +9,7 @@ from provisioner.errors import HostUnfitError
 from provisioner.machines import programs
 
 
-def test_a_machine_with_python_alone_is_told_everything(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_all_missing_programs_are_reported_together(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(shutil, "which", lambda program: "/bin/mount" if program == "mount" else None)
 

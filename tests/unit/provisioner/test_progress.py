@@ -1,4 +1,4 @@
-"""What a person sees: a list that moves on a terminal, lines in a pipe, JSON for scripts."""
+"""Progress output: a live list on a terminal, lines in a pipe, and JSON for scripts."""
 
 import io
 import json
@@ -9,7 +9,7 @@ from rich.console import Console
 from provisioner.progress import JsonProgress, LiveProgress, PlainProgress, Progress
 
 
-def tell_a_story(progress: Progress) -> None:
+def report_sample_run(progress: Progress) -> None:
     with progress.phase("Push the bundle"):
         progress.line("has release abc", "dev-1")
     with pytest.raises(ValueError, match="bad"), progress.phase("Lay down files"):
@@ -17,10 +17,10 @@ def tell_a_story(progress: Progress) -> None:
     progress.line("all is said")
 
 
-def test_a_terminal_shows_phases_with_their_end_and_keeps_what_belongs_to_none() -> None:
+def test_terminal_shows_phase_results_and_keeps_messages_outside_phases() -> None:
     out = io.StringIO()
     with LiveProgress(Console(file=out, force_terminal=True, width=60, height=20)) as live:
-        tell_a_story(live)
+        report_sample_run(live)
 
     shown = out.getvalue()
     assert "✓" in shown
@@ -29,7 +29,7 @@ def test_a_terminal_shows_phases_with_their_end_and_keeps_what_belongs_to_none()
     assert "all is said" in shown
 
 
-def test_a_long_sentence_takes_one_line_of_the_terminal() -> None:
+def test_long_message_is_truncated_to_one_line() -> None:
     out = io.StringIO()
     with LiveProgress(Console(file=out, force_terminal=True, width=40, height=20)) as live, live.phase("Work"):
         live.line("word " * 40)
@@ -39,17 +39,17 @@ def test_a_long_sentence_takes_one_line_of_the_terminal() -> None:
     assert len(rows[1]) < 40
 
 
-def test_a_pipe_gets_a_line_when_something_ends() -> None:
+def test_pipe_gets_a_line_per_message_and_finished_phase() -> None:
     out = io.StringIO()
-    tell_a_story(PlainProgress(out))
+    report_sample_run(PlainProgress(out))
 
     said = [line.split(" s  ", 1)[1] for line in out.getvalue().splitlines()]
-    assert said == ["dev-1: has release abc", "Push the bundle (0.0 s)", "Lay down files: failed", "all is said"]
+    assert said == ["dev-1: has release abc", "Push the bundle (0.0 s)", "Install files: failed", "all is said"]
 
 
-def test_scripts_get_an_object_a_line() -> None:
+def test_json_output_has_one_object_per_line() -> None:
     out = io.StringIO()
-    tell_a_story(JsonProgress(out))
+    report_sample_run(JsonProgress(out))
 
     events = [json.loads(line) for line in out.getvalue().splitlines()]
     assert [event["event"] for event in events] == [

@@ -1,4 +1,4 @@
-"""Secrets do not get into what is collected for others."""
+"""Secrets are redacted from support bundles."""
 
 import pytest
 
@@ -27,7 +27,7 @@ KEY = f"-----BEGIN EC PRIVATE KEY-----\n{BODY}\n-----END EC PRIVATE KEY-----"
         ("the canary is in here: s3cr3t-canary-value!", "s3cr3t-canary-value"),
     ],
 )
-def test_what_looks_like_a_secret_is_taken_out(text: str, secret: str) -> None:
+def test_text_that_resembles_a_secret_is_redacted(text: str, secret: str) -> None:
     assert secret in text
     assert secret not in redacted(text, ["s3cr3t-canary-value"])
     assert MARK in redacted(text, ["s3cr3t-canary-value"])
@@ -44,5 +44,5 @@ def test_what_looks_like_a_secret_is_taken_out(text: str, secret: str) -> None:
         "uid 3f1c9c3e-1c1e-4d55-8f5b-0d8f1e0c7d11 revision 1234567",
     ],
 )
-def test_what_is_said_about_secrets_stays(text: str) -> None:
+def test_text_that_only_mentions_secrets_is_kept(text: str) -> None:
     assert redacted(text) == text

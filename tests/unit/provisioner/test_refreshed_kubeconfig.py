@@ -1,4 +1,4 @@
-"""A user's own kubeconfig follows a rotation where it names the cluster, and nowhere else."""
+"""A rotation updates the user's kubeconfig only if it contains the cluster."""
 
 import pathlib
 
@@ -14,7 +14,7 @@ def config(name: str, authority: str) -> kubeconfig.Config:
     }
 
 
-def test_the_cluster_is_renewed_and_what_is_current_stays(tmp_path: pathlib.Path) -> None:
+def test_cluster_entry_is_updated_and_the_current_context_is_kept(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "config"
     kubeconfig.merge_into_file(path, config("hanse-a", "old"))
     kubeconfig.merge_into_file(path, config("other", "theirs"))

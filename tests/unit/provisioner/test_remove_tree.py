@@ -1,4 +1,4 @@
-"""Folders go though somebody else deletes in them, and what cannot go is told."""
+"""Removing a directory tolerates concurrent deletion and reports other errors."""
 
 import os
 import shutil
@@ -9,17 +9,17 @@ import pytest
 from provisioner.remove_tree import remove_tree
 
 
-def test_what_vanishes_meanwhile_is_gone_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrently_deleted_entries_are_ignored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     folder = tmp_path / "run"
     (folder / "cp").mkdir(parents=True)
     (folder / "cp" / "socket").touch()
     unlink = os.unlink
 
-    def after_somebody_else(name: str, **options: int) -> None:
+    def already_deleted(name: str, **options: int) -> None:
         unlink(name, **options)
         unlink(name, **options)
 
-    monkeypatch.setattr(os, "unlink", after_somebody_else)
+    monkeypatch.setattr(os, "unlink", already_deleted)
     with pytest.raises(FileNotFoundError):
         shutil.rmtree(folder)
     (folder / "cp" / "socket").touch()
@@ -30,7 +30,7 @@ def test_what_vanishes_meanwhile_is_gone_too(tmp_path: Path, monkeypatch: pytest
     assert not folder.exists()
 
 
-def test_what_cannot_go_is_told(tmp_path: Path) -> None:
+def test_other_errors_are_raised(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(NotADirectoryError):
         remove_tree(tmp_path / "file")

@@ -1,4 +1,4 @@
-"""What a report says of runs: all of it, escaped, without secrets, whole in one file."""
+"""The run report is complete, escaped, free of secrets, and self-contained."""
 
 import datetime as dt
 import html.parser
@@ -34,7 +34,7 @@ STORY = [
 ]
 
 
-def test_runs_steps_and_what_was_cut_off_are_told_apart() -> None:
+def test_runs_steps_and_interruptions_are_distinguished() -> None:
     first, second = runs_in(STORY)
 
     assert [(step.action, step.outcome) for step in first.steps] == [
@@ -48,7 +48,7 @@ def test_runs_steps_and_what_was_cut_off_are_told_apart() -> None:
 
 
 class Reader(html.parser.HTMLParser):
-    """Collects what a browser would fetch or run."""
+    """Collects the elements that a browser would fetch or run."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -64,7 +64,7 @@ class Reader(html.parser.HTMLParser):
     "hostile",
     ["<script>alert(1)</script>", '"><img src=x onerror=alert(1)>', "</style></title><script>", "' onload='x"],
 )
-def test_what_hosts_said_is_text_and_nothing_else(hostile: str) -> None:
+def test_host_output_is_escaped(hostile: str) -> None:
     story = [
         entry(0, "run-begun", run=hostile, what=hostile, why=hostile),
         entry(1, "begun", run=hostile, action=hostile, host=hostile, what=hostile),
@@ -79,7 +79,7 @@ def test_what_hosts_said_is_text_and_nothing_else(hostile: str) -> None:
     assert hostile not in page
 
 
-def test_secrets_are_taken_out() -> None:
+def test_secrets_are_redacted() -> None:
     secret = "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJrdWJlcm5ldGVzIn0.c2lnbmF0dXJl"
     page = render("dev", runs_in([entry(0, "run-failed", what="x", why=f"token: {secret}")]))
 

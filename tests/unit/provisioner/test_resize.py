@@ -1,4 +1,4 @@
-"""Who comes when hosts are added or replaced, what is remembered, and what a half done change keeps from happening."""
+"""Adding and replacing hosts: the new hosts' roles, the stored record, and what an unfinished change blocks."""
 
 import pathlib
 
@@ -52,7 +52,7 @@ MASTERS = [f"name: m{number}, address: 192.0.2.{number}, roles: [control_plane, 
 WORKER = "name: w, address: 192.0.2.9, roles: [node]"
 
 
-def test_machines_that_come_are_workers_unless_masters_are_asked_for(tmp_path: pathlib.Path) -> None:
+def test_new_machines_are_workers_unless_masters_are_requested(tmp_path: pathlib.Path) -> None:
     home = local(tmp_path, 2, 1)
 
     (_, record), [worker] = with_new_hosts(home, cluster_of(home), None, None)
@@ -85,7 +85,7 @@ def test_a_new_master_carries_the_taint_as_the_old_ones_do(
     assert {host.name for host in spec.hosts if host.taints} == {name.replace("c-5", new.name) for name in tainted}
 
 
-def test_roles_that_a_file_gives_hold_and_the_replaced_host_may_be_left_out(tmp_path: pathlib.Path) -> None:
+def test_explicit_roles_apply_and_the_replaced_host_may_be_omitted(tmp_path: pathlib.Path) -> None:
     home = static(tmp_path, listed(*MASTERS[:3], WORKER))
     file = tmp_path / "new.yaml"
     file.write_text(listed(*MASTERS[1:], WORKER))
@@ -95,14 +95,14 @@ def test_roles_that_a_file_gives_hold_and_the_replaced_host_may_be_left_out(tmp_
 
     assert (new.name, new.roles) == ("m4", ALL)
     assert [host.name for host in spec.with_role(Role.ETCD)] == ["m2", "m3", "m4"]
-    with pytest.raises(InventoryError, match="m1 would be gone"):
+    with pytest.raises(InventoryError, match="m1 would be removed"):
         with_new_hosts(home, cluster_of(home), None, file)
     file.write_text(listed(*MASTERS[:3], WORKER))
     with pytest.raises(InventoryError, match="1 hosts are to be replaced, 0 are new"):
         with_replaced_hosts(home, cluster_of(home), old, file)
 
 
-def test_a_change_is_gone_on_with_by_its_own_command_alone(tmp_path: pathlib.Path) -> None:
+def test_pending_change_is_resumed_only_by_its_own_command(tmp_path: pathlib.Path) -> None:
     home = local(tmp_path, 4, 3)
     old = hosts_of(home, ["c-1"])
     (_, record), new = with_replaced_hosts(home, cluster_of(home), old, None)

@@ -1,4 +1,4 @@
-"""What the operator's side holds at each stage of a rotation, and what every leaf is signed by."""
+"""The CA files at each stage of a rotation, and which CA signs each leaf."""
 
 import contextlib
 import datetime as dt
@@ -38,7 +38,7 @@ def signer(pki: pathlib.Path, which: str) -> x509.Certificate:
 
 
 def signed(pki: pathlib.Path) -> set[str]:
-    """Which generations of the cluster's CA have signed a leaf."""
+    """Return the generations of the cluster CA that signed the leaves."""
     found = set()
     for entry, _, path in leaf_files(SPEC, pki):
         if entry.authority != "ca":
@@ -61,7 +61,7 @@ def signed(pki: pathlib.Path) -> set[str]:
         (Stage.RETIRE, 1, 1, "new"),
     ],
 )
-def test_what_is_in_force_at_a_stage(pki: pathlib.Path, stage: Stage, cas: int, keys: int, signs: str) -> None:
+def test_active_files_at_each_stage(pki: pathlib.Path, stage: Stage, cas: int, keys: int, signs: str) -> None:
     rotation.settle(pki, stage)
     issue_certificates(SPEC, pki, NOW)
 
@@ -75,7 +75,7 @@ def test_what_is_in_force_at_a_stage(pki: pathlib.Path, stage: Stage, cas: int, 
     assert pending_certificates(SPEC, pki, NOW) == []
 
 
-def test_there_and_back_again_is_what_it_was(pki: pathlib.Path) -> None:
+def test_rollback_restores_the_original_files(pki: pathlib.Path) -> None:
     before = {
         path: path.read_bytes()
         for path in pki.glob("**/*ca.[ck]*")
@@ -96,13 +96,13 @@ def test_a_leaf_of_the_new_generation_is_trusted_by_the_bundle(pki: pathlib.Path
     assert len(context.get_ca_certs()) == 2
 
 
-def test_a_second_beginning_keeps_the_generation_that_was_made(pki: pathlib.Path) -> None:
+def test_starting_twice_keeps_the_new_generation(pki: pathlib.Path) -> None:
     made = rotation.generation(pki, "new", "ca.key")
     rotation.begin(SPEC, pki, NOW)
     assert rotation.generation(pki, "new", "ca.key") == made
 
 
-def test_progress_is_kept_and_damage_is_told(pki: pathlib.Path) -> None:
+def test_progress_is_stored_and_corruption_is_reported(pki: pathlib.Path) -> None:
     assert rotation.read_progress(pki) == Progress(Stage.START, whole=False)
     rotation.write_progress(pki, Progress(Stage.SIGN, whole=False, back=True))
     assert rotation.read_progress(pki) == Progress(Stage.SIGN, whole=False, back=True)
@@ -119,20 +119,20 @@ def test_nothing_of_a_generation_is_readable_by_others(pki: pathlib.Path) -> Non
     assert {path.stat().st_mode & 0o777 for path in keys} == {0o600}
 
 
-def test_pods_that_are_behind_are_those_that_run() -> None:
+def test_only_running_pods_count_as_outdated() -> None:
     found = [PodCredentials("a", "old", "k1"), PodCredentials("b", "new", "k2"), PodCredentials("gone", "old", "k1")]
     assert with_outdated_bundle(found, {"a", "b"}, "new") == ["a"]
     assert signed_by(found, {"a", "b"}, ["k1"]) == ["a"]
 
 
-def test_tokens_name_their_key_as_the_apiserver_does(pki: pathlib.Path) -> None:
+def test_key_ids_match_those_of_the_apiserver(pki: pathlib.Path) -> None:
     rotation.settle(pki, Stage.TRUST)
     public = (pki / "sa.pub").read_bytes()
     assert tuple(key.key_id for key in load_verification_keys(public)) == key_ids(public)
     assert len(key_ids(public)) == 2
 
 
-def test_another_rotation_goes_on_from_what_the_last_one_left(pki: pathlib.Path) -> None:
+def test_new_rotation_starts_from_the_previous_generation(pki: pathlib.Path) -> None:
     rotation.settle(pki, Stage.DROP)
     in_force = {name: (pki / name).read_bytes() for name in ("ca.crt", "ca.key", "sa.key", "sa.pub")}
 

@@ -1,4 +1,4 @@
-"""Which stages of a rotation are left, and what each takes."""
+"""The remaining stages of a CA rotation and their actions."""
 
 import itertools
 
@@ -29,11 +29,11 @@ TRUST, SIGN, DROP, RETIRE = Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE
         (Progress(RETIRE, whole=False), None, (RETIRE,)),
     ],
 )
-def test_stages_that_are_left(found: Progress, until: Stage | None, ahead: tuple[Stage, ...]) -> None:
+def test_remaining_stages(found: Progress, until: Stage | None, ahead: tuple[Stage, ...]) -> None:
     assert stages_ahead(found, until) == ahead
 
 
-def test_a_ca_that_expired_waits_for_no_tokens_of_the_rotation_before() -> None:
+def test_expired_ca_does_not_wait_for_tokens_of_the_previous_rotation() -> None:
     assert stages_ahead(Progress(DROP), None, dead=True) == (TRUST, SIGN, DROP)
     assert starts_new_rotation(Progress(DROP), (TRUST, SIGN, DROP))
     assert not starts_new_rotation(Progress(SIGN), (DROP,))
@@ -50,22 +50,22 @@ def test_a_ca_that_expired_waits_for_no_tokens_of_the_rotation_before() -> None:
         (Progress(Stage.START, whole=False, back=True), Stage.START),
     ],
 )
-def test_a_rollback_goes_one_stage_back_and_is_gone_on_with(found: Progress, target: Stage) -> None:
+def test_rollback_reverts_one_stage_and_can_be_resumed(found: Progress, target: Stage) -> None:
     assert stage_before(found) is target
 
 
 @pytest.mark.parametrize("found", [Progress(), Progress(RETIRE, whole=False)])
-def test_where_there_is_no_way_back_it_says_so(found: Progress) -> None:
+def test_impossible_rollback_is_rejected(found: Progress) -> None:
     with pytest.raises(InventoryError):
         stage_before(found)
 
 
-def test_a_stage_that_lies_behind_is_refused() -> None:
+def test_past_stage_is_rejected() -> None:
     with pytest.raises(InventoryError, match="past stage trust"):
         stages_ahead(Progress(SIGN), TRUST)
 
 
-def test_members_of_etcd_restart_one_by_one_where_whom_they_trust_changes() -> None:
+def test_etcd_members_restart_one_at_a_time_when_trusted_cas_change() -> None:
     plan = plan_rotation(SPEC, Progress(), (TRUST, SIGN, DROP))
 
     restarts = [action for action in plan if "etcd" in action.id]
@@ -79,14 +79,14 @@ def test_members_of_etcd_restart_one_by_one_where_whom_they_trust_changes() -> N
     assert all(action.after for action in list(plan)[1:])
 
 
-def test_nothing_waits_for_answers_that_an_expired_ca_makes_impossible() -> None:
+def test_gates_that_need_tls_are_skipped_with_an_expired_ca() -> None:
     plan = plan_rotation(SPEC, Progress(), (TRUST, SIGN, DROP), dead=True)
 
     assert [a.id for a in plan if a.id.startswith("trust/etcd")] == ["trust/etcd"]
-    assert next(a for a in plan if a.id == "trust/gate").what == "keep what is known so far"
+    assert next(a for a in plan if a.id == "trust/gate").what == "record the progress"
 
 
-def test_the_same_world_makes_the_same_plan() -> None:
+def test_same_state_gives_the_same_plan() -> None:
     stages = stages_ahead(Progress(TRUST, whole=False), None)
     first, second = (plan_rotation(SPEC, Progress(TRUST, whole=False), stages) for _ in range(2))
     assert first.digest == second.digest

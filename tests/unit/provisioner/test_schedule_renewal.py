@@ -1,4 +1,4 @@
-"""The timer on the operator's machine: what is installed, and that nothing of others is touched."""
+"""The renewal timer on the operator's machine: what is installed, and that other entries are untouched."""
 
 import pathlib
 import shutil
@@ -14,7 +14,7 @@ ARGV = ["/opt/my tools/provision", "certs", "rotate", "--due", "dev"]
 VARIABLES = {"HANSE_HOME": "/home/me/100%"}
 
 
-def test_a_unit_says_where_the_cluster_is_whatever_the_path() -> None:
+def test_unit_contains_the_quoted_home_path() -> None:
     files = unit_files("dev", ARGV, VARIABLES)
 
     service = files["hanse-certificates-dev.service"]
@@ -24,7 +24,7 @@ def test_a_unit_says_where_the_cluster_is_whatever_the_path() -> None:
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd reads its own files best")
-def test_systemd_takes_the_units(tmp_path: pathlib.Path) -> None:
+def test_systemd_accepts_the_units(tmp_path: pathlib.Path) -> None:
     for name, text in unit_files("dev", ["/bin/true", "a b"], VARIABLES).items():
         (tmp_path / name).write_text(text)
 
@@ -35,7 +35,7 @@ def test_systemd_takes_the_units(tmp_path: pathlib.Path) -> None:
     assert not [line for line in done.stderr.splitlines() if str(tmp_path) in line], done.stderr
 
 
-def test_a_units_variables_are_taken_as_they_are_and_its_commands_words_are_filled_in() -> None:
+def test_environment_and_command_arguments_are_escaped_differently() -> None:
     odd = 'it\'s "100%" of $HOME \\ \nGrüße'
 
     service = unit_files("dev", [odd], {"HANSE_HOME": odd})["hanse-certificates-dev.service"]
@@ -56,9 +56,7 @@ def test_a_crontab_gets_one_line_and_keeps_those_of_others() -> None:
     assert crontab_with(once, "dev", (), {}) == others
 
 
-def test_only_the_timer_of_this_very_cluster_is_removed(
-    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_only_this_clusters_timer_is_removed(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ran: list[list[str]] = []
     monkeypatch.setattr(schedule, "scheduler_here", lambda: Scheduler(tmp_path / "units", ("systemctl",)))
     monkeypatch.setattr(schedule, "_run", lambda argv, *_: ran.append(list(argv)))

@@ -1,4 +1,4 @@
-"""Log shippers come with a receiver and go without one; a release from before them is told, and is no trap."""
+"""Log shippers run only with a receiver. A release without them is rejected but can still be rolled back to."""
 
 import dataclasses
 import pathlib
@@ -58,7 +58,7 @@ def commands(run: Run) -> list[list[str]]:
     return [argv[:2] for argv in transport.commands]
 
 
-async def test_they_start_with_a_receiver_and_leave_nothing_held_without_one(tmp_path: pathlib.Path) -> None:
+async def test_shippers_start_with_a_receiver_and_drop_their_backlog_without_one(tmp_path: pathlib.Path) -> None:
     run = running(tmp_path, "loki://loki", FRESH)
     await start_log_shippers(run)
     assert commands(run) == [["systemctl", "start"]]
@@ -71,15 +71,15 @@ async def test_they_start_with_a_receiver_and_leave_nothing_held_without_one(tmp
     assert "rm -rf /var/log/pods/.log-shipper" in first[-1]
 
 
-async def test_a_release_without_the_program_is_refused(tmp_path: pathlib.Path) -> None:
+async def test_release_without_the_log_shipper_is_rejected(tmp_path: pathlib.Path) -> None:
     facts = HostFacts(releases={"old": UNKNOWN_VERSIONS})
     await require_log_shipper(running(tmp_path, "loki://loki", facts), "old")
     await require_log_shipper(running(tmp_path, "", facts, has_program=False), "old")
-    with pytest.raises(ProvisionError, match="release old sends no logs"):
+    with pytest.raises(ProvisionError, match="release old does not support log shipping"):
         await require_log_shipper(running(tmp_path, "loki://loki", facts, has_program=False), "old")
 
 
-def test_the_way_back_to_such_a_release_is_open() -> None:
+def test_rollback_to_a_release_without_the_log_shipper_is_allowed() -> None:
     host = described("loki://loki").hosts[1]
     others = {unit: UnitFacts(active=True) for unit in units_of(host) if unit != "log-shipper"}
     assert "log-shipper" in units_of(host)
@@ -95,13 +95,13 @@ def test_a_receiver_is_read_from_the_inventory_with_its_files(tmp_path: pathlib.
 
 
 @pytest.mark.parametrize("to", ["http://logs/a b", "http://logs/%20", "http://logs/$HOME"])
-def test_an_address_that_its_unit_would_misread_is_refused(tmp_path: pathlib.Path, to: str) -> None:
+def test_url_that_is_unsafe_in_a_unit_is_rejected(tmp_path: pathlib.Path, to: str) -> None:
     options = ClusterOptions(inventory=InventoryFile(HOSTS, "f"), logs=LogSettings(to=to))
     with pytest.raises(DescriptionError, match="write an address like"):
         describe_options(ClusterHome(tmp_path, "dev"), options)
 
 
-def test_credentials_are_named_in_the_unit_and_do_not_stand_there() -> None:
+def test_unit_references_the_credentials_without_containing_them() -> None:
     role = pathlib.Path(playbooks.__path__[0]) / "roles" / "log_shipper"
     environment = jinja2.Environment(loader=jinja2.FileSystemLoader(role / "templates"), trim_blocks=True)
     spec = described("kafka+tls://b1:9093/logs")

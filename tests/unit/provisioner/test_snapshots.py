@@ -1,4 +1,4 @@
-"""Snapshots on the operator's side: their keys, and what restoring one takes."""
+"""Snapshot encryption keys and restore plans."""
 
 import pathlib
 
@@ -18,7 +18,7 @@ from provisioner.state import ClusterHome, ClusterRecord
 KEY = bytes(range(32))
 
 
-def test_one_of_another_cluster_is_refused_by_its_label(tmp_path: pathlib.Path) -> None:
+def test_snapshot_of_another_cluster_is_rejected_by_its_label(tmp_path: pathlib.Path) -> None:
     for name in ("dev", "prod"):
         home = ClusterHome(tmp_path, name)
         home.pki.mkdir(parents=True)
@@ -26,11 +26,11 @@ def test_one_of_another_cluster_is_refused_by_its_label(tmp_path: pathlib.Path) 
     label = SnapshotLabel("dev", 100, 7, "2026-03-01T12:00:00+00:00")
     (tmp_path / "a").write_bytes(b"".join(sealed([b"content"], public_key(KEY), label)))
     check_snapshot(ClusterHome(tmp_path, "dev"), tmp_path / "a")
-    with pytest.raises(InventoryError, match=r"a is of another cluster: it was taken of dev, and this is prod"):
+    with pytest.raises(InventoryError, match=r"a belongs to another cluster: it was taken from dev, not prod"):
         check_snapshot(ClusterHome(tmp_path, "prod"), tmp_path / "a")
 
 
-def test_keys_are_made_once_and_for_the_owner_alone(tmp_path: pathlib.Path) -> None:
+def test_keys_are_created_once_and_readable_only_by_the_owner(tmp_path: pathlib.Path) -> None:
     assert keys_pending(tmp_path)
     public = ensure_keys(tmp_path)
 
@@ -39,7 +39,7 @@ def test_keys_are_made_once_and_for_the_owner_alone(tmp_path: pathlib.Path) -> N
     assert {(tmp_path / name).stat().st_mode & 0o777 for name in (PRIVATE_FILE, PUBLIC_FILE)} == {0o600}
     (tmp_path / PUBLIC_FILE).unlink()
     assert keys_pending(tmp_path)
-    assert ensure_keys(tmp_path) == public, "what hosts have sealed for it is of no use with another one"
+    assert ensure_keys(tmp_path) == public, "existing snapshots need the same key"
     assert not keys_pending(tmp_path)
 
 
@@ -58,21 +58,21 @@ def test_nothing_is_stopped_before_every_member_has_the_snapshot() -> None:
     assert plan.digest != plan_restore(spec, "dev.snapshot", "two").digest
 
 
-def test_what_serves_a_federation_is_stopped_and_started_as_masters_are() -> None:
+def test_federation_services_are_stopped_and_started_like_masters() -> None:
     spec = local_federation("fed", 3, "10.89.0.0/24", "/key", FederationSettings(zone="fed.example.com"))
     plan = plan_restore(without_hosts(spec, []), "fed.snapshot", "one")
     stop = next(action for action in plan if action.id == "control-plane/stop")
     assert (stop.what, len(stop.after)) == ("stop the control plane on 3 masters", 3)
 
 
-def test_another_release_comes_while_nothing_runs_that_reads_what_is_stored() -> None:
+def test_release_is_switched_while_all_services_are_stopped() -> None:
     spec = local_cluster("dev", 5, "10.89.0.0/24", "/key")
     plan = {action.id: action for action in plan_restore(spec, "a", "r", dropped_keys=["key1"], release="older")}
     restored = ("dev-1/restore", "dev-2/restore", "dev-3/restore")
     assert "release/push" in plan["control-plane/stop"].after, "nothing is away while an archive travels"
     assert plan["release/files"].after == restored
     assert "release/files" in plan["etcd/start"].after
-    assert "release/files" in plan["control-plane/keys"].after, "two never lay files down at once"
+    assert "release/files" in plan["control-plane/keys"].after, "files are never installed concurrently"
     assert plan["release/services"].after == ("control-plane/start",)
 
 
@@ -84,7 +84,7 @@ def test_revisions_never_go_back_however_often_the_same_snapshot_is_restored() -
     assert bump(900, floor=0) == BUMP
 
 
-def test_hosts_that_are_given_up_are_no_part_of_what_is_restored() -> None:
+def test_excluded_hosts_are_not_restored() -> None:
     spec = local_cluster("dev", 3, "10.89.0.0/24", "/key")
     left = without_hosts(spec, ["dev-2", "dev-3"])
     assert {action.host for action in plan_restore(left, "a.snapshot", "one")} == {"", "dev-1"}
@@ -105,7 +105,7 @@ def test_new_machines_stay_out_of_the_networks_that_the_cluster_keeps(
     assert {pods, services, subnet} <= {*avoided}
 
 
-def test_a_move_is_the_same_until_it_has_come_to_its_end(tmp_path: pathlib.Path) -> None:
+def test_move_is_stable_until_it_is_finished(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "dev")
     record = ClusterRecord(provider="static", inventory="old", roles={"a": ("node",)}, quorum_formed=True)
     (tmp_path / "new.yaml").write_text("hosts: []")

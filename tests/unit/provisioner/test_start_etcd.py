@@ -1,4 +1,4 @@
-"""Members of etcd start as one new cluster once, and never again."""
+"""etcd members bootstrap a new cluster only once."""
 
 import dataclasses
 import pathlib
@@ -23,7 +23,7 @@ ETCDCTL = "/opt/hanse/current/bin/etcdctl"
 
 
 def cluster(folder: pathlib.Path, *, empty: Sequence[str], formed: bool) -> Run:
-    """Three members that do not run; `empty` have no data."""
+    """Return a run with three stopped members; those in `empty` have no data."""
     spec = dataclasses.replace(local_cluster("dev", 3, "10.89.0.0/24", "/key"), quorum_formed=formed)
     home = ClusterHome(folder, "dev")
     home.write_record(ClusterRecord(provider="local", nodes=3, quorum_formed=formed))
@@ -39,20 +39,20 @@ def cluster(folder: pathlib.Path, *, empty: Sequence[str], formed: bool) -> Run:
     return run
 
 
-def told(run: Run, host: str) -> list[str]:
-    """What was done there, in short."""
+def commands_on(run: Run, host: str) -> list[str]:
+    """Return a summary of the commands run on a host."""
     transport = run.transports[host]
     assert isinstance(transport, FakeTransport)
     return [argv[-1] if argv[0] == "sh" else argv[1] for argv in transport.commands if argv[0] in ("sh", "systemctl")]
 
 
-async def test_the_first_start_makes_a_cluster_and_is_remembered(tmp_path: pathlib.Path) -> None:
+async def test_first_start_bootstraps_a_cluster_and_records_it(tmp_path: pathlib.Path) -> None:
     run = cluster(tmp_path, empty=["dev-1", "dev-3"], formed=False)
 
     await start_etcd(run)
 
-    assert told(run, "dev-1") == ["ETCD_INITIAL_CLUSTER_STATE=new", "restart"]
-    assert told(run, "dev-2") == ["start"], "an earlier run began it, and was cut off"
+    assert commands_on(run, "dev-1") == ["ETCD_INITIAL_CLUSTER_STATE=new", "restart"]
+    assert commands_on(run, "dev-2") == ["start"], "an interrupted run already bootstrapped it"
     record = run.home.read_record()
     assert record is not None
     assert record.quorum_formed
@@ -66,7 +66,7 @@ async def test_the_first_start_makes_a_cluster_and_is_remembered(tmp_path: pathl
         (["dev-1", "dev-2", "dev-3"], "provision etcd restore dev"),
     ],
 )
-async def test_members_that_lost_their_data_do_not_begin_anew(
+async def test_members_that_lost_their_data_do_not_bootstrap_again(
     tmp_path: pathlib.Path, empty: list[str], command: str
 ) -> None:
     run = cluster(tmp_path, empty=empty, formed=True)
@@ -75,10 +75,10 @@ async def test_members_that_lost_their_data_do_not_begin_anew(
         await start_etcd(run)
 
     assert command in failure.value.next_step
-    assert all(told(run, host.name) == [] for host in run.spec.with_role(Role.ETCD))
+    assert all(commands_on(run, host.name) == [] for host in run.spec.with_role(Role.ETCD))
 
 
 async def test_members_with_data_just_start(tmp_path: pathlib.Path) -> None:
     run = cluster(tmp_path, empty=[], formed=True)
     await start_etcd(run)
-    assert {tuple(told(run, host.name)) for host in run.spec.with_role(Role.ETCD)} == {("start",)}
+    assert {tuple(commands_on(run, host.name)) for host in run.spec.with_role(Role.ETCD)} == {("start",)}

@@ -1,4 +1,4 @@
-"""What `provision status` says of what is broken or half done: always with the command that goes on."""
+"""`provision status` reports failures and unfinished operations together with the command that fixes them."""
 
 import dataclasses
 import datetime as dt
@@ -34,7 +34,7 @@ BEGAN = dt.datetime(2026, 1, 2, 3, 4, tzinfo=dt.UTC)
         ("federation", ["federation"], ["`provision federation start c c-1` boots it"]),
     ],
 )
-def test_a_machine_that_is_off_comes_with_its_cure(kind: str, roles: list[str], words: list[str]) -> None:
+def test_stopped_machine_is_reported_with_its_fix(kind: str, roles: list[str], words: list[str]) -> None:
     host = HostStatus("c-1", "192.0.2.1", roles, "stopped", reachable="the machine is stopped")
 
     lines = status_lines(ClusterStatus("c", kind, "local", False, [], [host]))
@@ -47,7 +47,7 @@ def said(home: ClusterHome, **known: Any) -> list[str]:
     return [one.said for one in unfinished_work(home, **known)]
 
 
-def test_what_is_half_done_is_named_with_the_command_that_goes_on(tmp_path: pathlib.Path) -> None:
+def test_unfinished_operations_are_listed_with_their_resume_command(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "c")
     home.write_record(RECORD)
     assert said(home) == []
@@ -60,18 +60,18 @@ def test_what_is_half_done_is_named_with_the_command_that_goes_on(tmp_path: path
     write_keys(home.pki, [make_key("key2"), make_key("key1")])
 
     assert said(home) == [
-        "A restore of etcd has not come to its end: `provision etcd restore c s.db --without c-3` goes on.",
-        "Masters are being changed, and that has not come to its end: `provision nodes replace c c-2` goes on.",
-        "c-4, c-5 came half way: `provision nodes add c` goes on.",
-        "The rotation stopped on its way to stage trust: `provision certs rotate-ca c` goes on.",
-        "Several keys open Secrets: `provision secrets rotate-key c` drops all but one.",
+        "An etcd restore is unfinished: `provision etcd restore c s.db --without c-3` resumes it.",
+        "A change of masters is unfinished: `provision nodes replace c c-2` resumes it.",
+        "c-4, c-5 did not finish joining: `provision nodes add c` resumes it.",
+        "The rotation was interrupted before completing stage trust. Resume it with `provision certs rotate-ca c`.",
+        "Several Secret encryption keys are in use: `provision secrets rotate-key c` removes all but one.",
     ]
     home.write_record(dataclasses.replace(RECORD, destroying=True))
-    assert said(home) == ["Cluster c is being taken away: `provision destroy c` goes on."]
+    assert said(home) == ["Cluster c is being destroyed: `provision destroy c` resumes it."]
 
 
 def cut_off(home: ClusterHome, verb: str, what: str, typed: str) -> None:
-    """A run of that command that did something and was killed."""
+    """Record a run of this command that made a change and was killed."""
     ledger = Ledger(home.ledger, verb, clock=lambda: BEGAN)
     ledger.write("run-begun", what=what, command=f"provision {typed}")
     ledger.write("begun", action="c-4/drain", host="c-4", what="evict its Pods")
@@ -85,10 +85,10 @@ def cut_off(home: ClusterHome, verb: str, what: str, typed: str) -> None:
         ("os-update", "bring packages to 4 hosts", "os-update c"),
         ("etcd replace", "replace c-2", "etcd replace c c-2"),
         ("etcd repair", "repair etcd", "etcd repair c"),
-        ("rotate-key", "rotate the key of Secrets", "secrets rotate-key c"),
+        ("rotate-key", "rotate the Secret encryption key", "secrets rotate-key c"),
     ],
 )
-def test_a_run_that_was_killed_is_told_until_one_of_its_kind_ends(
+def test_killed_run_is_reported_until_the_same_command_succeeds(
     tmp_path: pathlib.Path, verb: str, what: str, typed: str
 ) -> None:
     home = ClusterHome(tmp_path, "c")
@@ -96,7 +96,7 @@ def test_a_run_that_was_killed_is_told_until_one_of_its_kind_ends(
     cut_off(home, verb, what, typed)
 
     assert said(home) == [
-        f"A run to {what} did not come to its end, begun 2026-01-02 03:04 UTC: `provision {typed}` goes on."
+        f"A run to {what} did not finish, started 2026-01-02 03:04 UTC: `provision {typed}` resumes it."
     ]
     [one] = unfinished_work(home)
     assert (one.command, one.since) == (f"provision {typed}", "2026-01-02T03:04:00+00:00")
@@ -106,7 +106,7 @@ def test_a_run_that_was_killed_is_told_until_one_of_its_kind_ends(
     assert said(home) == []
 
 
-def test_a_host_that_takes_pods_again_is_wanted_away_no_more(tmp_path: pathlib.Path) -> None:
+def test_uncordoned_host_is_no_longer_reported_as_being_removed(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "c")
     home.write_record(RECORD)
     cut_off(home, "nodes remove", "remove c-4", "nodes remove c c-4")
@@ -114,7 +114,7 @@ def test_a_host_that_takes_pods_again_is_wanted_away_no_more(tmp_path: pathlib.P
     assert said(home, present=["c-4"]) == []
 
 
-def test_a_run_that_changed_nothing_needs_no_end(tmp_path: pathlib.Path) -> None:
+def test_killed_run_that_changed_nothing_is_not_reported(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "c")
     home.write_record(RECORD)
     ledger = Ledger(home.ledger, "os-update")
@@ -125,14 +125,14 @@ def test_a_run_that_changed_nothing_needs_no_end(tmp_path: pathlib.Path) -> None
 
 
 def begun(home: ClusterHome, digest: str, *, back: bool = False) -> str:
-    """What is said of an upgrade that was cut off on its way there."""
+    """Return the status message of an interrupted upgrade to this release."""
     begin_upgrade(home, Bundle(digest, home.path / digest, 0, ""), back=back)
     state = upgrade_state(home, read_kept(home), {"c-1": digest, "c-2": "another"})
     assert state is not None
     return told(state)
 
 
-def test_a_way_back_that_was_cut_off_is_gone_on_with_by_the_same_command(tmp_path: pathlib.Path) -> None:
+def test_interrupted_rollback_is_resumed_by_the_same_command(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "c")
     for digest in ("old", "new"):
         keep_release(home, Bundle(digest, home.path / digest, 0, ""))
@@ -141,14 +141,14 @@ def test_a_way_back_that_was_cut_off_is_gone_on_with_by_the_same_command(tmp_pat
         "Run `provision upgrade c`, which goes on, or with --back, which goes back to new."
     )
     assert earlier_release(home) == "new"
-    # Back from half of an upgrade: there is nowhere else to go.
+    # Rolling back an unfinished upgrade has no other possible target.
     assert begun(home, "new", back=True) == (
         "The way back to new has not come to its end. Done: c-1; not yet: c-2. "
         "Run `provision upgrade c --back`, which goes on."
     )
     assert earlier_release(home) == "new"
     end_upgrade(home)
-    # Back from a whole one.
+    # Roll back a completed upgrade.
     assert begun(home, earlier_release(home), back=True).endswith(
         "Run `provision upgrade c --back`, which goes on, or with --to new, which returns to that."
     )

@@ -1,4 +1,4 @@
-"""Subnets of local machines: no two clusters get the same, also when they are made at the same time."""
+"""No two local clusters get the same subnet, even when they are created concurrently."""
 
 import contextlib
 import ipaddress
@@ -21,14 +21,14 @@ def no_routes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(subnets, "_routed", lambda: ["10.89.0.0/24"])
 
 
-def test_two_runs_at_once_get_two_subnets(tmp_path: pathlib.Path) -> None:
+def test_concurrent_runs_get_different_subnets(tmp_path: pathlib.Path) -> None:
     chosen = tmp_path / "chosen"
     assert choose_subnet((), chosen) == "10.89.1.0/24"
     assert choose_subnet(("10.89.2.0/23",), chosen) == "10.89.4.0/24"
     assert json.loads(chosen.read_text()).keys() == {"10.89.1.0/24", "10.89.4.0/24"}
 
 
-def test_what_a_dead_run_chose_is_free(tmp_path: pathlib.Path) -> None:
+def test_reservation_of_a_dead_process_is_released(tmp_path: pathlib.Path) -> None:
     chosen = tmp_path / "chosen"
     ended = subprocess.Popen([sys.executable, "-c", ""])
     ended.wait()
@@ -38,13 +38,13 @@ def test_what_a_dead_run_chose_is_free(tmp_path: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize("scrap", ["{", "[]", '{"10.89.1.0/24": 3}'])
-def test_a_file_that_was_cut_short_hinders_nobody(tmp_path: pathlib.Path, scrap: str) -> None:
+def test_corrupt_reservation_file_is_ignored(tmp_path: pathlib.Path, scrap: str) -> None:
     chosen = tmp_path / "chosen"
     chosen.write_text(scrap)
     assert choose_subnet((), chosen) == "10.89.1.0/24"
 
 
-def test_clusters_that_do_not_run_keep_theirs(tmp_path: pathlib.Path) -> None:
+def test_stopped_clusters_keep_their_subnets(tmp_path: pathlib.Path) -> None:
     ClusterHome(tmp_path, "one").write_record(ClusterRecord(provider="local", nodes=1, subnet="10.89.1.0/24"))
     ClusterHome(tmp_path, "one", kind=FEDERATION).write_record(ClusterRecord(provider="local", subnet="10.89.2.0/24"))
     ClusterHome(tmp_path, "far").write_record(ClusterRecord(provider="static", inventory="x", inventory_name="f"))
@@ -53,12 +53,12 @@ def test_clusters_that_do_not_run_keep_theirs(tmp_path: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize(("subnet", "free"), [("10.89.0.0/24", False), ("10.89.0.0/16", False), ("10.89.1.0/24", True)])
-def test_a_subnet_that_another_bridge_has_by_now_gets_no_second_one(subnet: str, free: bool) -> None:
+def test_subnet_now_used_by_another_bridge_is_rejected(subnet: str, free: bool) -> None:
     refused = contextlib.nullcontext() if free else pytest.raises(ProvisionError, match=f"{subnet} .* is in use")
     with refused:
         require_unused(ipaddress.ip_network(subnet))
 
 
-def test_a_wider_route_takes_no_subnet(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(subnets, "_routed", lambda: ["10.0.0.0/8"])  # as that of a VPN that came later
+def test_wider_route_does_not_conflict(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(subnets, "_routed", lambda: ["10.0.0.0/8"])  # e.g. a VPN that was added later
     require_unused(ipaddress.ip_network("10.89.1.0/24"))

@@ -1,4 +1,4 @@
-"""Where sudo's password comes from when nobody is asked for it."""
+"""Reading the sudo password from a file instead of prompting."""
 
 import pathlib
 
@@ -8,7 +8,9 @@ from provisioner.cli.frame import PASSWORD_FILE, password_in_file, sudo_password
 from provisioner.errors import InventoryError
 
 
-def test_its_file_has_it_and_nobody_is_asked(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_password_is_read_from_the_file_without_prompting(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     file = tmp_path / "password"
     file.touch(mode=0o600)
     file.write_text(" open sesame \nmore\n")
@@ -22,7 +24,7 @@ def test_its_file_has_it_and_nobody_is_asked(tmp_path: pathlib.Path, monkeypatch
     ("mode", "text", "told"),
     [(0o644, "sesame\n", "its mode is 644"), (0o600, "\n", "its first line is empty"), (None, "", "No such file")],
 )
-def test_a_file_that_will_not_do_is_told_without_what_is_in_it(
+def test_unusable_file_is_reported_without_its_content(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, mode: int | None, text: str, told: str
 ) -> None:
     file = tmp_path / "password"
@@ -37,7 +39,7 @@ def test_a_file_that_will_not_do_is_told_without_what_is_in_it(
     assert "sesame" not in str(refused.value)
 
 
-def test_without_a_file_there_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_password_is_empty_without_a_file(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv(PASSWORD_FILE, raising=False)
 
     assert password_in_file() == ""

@@ -1,4 +1,4 @@
-"""What the ledger says of how a run was begun: typed again, it goes on with it."""
+"""The ledger records the command line that resumes a run."""
 
 import shlex
 
@@ -10,7 +10,7 @@ from provisioner.execution.invocation import typed_command
 
 
 def typed_again(command: str) -> str:
-    """What is written down while that command runs."""
+    """Return the command line that is recorded while this command runs."""
     words, context = shlex.split(command), None
     inner: click.Command = provision
     while isinstance(inner, click.Group):
@@ -29,14 +29,14 @@ def typed_again(command: str) -> str:
         ("provision cluster ops --skip-check a --skip-check b", "provision cluster ops --skip-check=a --skip-check=b"),
         ("provision nodes add --inventory 'my hosts.yaml' ops", "provision nodes add ops '--inventory=my hosts.yaml'"),
         ("provision os-update", "provision os-update"),
-        # What was decided for that one run.
+        # Per-run options are omitted.
         ("provision etcd replace ops ops-1 --plan 0123456789ab --json", "provision etcd replace ops ops-1"),
         ("provision destroy ops --yes --forget-unreachable", "provision destroy ops --forget-unreachable"),
     ],
 )
-def test_a_command_is_kept_as_it_would_be_typed_to_go_on(command: str, again: str) -> None:
+def test_command_is_recorded_in_resumable_form(command: str, again: str) -> None:
     assert typed_again(command) == again
 
 
-def test_nothing_is_kept_where_no_command_runs() -> None:
+def test_nothing_is_recorded_outside_a_command() -> None:
     assert typed_command() == ""

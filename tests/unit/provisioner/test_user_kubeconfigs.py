@@ -1,4 +1,4 @@
-"""A cluster's login in the operator's own files: found again whatever KUBECONFIG says later."""
+"""A cluster's credentials in the user's kubeconfigs are found again even if KUBECONFIG changes."""
 
 import io
 import pathlib
@@ -32,7 +32,7 @@ def home(tmp_path: pathlib.Path) -> ClusterHome:
     return home
 
 
-def test_a_login_goes_from_each_file_that_got_it(
+def test_credentials_are_removed_from_every_file_they_were_merged_into(
     home: ClusterHome, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     files = [tmp_path / "a file", tmp_path / "Bücher" / "config"]
@@ -50,7 +50,7 @@ def test_a_login_goes_from_each_file_that_got_it(
     assert contexts(home.kubeconfig) == ["hanse-dev"], "the cluster's own file is no user's"
 
 
-def test_a_relative_path_means_the_folder_where_it_was_given(
+def test_relative_path_is_resolved_when_it_is_recorded(
     home: ClusterHome, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("KUBECONFIG", "mine")
@@ -77,7 +77,7 @@ def test_all_files_follow_a_new_address_and_deleted_ones_stay_deleted(
     assert not files[1].exists()
 
 
-def test_a_file_that_broke_is_told_and_keeps_no_other(
+def test_corrupt_file_is_reported_and_does_not_block_the_others(
     home: ClusterHome, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     files = [tmp_path / "broken", tmp_path / "whole"]

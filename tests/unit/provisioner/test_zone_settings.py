@@ -1,4 +1,4 @@
-"""Who serves a federation's zone: said once, kept, replaced as a whole; its keys are files for their owners alone."""
+"""A federation's DNS settings are stored and replaced as a unit; their keys are files readable only by the owner."""
 
 from pathlib import Path
 
@@ -26,14 +26,14 @@ BIND = ZoneSettings(provider="rfc2136", servers=("192.0.2.53", "192.0.2.54"))
 
 @pytest.fixture
 def home(tmp_path: Path) -> ClusterHome:
-    """Of a federation that was laid down with a zone elsewhere."""
+    """The state directory of a federation with an external DNS provider."""
     made = ClusterHome(tmp_path, "prod", kind=FEDERATION)
     _, record = describe_options(made, ClusterOptions(hosts=HOSTS, dns_zone="fed.example.com", served=BIND))
     made.write_record(record)
     return made
 
 
-def test_what_was_said_of_the_zone_stays_until_it_is_said_anew(home: ClusterHome) -> None:
+def test_zone_settings_are_kept_until_new_ones_are_given(home: ClusterHome) -> None:
     spec, record = describe_options(home, ClusterOptions())
     assert spec.federation is not None
     assert (spec.federation.served, record) == (BIND, home.read_record())
@@ -42,20 +42,18 @@ def test_what_was_said_of_the_zone_stays_until_it_is_said_anew(home: ClusterHome
     assert (spec.federation.served.provider, spec.federation.served.servers) == ("embedded", ())
 
 
-def test_a_name_server_that_ran_is_stopped_when_others_serve_the_zone(home: ClusterHome) -> None:
+def test_name_server_is_stopped_when_an_external_provider_serves_the_zone(home: ClusterHome) -> None:
     facts = HostFacts(units={"federation-dns": UnitFacts(active=True)})
     for served, stopped in ((None, ["federation-dns"]), (ZoneSettings(), [])):
         spec, _ = describe_options(home, ClusterOptions(served=served))
         assert units_to_stop(spec.hosts[0], facts, FEDERATION_LATE_UNITS) == stopped
 
 
-def test_keys_are_taken_over_once_and_forgotten_when_they_are_not_given_again(
-    home: ClusterHome, tmp_path: Path
-) -> None:
+def test_keys_are_stored_once_and_removed_when_omitted(home: ClusterHome, tmp_path: Path) -> None:
     (tmp_path / "tsig").write_bytes(b"secret")
     home.pki.mkdir()
     given = read_zone_keys({UPDATE_KEY: tmp_path / "tsig", CREDENTIALS: tmp_path / "tsig"})
-    assert pending_zone_keys(given, home.pki) == ["take over zone-update.key", "take over zone-credentials"]
+    assert pending_zone_keys(given, home.pki) == ["store zone-update.key", "store zone-credentials"]
     keep_zone_keys(given, home.pki)
     assert (home.pki / UPDATE_KEY).stat().st_mode & 0o777 == 0o600
     assert pending_zone_keys(given, home.pki) == pending_zone_keys(None, home.pki) == []
@@ -64,7 +62,7 @@ def test_keys_are_taken_over_once_and_forgotten_when_they_are_not_given_again(
 
     fewer = {TRANSFER_KEY: b"another"}
     assert pending_zone_keys(fewer, home.pki) == [
-        "take over zone-transfer.key", "forget zone-update.key", "forget zone-credentials",
+        "store zone-transfer.key", "remove zone-update.key", "remove zone-credentials",
     ]  # fmt: skip
     keep_zone_keys(fewer, home.pki)
     assert {UPDATE_KEY, CREDENTIALS} & host_files(spec.hosts[0], home.pki).keys() == set()

@@ -1,4 +1,4 @@
-"""What verbs do beside their common steps where a cluster is in a cloud."""
+"""The cloud-specific behaviour of commands."""
 
 import contextlib
 import dataclasses
@@ -40,20 +40,20 @@ SETTINGS = CloudSettings(
 SPEC = cloud_cluster("prod", 5, SETTINGS, "/key")
 
 
-def doors(spec: ClusterSpec) -> set[str]:
+def bastions(spec: ClusterSpec) -> set[str]:
     return {host.ssh.bastion for host in spec.hosts if not host.ssh.address}
 
 
-def test_workers_are_reached_through_a_master_that_answers_and_stays() -> None:
+def test_bastion_is_a_reachable_master_that_is_not_being_removed() -> None:
     dead = {"prod-2"}
 
     assert with_reachable_bastion(SPEC, answers=lambda _: True) is SPEC
     found = with_reachable_bastion(SPEC, ["prod-1"], answers=lambda host: host.name not in dead)
-    assert doors(found) == {"admin@192.0.2.3:22"}
+    assert bastions(found) == {"admin@192.0.2.3:22"}
     assert with_reachable_bastion(SPEC, answers=lambda _: False) is SPEC
 
 
-def test_disks_are_deleted_when_they_are_this_clusters_beyond_doubt() -> None:
+def test_disks_are_deleted_only_if_they_certainly_belong_to_the_cluster() -> None:
     volumes = [
         {"spec": {"csi": {"volumeHandle": "vol-1"}, "persistentVolumeReclaimPolicy": "Delete",
                   "claimRef": {"namespace": "default", "name": "data"}}},
@@ -69,7 +69,7 @@ def test_disks_are_deleted_when_they_are_this_clusters_beyond_doubt() -> None:
     assert not is_deletable(Volume("vol-4", 1), known)
 
 
-async def test_what_the_cluster_said_of_its_disks_outlives_its_api(
+async def test_claimed_disks_are_remembered_after_the_api_is_down(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     home = ClusterHome(tmp_path, "prod")
@@ -96,7 +96,7 @@ async def test_what_the_cluster_said_of_its_disks_outlives_its_api(
 
 
 @pytest.mark.parametrize("made", [[], ["vpc"]])
-def test_a_cluster_of_which_nothing_was_made_may_be_described_anew(
+def test_state_is_removed_if_no_resource_was_created(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, made: list[str]
 ) -> None:
     home, record = ClusterHome(tmp_path, "prod"), ClusterRecord(provider="aws", nodes=5, cloud=SETTINGS)
@@ -115,7 +115,7 @@ def test_a_cluster_of_which_nothing_was_made_may_be_described_anew(
     assert home.path.exists() == bool(made)
 
 
-def test_another_profile_of_credentials_is_taken_for_a_cluster_that_exists(tmp_path: pathlib.Path) -> None:
+def test_aws_profile_can_be_changed_for_an_existing_cluster(tmp_path: pathlib.Path) -> None:
     home, known = ClusterHome(tmp_path, "prod"), ClusterRecord(provider="aws", nodes=5, cloud=SETTINGS)
 
     def profile(said: CloudOptions, provider: Provider = Provider.AWS) -> str:
@@ -125,7 +125,7 @@ def test_another_profile_of_credentials_is_taken_for_a_cluster_that_exists(tmp_p
 
     assert profile(CloudOptions(profile="ops")) == "ops"
     assert profile(CloudOptions()) == SETTINGS.profile
-    with pytest.raises(InventoryError, match="--aws-profile does not go with hetzner"):
+    with pytest.raises(InventoryError, match="--aws-profile cannot be used with hetzner"):
         profile(CloudOptions(profile="ops"), Provider.HETZNER)
 
 
@@ -138,7 +138,7 @@ def test_all_quotas_that_are_too_low_are_named() -> None:
     assert shortages(needed, used, {VPCS: 6, ADDRESSES: 6, CPUS: 10}) == []
 
 
-def test_no_room_is_seen_among_several_failures_unless_something_else_is_wrong() -> None:
+def test_capacity_errors_are_detected_only_without_other_errors() -> None:
     crowded = CapacityError("x", why="", next_step="")
     crowded.machines = ("prod-4",)
 
@@ -146,7 +146,7 @@ def test_no_room_is_seen_among_several_failures_unless_something_else_is_wrong()
     assert _hosts_without_capacity(ExceptionGroup("", [crowded, ValueError()])) == set()
 
 
-def test_hosts_without_room_are_tried_everywhere_and_then_at_home_another_day() -> None:
+def test_all_placements_are_tried_and_then_reset() -> None:
     settings = dataclasses.replace(SETTINGS, substitutes=("t3.large",))
     crowded = CapacityError("x", why="", next_step="")
     crowded.machines = ("prod-4",)
@@ -165,7 +165,7 @@ def test_hosts_without_room_are_tried_everywhere_and_then_at_home_another_day() 
 
 
 @pytest.mark.parametrize(("told", "deleted"), [({}, ["vol-1"]), (None, [])], ids=["the API answered", "it was dead"])
-async def test_no_disk_goes_while_nobody_knows_which_are_to_stay(
+async def test_no_disk_is_deleted_if_reclaim_policies_are_unknown(
     tmp_path: pathlib.Path, told: dict[str, Claimed] | None, deleted: list[str]
 ) -> None:
     class Machines:

@@ -1,4 +1,4 @@
-"""Clusters with addresses of two families: what machines and hosts get, and that a cluster keeps what it has."""
+"""Dual-stack clusters: host addresses, and the immutability of IP families and networks."""
 
 from pathlib import Path
 
@@ -37,14 +37,14 @@ def test_local_machines_have_an_address_of_each_family(home: ClusterHome) -> Non
     assert sizes == {"node_cidr_mask_size": 24, "node_cidr_mask_size_ipv6": 64}
 
 
-def test_a_cluster_of_one_family_does_not_get_another(home: ClusterHome) -> None:
+def test_single_stack_cluster_cannot_become_dual_stack(home: ClusterHome) -> None:
     home.write_record(local())
 
     with pytest.raises(InventoryError, match="cannot change from IPv4 to IPv4 and IPv6"):
         describe_options(home, ClusterOptions(pod_cidr=PODS, service_cidr=SERVICES))
 
 
-def test_nor_does_one_of_other_hosts(home: ClusterHome) -> None:
+def test_static_single_stack_cluster_cannot_become_dual_stack(home: ClusterHome) -> None:
     home.write_record(describe_options(home, ClusterOptions(inventory=InventoryFile(HOSTS, "f"))).record)
     text = f'{HOSTS}\nnetwork: {{pod_cidr: "{PODS}", service_cidr: "{SERVICES}"}}'
 
@@ -52,13 +52,13 @@ def test_nor_does_one_of_other_hosts(home: ClusterHome) -> None:
         describe_options(home, ClusterOptions(inventory=InventoryFile(text, "f")))
 
 
-def test_networks_of_local_machines_stay(home: ClusterHome) -> None:
+def test_networks_of_local_machines_are_immutable(home: ClusterHome) -> None:
     home.write_record(local())
 
     with pytest.raises(InventoryError, match="cannot change its networks"):
         describe_options(home, ClusterOptions(pod_cidr="10.200.0.0/16"))
 
 
-def test_networks_of_other_hosts_stand_in_the_inventory(home: ClusterHome) -> None:
-    with pytest.raises(InventoryError, match="go with local machines"):
+def test_network_flags_are_rejected_for_existing_hosts(home: ClusterHome) -> None:
+    with pytest.raises(InventoryError, match="apply only to local machines"):
         describe_options(home, ClusterOptions(inventory=InventoryFile(HOSTS, "f"), pod_cidr=PODS))

@@ -1,4 +1,4 @@
-"""What a cluster is made of at AWS, in which order it goes, and what it costs."""
+"""A cluster's AWS resources, their deletion order, and their cost."""
 
 from inventory.sources.cloud import CloudSettings, cloud_cluster
 from provisioner.machines.aws.cluster_resources import KINDS, machine_resources, network_resources
@@ -19,7 +19,7 @@ NETWORK = network_resources(SPEC, SETTINGS)
 
 
 def allowed(group: str, port: int) -> set[str]:
-    """Who may send TCP to a port of that group's hosts."""
+    """Return the sources that may reach this TCP port on the group's hosts."""
     [rules] = [thing.settings["rules"] for thing in NETWORK if thing.name == f"rules/{group}"]
     found: set[str] = set()
     for rule in rules:
@@ -36,7 +36,7 @@ def test_etcd_is_closed_to_workers_and_node_ports_to_the_world() -> None:
     assert "192.0.2.0/24" in allowed("control", 22) & allowed("workers", 22) & allowed("entry", 6443)
 
 
-def test_machines_that_are_on_their_way_out_are_made_anew() -> None:
+def test_terminating_machines_are_recreated() -> None:
     wanted = [CloudResource("machine/a"), CloudResource("machine/b"), CloudResource("machine/c")]
 
     there = {"machine/a": ExistingResource("1"), "machine/b": ExistingResource("2", "leaving")}
@@ -44,7 +44,7 @@ def test_machines_that_are_on_their_way_out_are_made_anew() -> None:
     assert [thing.name for thing in missing(wanted, there)] == ["machine/b", "machine/c"]
 
 
-def test_nothing_goes_before_what_stands_on_it() -> None:
+def test_resources_are_deleted_before_their_dependencies() -> None:
     names = [thing.name for thing in NETWORK] + ["machine/prod-1"]
 
     order = [group[0].partition("/")[0] for group in removal_order(names, KINDS)]
@@ -55,10 +55,10 @@ def test_nothing_goes_before_what_stands_on_it() -> None:
     assert order[-1] == "vpc"
 
 
-def test_the_price_names_what_it_leaves_out() -> None:
+def test_cost_estimate_lists_what_it_excludes() -> None:
     machines = [thing for host in SPEC.hosts for thing in machine_resources(host, SETTINGS, "")]
     strange = [CloudResource("machine/x", {"type": "x9.huge", "gib": 20})]
 
-    assert monthly_cost([*NETWORK, *machines]).startswith("about 205 USD a month (machines 152,")
+    assert monthly_cost([*NETWORK, *machines]).startswith("about 205 USD per month (machines 152,")
     assert "price of x9.huge is not known" in monthly_cost(strange)
     assert monthly_cost([CloudResource("vpc")]) == ""
