@@ -45,11 +45,11 @@ from cluster.kubelet.resources.qos_cgroups import QosCgroups, pod_capacity
 from cluster.kubelet.resources.requests_and_limits import amounts
 from cluster.kubelet.resources.resize_admission import PodResizes
 from cluster.kubelet.runtime.events import RuntimeWatch
-from cluster.kubelet.runtime.interface import ContainerRuntime, RuntimeFault
+from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError
 from cluster.kubelet.volumes.image_volumes import image_references
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.kubelet.volumes.manager import Volumes
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 
@@ -299,7 +299,7 @@ class Kubelet:
     async def _remove_orphan(self, uid: str) -> None:
         try:
             await remove_orphan(self.node, uid)
-        except (RuntimeFault, VolumeFault, OSError) as error:
+        except (ContainerRuntimeError, VolumeError, OSError) as error:
             log.warning("cannot clean up orphaned pod %s, will retry: %s", uid, error)
         finally:
             self._orphans.discard(uid)
@@ -323,7 +323,7 @@ class Kubelet:
                         await self._csi.sweep()
                 if turn % IMAGE_TURNS == 0:
                     await self._free_images()
-            except (RuntimeFault, OSError) as error:
+            except (ContainerRuntimeError, OSError) as error:
                 log.warning("housekeeping failed, will retry: %s", error)
 
     async def _free_images(self) -> None:
@@ -352,7 +352,7 @@ class Kubelet:
             for worker in list(self.workers.values()):
                 try:
                     await worker.refresh_volumes()
-                except (ApiError, VolumeFault, OSError, ValueError) as error:
+                except (ApiError, VolumeError, OSError, ValueError) as error:
                     log.warning("cannot refresh the volumes of pod %s: %s", worker.uid, error)
 
     # --- static pods ---------------------------------------------------------------------------------------

@@ -66,7 +66,7 @@ async def _query(api: ApiClient, query: str) -> list[float]:
 
 async def _dashboard_has_data(api: ApiClient) -> bool:
     """Return whether every panel of the first dashboard has data."""
-    for panel in render.board(render.CLUSTER_DASHBOARDS[0])["panels"]:
+    for panel in render.dashboard(render.CLUSTER_DASHBOARDS[0])["panels"]:
         queries = [re.sub(r"\$(cluster|namespace|node)\b", ".+", target["expr"]) for target in panel["targets"]]
         if not any([await _query(api, query.replace("$__rate_interval", "2m")) for query in queries]):
             return False

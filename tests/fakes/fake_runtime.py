@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from cluster.kubelet.runtime.interface import (
     POD_UID_LABEL,
     Container,
+    ContainerRuntimeError,
     ContainerSpec,
     ContainerState,
     ContainerSummary,
@@ -26,7 +27,6 @@ from cluster.kubelet.runtime.interface import (
     LinuxResources,
     RegistryCredentials,
     RuntimeCondition,
-    RuntimeFault,
     RuntimeStatus,
     RuntimeVersion,
     Sandbox,
@@ -58,7 +58,7 @@ class FakeRuntime:
 
     def _container(self, container_id: str) -> Container:
         if container_id not in self.containers:
-            raise RuntimeFault(f"container {container_id} not found", "NOT_FOUND")
+            raise ContainerRuntimeError(f"container {container_id} not found", "NOT_FOUND")
         return self.containers[container_id]
 
     async def version(self) -> RuntimeVersion:
@@ -100,9 +100,9 @@ class FakeRuntime:
 
     async def create_container(self, sandbox_id: str, spec: ContainerSpec, sandbox: SandboxSpec) -> str:
         if sandbox_id not in self.sandboxes:
-            raise RuntimeFault(f"sandbox {sandbox_id} not found", "NOT_FOUND")
+            raise ContainerRuntimeError(f"sandbox {sandbox_id} not found", "NOT_FOUND")
         if not any(image.id == spec.image for image in self.images.values()):
-            raise RuntimeFault(f"image {spec.image} not found", "NOT_FOUND")
+            raise ContainerRuntimeError(f"image {spec.image} not found", "NOT_FOUND")
         container_id = f"container{next(self._numbers)}"
         self.specs[container_id] = spec
         self.containers[container_id] = Container(
@@ -155,19 +155,19 @@ class FakeRuntime:
 
     async def exec_sync(self, container_id: str, command: Sequence[str], seconds: int) -> ExecResult:
         if self._container(container_id).state is not ContainerState.RUNNING:
-            raise RuntimeFault("container is not running", "UNKNOWN")
+            raise ContainerRuntimeError("container is not running", "UNKNOWN")
         return self.exec_result
 
     async def exec_url(
         self, container_id: str, command: Sequence[str], *, stdin: bool, stdout: bool, stderr: bool, tty: bool
     ) -> str:
-        raise RuntimeFault("the fake runtime does not support streaming", "UNIMPLEMENTED")
+        raise ContainerRuntimeError("the fake runtime does not support streaming", "UNIMPLEMENTED")
 
     async def attach_url(self, container_id: str, *, stdin: bool, stdout: bool, stderr: bool, tty: bool) -> str:
-        raise RuntimeFault("the fake runtime does not support streaming", "UNIMPLEMENTED")
+        raise ContainerRuntimeError("the fake runtime does not support streaming", "UNIMPLEMENTED")
 
     async def port_forward_url(self, sandbox_id: str, ports: Sequence[int]) -> str:
-        raise RuntimeFault("the fake runtime does not support streaming", "UNIMPLEMENTED")
+        raise ContainerRuntimeError("the fake runtime does not support streaming", "UNIMPLEMENTED")
 
     async def usage(self) -> Sequence[ContainerUsage]:
         return []
@@ -181,7 +181,7 @@ class FakeRuntime:
 
     async def pull_image(self, reference: str, credentials: RegistryCredentials | None) -> str:
         if reference not in self.remote:
-            raise RuntimeFault(f"failed to resolve reference {reference}", "NOT_FOUND")
+            raise ContainerRuntimeError(f"failed to resolve reference {reference}", "NOT_FOUND")
         self.images[reference] = self.remote[reference]
         return self.images[reference].id
 

@@ -78,7 +78,7 @@ def test_dashboard_queries_are_valid_promql(promtool: str, tmp_path: pathlib.Pat
     asked = [
         target["expr"].replace("$__rate_interval", "5m")
         for name in render.FEDERATION_DASHBOARDS
-        for panel in render.board(name)["panels"]
+        for panel in render.dashboard(name)["panels"]
         for target in panel["targets"]
     ]
     rules = [{"record": f"asked:{number}", "expr": query} for number, query in enumerate(asked)]

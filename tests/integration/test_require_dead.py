@@ -68,7 +68,7 @@ def test_etcd_restore_rejects_excluding_a_responding_host(
     done = CliRunner().invoke(provision, ["etcd", "restore", "c", "--without", "m1", "--dry-run"])
 
     assert done.exit_code == 2, done.output
-    assert "m1 answers: leave --without out: the host does not let us in" in done.output
+    assert "m1 is still up, so --without is not allowed: the host does not let us in" in done.output
     assert "Members on reachable hosts are re-created" in done.output
 
 
@@ -78,7 +78,7 @@ async def test_host_that_refuses_connections_is_not_dead(sshd: Sshd, tmp_path: p
         host = sshd.spec()
         host = dataclasses.replace(host, ssh=dataclasses.replace(host.ssh, port=free.getsockname()[1]))
         run = run_with(host, sshd.access(""), tmp_path)
-        with pytest.raises(InventoryError, match="loop answers: leave --dead out: no answer"):
+        with pytest.raises(InventoryError, match="loop is still up, so --dead is not allowed: no answer"):
             await require_dead(run, run.spec.hosts)
 
 
@@ -101,7 +101,7 @@ async def test_host_too_busy_for_a_login_is_not_dead(
     with socket.create_server(("127.0.0.1", 0)) as busy:  # the kernel accepts, but nothing responds
         host = dataclasses.replace(sshd.spec(), ssh=dataclasses.replace(sshd.spec().ssh, port=busy.getsockname()[1]))
         run = run_with(host, sshd.access(""), tmp_path)
-        with pytest.raises(InventoryError, match="loop answers: leave --dead out"):
+        with pytest.raises(InventoryError, match="loop is still up, so --dead is not allowed"):
             await require_dead(run, run.spec.hosts)
 
 

@@ -8,7 +8,7 @@ run beside it.
 Which fault is tried where (all of it by `make soak`, what takes seconds by `make test` as well); `I` is
 tests/integration:
 
-    containerd killed                       I/kubelet/test_endings.py
+    containerd killed                       I/kubelet/test_termination.py
     kubelet's host out of memory            I/kubelet/test_service.py, with readings that are made up
     etcd: members killed, ten leaders       test_6_quorum_faults.py; I/apiserver/test_etcd_faults.py
     etcd: a member cut off, nobody's quorum test_6_quorum_faults.py

@@ -15,7 +15,7 @@ def test_every_dashboard_panel_has_data(cluster: Operator, equipped: None, autos
         (f"{name}: {panel['title']}", re.sub(r"\$(cluster|namespace|node)\b", ".+", target["expr"]))
         for name in render.CLUSTER_DASHBOARDS
         if name != "ingress"
-        for panel in render.board(name)["panels"]
+        for panel in render.dashboard(name)["panels"]
         for target in panel["targets"]
     ]
 

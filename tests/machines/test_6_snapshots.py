@@ -92,7 +92,7 @@ def test_modified_snapshot_is_rejected_before_anything_stops(cluster: Operator) 
     changed.unlink()
 
     assert done.code == 2
-    assert "does not open" in done.err
+    assert "cannot decrypt" in done.err
     assert cluster.get("nodes")["items"]
 
 

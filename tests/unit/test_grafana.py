@@ -6,12 +6,12 @@ import pytest
 import yaml
 
 from cluster.cli_support.grafana.login import provisioning
-from cluster.cli_support.grafana.render import FEDERATION_DASHBOARDS, FOLDER, board
+from cluster.cli_support.grafana.render import FEDERATION_DASHBOARDS, FOLDER, dashboard
 
 
 @pytest.mark.parametrize("name", FEDERATION_DASHBOARDS)
 def test_panels_do_not_overlap_and_filter_by_cluster(name: str) -> None:
-    made = board(name)
+    made = dashboard(name)
     places = [panel["gridPos"] for panel in made["panels"]]
     taken = [(x, y) for p in places for x in range(p["x"], p["x"] + p["w"]) for y in range(p["y"], p["y"] + p["h"])]
     assert len(taken) == len(set(taken))

@@ -33,7 +33,7 @@ def load_definition(name: str) -> dict[str, Any]:
     return found
 
 
-def board(name: str) -> dict[str, Any]:
+def dashboard(name: str) -> dict[str, Any]:
     """Return a dashboard's Grafana JSON model."""
     about = load_definition(name)
     asked = {"cluster": "label_values(up, cluster)", **about.get("variables", {})}

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 
 from cluster.kubelet.containers.environment import expand
 from cluster.kubelet.containers.http_get import HttpFailed, HttpGet, PlainHttpResponse
-from cluster.kubelet.runtime.interface import ContainerRuntime, RuntimeFault
+from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError
 from cluster.machinery.objects import Object
 from cluster.net.connection_errors import dial
 from cluster.net.grpc.channel import Channel
@@ -112,7 +112,7 @@ class Handlers:
     async def _command(self, container_id: str, command: Sequence[str], seconds: int) -> None:
         try:
             result = await self._runtime.exec_sync(container_id, command, seconds)
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             if error.code == "DEADLINE_EXCEEDED":
                 raise HandlerFailed(f"command timed out: {error.message}") from error
             raise HandlerNotRun(error.message) from error

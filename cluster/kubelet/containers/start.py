@@ -29,7 +29,7 @@ from cluster.kubelet.containers.specs import (
     container_spec,
 )
 from cluster.kubelet.containers.stop import stop_container
-from cluster.kubelet.images.manager import ImageFault
+from cluster.kubelet.images.manager import ImageError
 from cluster.kubelet.network.name_resolution import hosts_file
 from cluster.kubelet.pods.accessors import (
     ContainerKind,
@@ -44,10 +44,10 @@ from cluster.kubelet.pods.plan import Observation, Start
 from cluster.kubelet.pods.worker_context import NodeContext
 from cluster.kubelet.resources.device_allocation import ContainerDevices, DevicesUnavailable
 from cluster.kubelet.resources.resource_claims import DevicesMissing
-from cluster.kubelet.runtime.interface import ContainerSpec, ContainerState, Mount, RuntimeFault, SandboxSpec
+from cluster.kubelet.runtime.interface import ContainerRuntimeError, ContainerSpec, ContainerState, Mount, SandboxSpec
 from cluster.kubelet.volumes.container_mounts import container_devices, container_mounts
 from cluster.kubelet.volumes.image_volumes import mount_image
-from cluster.kubelet.volumes.volume import Volume, VolumeFault
+from cluster.kubelet.volumes.volume import Volume, VolumeError
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import run_uninterrupted
 
@@ -133,10 +133,10 @@ class ContainerStart:
                 placement=self.node.exclusive.placement(uid_of(self.pod), start.container.name),
             )
             spec = container_spec(self.pod, start.container, inputs, self.node.view)
-        except ImageFault as error:
+        except ImageError as error:
             raise StartFailed(error.reason, error.message, error.retry_in or RETRY_SECONDS) from error
         except (
-            MissingReference, ConfigurationError, VolumeFault, DevicesUnavailable, DevicesMissing, OSError, ValueError
+            MissingReference, ConfigurationError, VolumeError, DevicesUnavailable, DevicesMissing, OSError, ValueError
         ) as error:  # fmt: skip
             self._event(start, "Warning", "Failed", f"Error: {error}")
             raise StartFailed("CreateContainerConfigError", str(error)) from error
@@ -167,13 +167,13 @@ class ContainerStart:
             container_id = await runtime.create_container(
                 self.pod_resources.sandbox_id, spec, self.pod_resources.sandbox
             )
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             self._event(start, "Warning", "Failed", f"Error: {error.message}")
             raise StartFailed("CreateContainerError", error.message) from error
         self._event(start, "Normal", "Created", "Container created")
         try:
             await runtime.start_container(container_id)
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             self._event(start, "Warning", "Failed", f"Error: {error.message}")
             raise StartFailed("RunContainerError", error.message, await self._retry_after(container_id)) from error
         self._event(start, "Normal", "Started", "Container started")

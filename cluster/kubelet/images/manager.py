@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable
 
 from cluster.kubelet.backoff import BackOff
 from cluster.kubelet.images.pull_secrets import PullSecretError, credentials_for, registry_of
-from cluster.kubelet.runtime.interface import ContainerRuntime, Image, RegistryCredentials, RuntimeFault
+from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError, Image, RegistryCredentials
 from cluster.machinery.objects import Object
 
 Recorder = Callable[[str, str, str], None]
@@ -19,7 +19,7 @@ Recorder = Callable[[str, str, str], None]
 Logins = Callable[[str], Awaitable[list[RegistryCredentials]]]
 
 
-class ImageFault(Exception):
+class ImageError(Exception):
     """The image is unavailable. `reason` appears in the container status; `retry_in` is the delay in seconds."""
 
     def __init__(self, reason: str, message: str, retry_in: float | None = None) -> None:
@@ -88,22 +88,22 @@ class ImagePuller:
                 f'Failed to apply default image tag "{reference}": couldn\'t parse image name "{reference}": {wrong}'
             )
             record("Warning", "InspectFailed", message)
-            raise ImageFault("InvalidImageName", message)
+            raise ImageError("InvalidImageName", message)
         try:
             present = await self._runtime.image_status(reference)
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             if error.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
                 raise
             message = f'Failed to apply default image tag "{reference}": {error.message}'
             record("Warning", "InspectFailed", message)
-            raise ImageFault("InvalidImageName", message) from error
+            raise ImageError("InvalidImageName", message) from error
         if present is not None and policy != "Always":
             record("Normal", "Pulled", f'Container image "{reference}" already present on machine')
             return present
         if policy == "Never":
             message = f'Container image "{reference}" is not present with pull policy of Never'
             record("Warning", "ErrImageNeverPull", message)
-            raise ImageFault("ErrImageNeverPull", message)
+            raise ImageError("ErrImageNeverPull", message)
         return await self._pull(reference, f"{key}_{reference}", list(secrets), record, logins)
 
     async def _pull(
@@ -114,17 +114,17 @@ class ImagePuller:
         if until is not None and until > now:
             message = f'Back-off pulling image "{reference}"'
             record("Normal", "BackOff", message)
-            raise ImageFault("ImagePullBackOff", message, until - now)
+            raise ImageError("ImagePullBackOff", message, until - now)
         record("Normal", "Pulling", f'Pulling image "{reference}"')
         try:
             async with self._locks.setdefault(reference, asyncio.Lock()):
                 image = await self._pull_with_any(reference, secrets, logins)
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             self._failed[key] = self._clock()
             delay = self._backoff.grow(key, self._clock())
             record("Warning", "Failed", f'Failed to pull image "{reference}": {error.message}')
             record("Warning", "Failed", "Error: ErrImagePull")
-            raise ImageFault("ErrImagePull", error.message, delay) from error
+            raise ImageError("ErrImagePull", error.message, delay) from error
         self._backoff.forget(key)
         seconds = self._clock() - now
         size = f"Image size: {image.size} bytes."
@@ -135,17 +135,17 @@ class ImagePuller:
         try:
             known: list[RegistryCredentials | None] = [*credentials_for(reference, secrets)]
         except PullSecretError as error:
-            raise RuntimeFault(str(error), "INVALID_ARGUMENT") from error
+            raise ContainerRuntimeError(str(error), "INVALID_ARGUMENT") from error
         known += await logins(reference) if logins is not None else ()
-        fault: RuntimeFault | None = None
+        fault: ContainerRuntimeError | None = None
         for login in (*known, None):
             try:
                 image_id = await self._runtime.pull_image(reference, login)
-            except RuntimeFault as error:
+            except ContainerRuntimeError as error:
                 fault = fault or error
                 continue
             image = await self._runtime.image_status(image_id)
             if image is not None:
                 return image
-            fault = RuntimeFault(f"image {image_id} was not found after pulling it", "NOT_FOUND")
-        raise fault or RuntimeFault(f"cannot pull {reference}")
+            fault = ContainerRuntimeError(f"image {image_id} was not found after pulling it", "NOT_FOUND")
+        raise fault or ContainerRuntimeError(f"cannot pull {reference}")

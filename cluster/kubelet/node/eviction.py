@@ -32,7 +32,7 @@ from cluster.kubelet.pods.predicates import Refusal
 from cluster.kubelet.pods.worker import PodWorker
 from cluster.kubelet.resources.cgroups import CgroupTree
 from cluster.kubelet.resources.requests_and_limits import amounts, pod_requests, qos_class, requests_of
-from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerState, ContainerUsage, RuntimeFault
+from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError, ContainerState, ContainerUsage
 from cluster.kubelet.volumes.disk_usage import NOTHING, DiskUse, use_below
 from cluster.kubelet.volumes.storage_limits import StorageLimits
 from cluster.machinery.objects import Object
@@ -168,7 +168,7 @@ class EvictionLoop:
             try:
                 await self._limits.enforce()
                 chosen = await self.check()
-            except (RuntimeFault, OSError) as error:
+            except (ContainerRuntimeError, OSError) as error:
                 log.warning("cannot check eviction thresholds, will retry: %s", error)
             await asyncio.sleep(CHECK_INTERVAL)
             waited = CHECK_INTERVAL

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.machine_info import existing
-from cluster.kubelet.runtime.interface import Container, ContainerRuntime, ContainerState, Image, RuntimeFault
+from cluster.kubelet.runtime.interface import Container, ContainerRuntime, ContainerRuntimeError, ContainerState, Image
 
 log = logging.getLogger(__name__)
 
@@ -24,7 +24,7 @@ async def rotate_logs(runtime: ContainerRuntime, containers: Iterable[Container]
         await asyncio.to_thread(path.rename, aside)
         try:
             await runtime.reopen_log(run.id)
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             await asyncio.to_thread(aside.rename, path)
             log.warning("cannot rotate the log of container %s: %s", run.id, error)
             continue

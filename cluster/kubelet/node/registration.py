@@ -25,7 +25,7 @@ from cluster.kubelet.node.status import (
     runtime_features,
 )
 from cluster.kubelet.pods.status import format_time
-from cluster.kubelet.runtime.interface import ContainerRuntime, RuntimeFault, RuntimeStatus, RuntimeVersion
+from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError, RuntimeStatus, RuntimeVersion
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 
@@ -90,7 +90,7 @@ class NodeRegistration:
                         images = image_list(await self._runtime.list_images())
                     await self._write_status(self._client, images)
                     self.registered.set()
-            except (ApiError, RuntimeFault) as error:
+            except (ApiError, ContainerRuntimeError) as error:
                 log.warning("cannot update Node %s, will retry: %s", self._settings.node_name, error)
                 wait = min(wait, 2.0)
                 if isinstance(error, NotFound):
@@ -104,7 +104,7 @@ class NodeRegistration:
             if self._version.version == "unknown":
                 self._version = await self._runtime.version()
             self.runtime_error = ""
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             self.runtime_error = error.message
 
     async def _register(self, client: ApiClient) -> None:

@@ -16,8 +16,8 @@ from cluster.kubelet.pods.plan import Observation, PodPlan
 from cluster.kubelet.pods.user_namespaces import NoUserNamespace, check_support, user_range
 from cluster.kubelet.pods.worker_context import NodeContext
 from cluster.kubelet.resources.resource_claims import DevicesMissing
-from cluster.kubelet.runtime.interface import RuntimeFault, Sandbox, SandboxSpec
-from cluster.kubelet.volumes.volume import NodeFull, VolumeFault
+from cluster.kubelet.runtime.interface import ContainerRuntimeError, Sandbox, SandboxSpec
+from cluster.kubelet.volumes.volume import NodeFull, VolumeError
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 
@@ -66,7 +66,7 @@ class PodSetup:
             volumes = await node.volumes.set_up(pod, self._facts(pod, ips), snapshot)
         except NodeFull:
             raise
-        except (VolumeFault, ApiError) as volume_fault:
+        except (VolumeError, ApiError) as volume_fault:
             self._event(pod, "Warning", "FailedMount", str(volume_fault))
             raise SetupFailed(str(volume_fault)) from volume_fault
         try:
@@ -141,7 +141,7 @@ class PodSetup:
         await asyncio.to_thread(directory.mkdir, parents=True, exist_ok=True)
         try:
             sandbox_id = await node.runtime.run_sandbox(spec)
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             message = f"Failed to create pod sandbox: {error.message}"
             self._event(pod, "Warning", "FailedCreatePodSandBox", message)
             raise SetupFailed(f"cannot create the sandbox: {error.message}") from error

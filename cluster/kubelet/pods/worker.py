@@ -37,8 +37,8 @@ from cluster.kubelet.pods.termination import GracePeriod, clean_up_pod, confirm_
 from cluster.kubelet.pods.worker_context import NodeContext
 from cluster.kubelet.resources.resize import PodResize, ResizeFailed
 from cluster.kubelet.resources.resource_claims import DevicesMissing
-from cluster.kubelet.runtime.interface import ContainerState, RuntimeFault
-from cluster.kubelet.volumes.volume import NodeFull, VolumeFault
+from cluster.kubelet.runtime.interface import ContainerRuntimeError, ContainerState
+from cluster.kubelet.volumes.volume import NodeFull, VolumeError
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 
@@ -206,7 +206,15 @@ class PodWorker:
             else:
                 with series.timed(series.POD_WORKER, "sync"):
                     wait = await self._interruptible_sync()
-        except (RuntimeFault, ApiError, OSError, VolumeFault, SetupFailed, ResizeFailed, DevicesMissing) as error:
+        except (
+            ContainerRuntimeError,
+            ApiError,
+            OSError,
+            VolumeError,
+            SetupFailed,
+            ResizeFailed,
+            DevicesMissing,
+        ) as error:
             self._failures += 1
             log.warning("pod %s/%s: %s", self.pod["metadata"]["namespace"], self.pod["metadata"]["name"], error)
             if isinstance(error, SetupFailed):
@@ -395,7 +403,7 @@ class PodWorker:
             self._state_changed.clear()
             try:
                 await self._observe()
-            except RuntimeFault as error:
+            except ContainerRuntimeError as error:
                 log.debug("cannot observe a pod during a long operation, will retry: %s", error)
                 continue
             if not self._ending.is_set() or (self.observed.running and not self.removed):

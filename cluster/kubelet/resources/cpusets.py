@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from cluster.kubelet.pods.worker import PodWorker
 from cluster.kubelet.resources.exclusive_resources import ExclusiveResources
-from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerState, LinuxResources, RuntimeFault
+from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError, ContainerState, LinuxResources
 
 log = logging.getLogger(__name__)
 
@@ -29,7 +29,7 @@ class Cpusets:
             try:
                 self._exclusive.release_inactive()
                 await self.reconcile()
-            except (RuntimeFault, OSError) as error:
+            except (ContainerRuntimeError, OSError) as error:
                 log.warning("cannot update container cpusets, will retry: %s", error)
 
     async def reconcile(self) -> None:

@@ -26,6 +26,7 @@ from cluster.kubelet.runtime.cri_messages import (
 from cluster.kubelet.runtime.interface import (
     POD_UID_LABEL,
     Container,
+    ContainerRuntimeError,
     ContainerSpec,
     ContainerSummary,
     ContainerUsage,
@@ -35,7 +36,6 @@ from cluster.kubelet.runtime.interface import (
     Image,
     LinuxResources,
     RegistryCredentials,
-    RuntimeFault,
     RuntimeStatus,
     RuntimeVersion,
     Sandbox,
@@ -84,9 +84,11 @@ class CriRuntime:
                 content = await self._channel.unary(path, request.SerializeToString(), seconds, metadata=metadata)
             return answer.FromString(content)
         except GrpcError as error:
-            raise RuntimeFault(error.details or error.code, error.code) from error
+            raise ContainerRuntimeError(error.details or error.code, error.code) from error
         except DecodeError as error:
-            raise RuntimeFault(f"cannot decode the runtime's response to {path}: {error}", "INTERNAL") from error
+            raise ContainerRuntimeError(
+                f"cannot decode the runtime's response to {path}: {error}", "INTERNAL"
+            ) from error
 
     async def version(self) -> RuntimeVersion:
         v = await self._call(_RUNTIME + "Version", cri.VersionRequest(version="0.1.0"), cri.VersionResponse)
@@ -117,7 +119,7 @@ class CriRuntime:
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id)
         try:
             answer = await self._call(_RUNTIME + "PodSandboxStatus", request, cri.PodSandboxStatusResponse)
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             if error.code == "NOT_FOUND":
                 return None
             raise
@@ -161,7 +163,7 @@ class CriRuntime:
         request = cri.ContainerStatusRequest(container_id=container_id)
         try:
             answer = await self._call(_RUNTIME + "ContainerStatus", request, cri.ContainerStatusResponse)
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             if error.code == "NOT_FOUND":
                 return None
             raise
@@ -244,7 +246,7 @@ class CriRuntime:
         answer = await self._call(_IMAGES + "ImageStatus", request, cri.ImageStatusResponse)
         layers = orjson.loads(answer.info.get("info") or "{}").get("chainID")
         if not layers:
-            raise RuntimeFault("the runtime does not report the image's layers", "UNIMPLEMENTED")
+            raise ContainerRuntimeError("the runtime does not report the image's layers", "UNIMPLEMENTED")
         name, key = await self._snapshotter(), f"image-volume-{uuid.uuid4()}"
         view = cri.ViewSnapshotRequest(snapshotter=name, key=key, parent=layers)
         found = await self._call(_SNAPSHOTS + "View", view, cri.ViewSnapshotResponse, metadata=_K8S_NAMESPACE)
@@ -276,13 +278,13 @@ class CriRuntime:
             finally:
                 stream.cancel()
         except GrpcError as error:
-            raise RuntimeFault(error.details or error.code, error.code) from error
+            raise ContainerRuntimeError(error.details or error.code, error.code) from error
 
     async def _call_ignoring_not_found(
         self, path: str, request: Any, answer: Any, seconds: float = CALL_SECONDS
     ) -> None:
         try:
             await self._call(path, request, answer, seconds)
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             if error.code != "NOT_FOUND":
                 raise

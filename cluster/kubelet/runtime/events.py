@@ -9,7 +9,7 @@ import contextlib
 import logging
 from collections.abc import Callable
 
-from cluster.kubelet.runtime.interface import ContainerRuntime, RuntimeFault
+from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError
 
 log = logging.getLogger(__name__)
 
@@ -54,7 +54,7 @@ class RuntimeWatch:
             try:
                 async for _ in self._runtime.events():
                     self._poked.set()
-            except RuntimeFault as error:
+            except ContainerRuntimeError as error:
                 if error.code == "UNIMPLEMENTED":
                     log.info("the runtime does not support events; relisting every %g s", self._interval)
                     return
@@ -66,7 +66,7 @@ class RuntimeWatch:
             self._poked.clear()
             try:
                 await self.relist()
-            except RuntimeFault as error:
+            except ContainerRuntimeError as error:
                 log.warning("cannot list the runtime: %s", error)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(FOLLOW_UP_SECONDS if needs_follow_up else self._interval):

@@ -24,7 +24,7 @@ PRE_STOP_ANNOTATION = "io.kubernetes.container.preStopHandler"
 GRACE_PERIOD_ANNOTATION = "io.kubernetes.pod.terminationGracePeriod"
 
 
-class RuntimeFault(Exception):
+class ContainerRuntimeError(Exception):
     """
     A runtime call failed. The message may appear as a container's waiting reason, and the call is retried.
 

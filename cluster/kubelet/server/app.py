@@ -21,7 +21,7 @@ from cluster.kubelet.node.serving_certificate import serving_pair
 from cluster.kubelet.node.stats import Rates, read_node_usage, summary
 from cluster.kubelet.pods.accessors import find_container
 from cluster.kubelet.pods.worker import PodWorker
-from cluster.kubelet.runtime.interface import Container, ContainerState, RuntimeFault
+from cluster.kubelet.runtime.interface import Container, ContainerRuntimeError, ContainerState
 from cluster.kubelet.server import local_volumes, node_logs
 from cluster.kubelet.server.authorization import ServerAccess
 from cluster.kubelet.server.configz import configz
@@ -34,9 +34,9 @@ from cluster.kubelet.server.remote_command import (
     pass_through_spdy,
     tunnel_websocket,
 )
-from cluster.kubelet.server.spdy import StreamingFault
+from cluster.kubelet.server.spdy import StreamingError
 from cluster.kubelet.volumes.statistics import VolumeStatistics
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object
 from cluster.process.serving_tls import RenewedContext
 
@@ -81,7 +81,7 @@ class KubeletServer:
             return await route(request, rest)
         except web.HTTPException as refusal:
             return web.Response(status=refusal.status, text=refusal.text)
-        except (RuntimeFault, StreamingFault, VolumeFault, OSError) as error:
+        except (ContainerRuntimeError, StreamingError, VolumeError, OSError) as error:
             log.warning("%s %s: %s", request.method, request.path, error)
             return web.Response(status=500, text=f"{error}\n")
 

@@ -11,8 +11,8 @@ from cluster.kubelet.node import cadvisor
 from cluster.kubelet.node.resource_metrics import resource_metrics
 from cluster.kubelet.node.stats import Rates, Running, read_node_usage
 from cluster.kubelet.pods.accessors import uid_of
-from cluster.kubelet.runtime.interface import ContainerState, RuntimeFault
-from cluster.kubelet.server import neighbours
+from cluster.kubelet.runtime.interface import ContainerRuntimeError, ContainerState
+from cluster.kubelet.server import service_metrics
 from cluster.kubelet.volumes.manager import plugin_of
 from cluster.kubelet.volumes.statistics import VolumeStatistics, claim_metrics
 
@@ -37,8 +37,8 @@ class MetricPages:
                 return await self._resource()
             case ["cadvisor"]:
                 return await self._cadvisor()
-            case [name] if name in neighbours.PAGES:
-                return await neighbours.metrics_of(neighbours.PAGES[name])
+            case [name] if name in service_metrics.PAGES:
+                return await service_metrics.metrics_of(service_metrics.PAGES[name])
             case _:
                 return None
 
@@ -68,7 +68,7 @@ class MetricPages:
     async def _resource(self) -> str:
         try:
             usage = {u.container_id: u for u in await self._kubelet.runtime.usage()}
-        except RuntimeFault as error:
+        except ContainerRuntimeError as error:
             log.warning("cannot get container stats from the runtime: %s", error)
             usage = None
         return resource_metrics(read_node_usage(self._rates), self.running(), usage)

@@ -248,7 +248,7 @@ class MemberViews:
         if _is_metrics(call) and (view := call.view()).shape == TABLE:
             found = orjson.loads(b"".join(pieces))
             pieces = [orjson.dumps(metrics.table(found["items"], found["metadata"], view.version, _CLUSTER_COLUMN))]
-        response = responses.pieces(pieces, whole=call.view().yaml)
+        response = responses.pieces(pieces, always_join=call.view().yaml)
         responses.add_warnings(response, call.warnings)
         return response
 

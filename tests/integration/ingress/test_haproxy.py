@@ -12,7 +12,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from cluster.cli_support.grafana.render import board
+from cluster.cli_support.grafana.render import dashboard
 from cluster.ingress.haproxy.manager import MIN_RELOAD_INTERVAL
 from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
 from cluster.ingress.ingresses import merge_ingresses, read_ingress
@@ -33,7 +33,7 @@ from cluster.ingress.routes import (
     in_order,
 )
 from cluster.ingress.service import fallback_certificate
-from cluster.kubelet.server import neighbours
+from cluster.kubelet.server import service_metrics
 from cluster.pki.authority import Authority, make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from cluster.settings import INGRESS_METRICS_PORT
@@ -43,7 +43,7 @@ from tests.waiting import TIMEOUT, until
 
 NOW = dt.datetime.now(dt.UTC)
 ADA = b"ada:$6$ab$2lDVylRMp48hlYZZFOCx/xnhJEsGPynJ17rt2um9Gb8wX6ygI4uDxg3Bg43pp/Hv397hwWfT8mciHws9eE4sR/\n"
-"""Her password is `secret`."""
+"""The password is `secret`."""
 
 API, PAGE = ServicePort("shop", "api", "80"), ServicePort("shop", "page", "80")
 
@@ -52,7 +52,7 @@ def route(service: ServicePort, host: Host, path: str, kind: PathKind = PathKind
     return Route("ingress", Owner("1", "shop", service.service), host, Match(path, kind), (Share(service),))
 
 
-async def test_routes_and_endpoints_change_while_it_runs(front: Front) -> None:
+async def test_routes_and_endpoints_change_without_reload(front: Front) -> None:
     async with pods("one", "two", "three") as (one, two, three):
         shop = Host("shop.example.com")
         routes = [route(PAGE, shop, "/"), route(API, shop, "/api"), route(API, Host("example.com", Labels.ONE), "/x")]
@@ -78,7 +78,7 @@ async def test_routes_and_endpoints_change_while_it_runs(front: Front) -> None:
 
 
 def leading_to_api(front: Front, timeout: int, pod: Endpoint, address: Endpoint | None = None) -> Traffic:
-    """Another timeout is a reload."""
+    """Return traffic to the API Service. Changing the timeout forces a reload."""
     only = replace(route(API, Host("shop"), "/"), options=Options(response_timeout=timeout))
     return Traffic((front.listener,), (only,), {}, {API: (pod,)}, {API: address} if address else {})
 
@@ -93,7 +93,7 @@ async def test_endpoints_do_not_wait_for_a_reload(front: Front, tmp_path: Path) 
     async with pods("old", "new") as (old, new):
         await reloaded(front, leading_to_api(front, 10, old.endpoint))
         master, before = int((tmp_path / "pid").read_text()), front.manager.reloads
-        os.kill(master, signal.SIGSTOP)  # its worker serves on, and the reload takes as long as we like
+        os.kill(master, signal.SIGSTOP)  # the worker keeps serving while the reload is blocked
         try:
             reload = asyncio.create_task(reloaded(front, leading_to_api(front, 20, old.endpoint)))
             await until(lambda: front.manager.reloads > before)
@@ -111,7 +111,7 @@ async def test_endpoints_do_not_wait_for_a_reload(front: Front, tmp_path: Path) 
         assert f":{old.port}" not in for_the_next_start
 
 
-async def test_commands_for_one_worker_reach_no_other(front: Front, tmp_path: Path) -> None:
+async def test_commands_reach_only_the_selected_worker(front: Front, tmp_path: Path) -> None:
     async with pods("one") as (one,):
         await reloaded(front, leading_to_api(front, 10, one.endpoint))
         socket = RuntimeSocket(tmp_path / "socket")
@@ -128,7 +128,7 @@ async def test_commands_for_one_worker_reach_no_other(front: Front, tmp_path: Pa
         assert f"{one.address}:1 " in await waiting
 
 
-async def test_a_connection_that_is_kept_over_a_reload_outlives_all_pods(front: Front, tmp_path: Path) -> None:
+async def test_keep_alive_connection_survives_reload_and_pod_replacement(front: Front, tmp_path: Path) -> None:
     def workers_left() -> int:
         return (tmp_path / "log").read_text().count("Proxy nowhere stopped")
 
@@ -146,10 +146,10 @@ async def test_a_connection_that_is_kept_over_a_reload_outlives_all_pods(front: 
         assert await front.get("shop") == "503"
 
 
-async def test_a_route_that_is_refused_leaves_its_requests_to_no_broader_one(front: Front) -> None:
+async def test_rejected_route_does_not_fall_through_to_broader_route(front: Front) -> None:
     async with pods("one") as (one,):
         shop = Host("shop.example.com")
-        private = replace(route(API, shop, "/private"), options=Options(max_body_bytes=10**30))  # no number for HAProxy
+        private = replace(route(API, shop, "/private"), options=Options(max_body_bytes=10**30))  # too large for HAProxy
         routes = in_order([route(PAGE, shop, "/"), private])
         endpoints = {PAGE: (one.endpoint,), API: (one.endpoint,)}
         applied = await front.manager.apply(Traffic((front.listener,), routes, {}, endpoints))
@@ -158,20 +158,20 @@ async def test_a_route_that_is_refused_leaves_its_requests_to_no_broader_one(fro
         assert await front.get("shop.example.com", "/private") == "503"
 
 
-async def test_it_tells_what_the_board_of_ingresses_shows(front: Front) -> None:
+async def test_haproxy_exports_metrics_for_ingress_dashboard(front: Front) -> None:
     async with pods("one") as (one,):
         shown = in_order([route(PAGE, Host("shop.example.com"), "/")])
         await front.manager.apply(Traffic((front.listener,), shown, {}, {PAGE: (one.endpoint,)}))
         assert (await front.get("shop.example.com")).startswith("one")
-        page = neighbours.PAGES["ingress"].replace(str(INGRESS_METRICS_PORT), str(front.metrics_port))
-        told = await neighbours.metrics_of(page)
-    requests = json.dumps(board("ingress"))
+        page = service_metrics.PAGES["ingress"].replace(str(INGRESS_METRICS_PORT), str(front.metrics_port))
+        told = await service_metrics.metrics_of(page)
+    requests = json.dumps(dashboard("ingress"))
     assert set(re.findall(r"haproxy_\w+", requests)) <= set(re.findall(r"^haproxy_\w+", told, re.MULTILINE))
     assert "haproxy_server_" not in told
 
 
-async def test_all_that_annotations_ask_for(front: Front) -> None:
-    """HAProxy takes every line that they become; one that it would refuse keeps nobody else out."""
+async def test_annotations_take_effect(front: Front) -> None:
+    """HAProxy accepts every generated directive, and one that it rejects does not affect other Ingresses."""
     async with pods("one", "two") as (one, two):
         requests = {
             "api": {"rewrite-target": "/$2", "proxy-body-size": "1k", "enable-cors": "true", "limit-rps": "100"},
@@ -223,16 +223,16 @@ async def test_all_that_annotations_ask_for(front: Front) -> None:
         assert front.manager.reloads == before
 
 
-async def test_another_server_is_asked_who_may_come(front: Front) -> None:
+async def test_external_authentication(front: Front) -> None:
     def handler(request: web.BaseRequest) -> web.Response:
         if request.headers.get("Cookie") != "known":
             return web.Response(status=401)
         return web.Response(status=202, headers={"X-Auth-User": "ada"})
 
-    async with pods("shop", "judge") as (shop, requests):
-        requests.handler = handler
+    async with pods("shop", "auth") as (shop, auth):
+        auth.handler = handler
         external_auth = ExternalAuth(
-            f"http://127.0.0.1:{requests.port}/auth?at=$host", "https://login.example.com", ("X-Auth-User",)
+            f"http://127.0.0.1:{auth.port}/auth?at=$host", "https://login.example.com", ("X-Auth-User",)
         )
         guarded = replace(route(PAGE, Host("shop.example.com"), "/"), options=Options(external_auth=external_auth))
         traffic = Traffic((front.listener,), (guarded,), endpoints={PAGE: (shop.endpoint,)})
@@ -241,13 +241,13 @@ async def test_another_server_is_asked_who_may_come(front: Front) -> None:
         assert shop.requests == []
         assert (await front.get("shop.example.com", "/a", Cookie="known")).startswith("shop")
         assert shop.requests[0].headers.getall("X-Auth-User") == ["ada"]
-        assert requests.requests[1].path_qs == "/auth?at=shop.example.com"
-        assert requests.requests[1].headers["X-Original-URL"] == "http://shop.example.com/a"
-        requests.handler = lambda _: web.Response(status=500)
+        assert auth.requests[1].path_qs == "/auth?at=shop.example.com"
+        assert auth.requests[1].headers["X-Original-URL"] == "http://shop.example.com/a"
+        auth.handler = lambda _: web.Response(status=500)
         assert await front.get("shop.example.com", "/a", Cookie="known") == "403"
 
 
-async def test_copies_of_requests_go_to_another_service(front: Front) -> None:
+async def test_requests_are_mirrored_to_another_service(front: Front) -> None:
     async with pods("page", "copies") as (page, copies):
         mirrored = replace(route(PAGE, Host("shop.example.com"), "/"), filters=(Mirror(API), Mirror(API, 0, 100)))
         endpoints = {PAGE: (page.endpoint,), API: (copies.endpoint,)}
@@ -258,7 +258,7 @@ async def test_copies_of_requests_go_to_another_service(front: Front) -> None:
         async def read(request: web.BaseRequest) -> web.Response:
             bodies.append(f"{request.method} {request.host} {request.path_qs} {await request.text()}")
             copied.set()
-            await over.wait()  # the client has its answer long before
+            await over.wait()  # the client's response does not wait for this
             return web.Response()
 
         copies.answer = read
@@ -272,7 +272,7 @@ async def test_copies_of_requests_go_to_another_service(front: Front) -> None:
         assert "x-hanse-mirror" not in page.requests[0].headers
 
 
-async def test_scripts_of_other_sites(front: Front) -> None:
+async def test_cors(front: Front) -> None:
     allowed = Cors(("https://*.example.com", "https://shop.test:443"), "*", "*", credentials=True, max_age=5)
     async with pods("page") as (page,):
         shared = replace(route(PAGE, Host("shop.example.com"), "/"), options=Options(cors=allowed))
@@ -300,8 +300,8 @@ async def test_scripts_of_other_sites(front: Front) -> None:
         assert (await answer("GET", Origin="https://shop.test"))["Allow-Origin"] == "https://shop.test"
 
 
-async def test_clients_show_a_certificate(front: Front, tmp_path: Path) -> None:
-    """For the host that wants one, from whom it trusts; at another host of the same port nobody is asked."""
+async def test_client_certificate_authentication(front: Front, tmp_path: Path) -> None:
+    """A trusted client certificate is required only for the host that enables it, not for others on the port."""
     shop, stranger = (make_authority(name, now=NOW) for name in ("shop", "stranger"))
     names = ("staff.example.com", "shop.example.com")
     server = issue_key_pair(shop, CertificateContent("server", dns_names=names, usages=(Usage.SERVER,)), now=NOW)

@@ -1,4 +1,4 @@
-"""What the kubelet relies on in a container runtime: the real one and the fake alike."""
+"""The runtime behaviour that the kubelet relies on, checked against both containerd and the fake."""
 
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -10,6 +10,7 @@ from cluster.kubelet.runtime.interface import (
     CONTAINER_NAME_LABEL,
     POD_UID_LABEL,
     ContainerRuntime,
+    ContainerRuntimeError,
     ContainerSecurity,
     ContainerSpec,
     ContainerState,
@@ -17,7 +18,6 @@ from cluster.kubelet.runtime.interface import (
     Image,
     LinuxResources,
     Namespaces,
-    RuntimeFault,
     SandboxSpec,
 )
 from tests.fakes.fake_runtime import FakeRuntime
@@ -67,7 +67,7 @@ def container_spec(image: Image) -> ContainerSpec:
     )
 
 
-async def test_a_pod_lives_and_dies(runtime: ContainerRuntime, tmp_path: Path) -> None:
+async def test_sandbox_and_container_lifecycle(runtime: ContainerRuntime, tmp_path: Path) -> None:
     (tmp_path / "c").mkdir()
     assert all(c.status for c in (await runtime.status()).conditions)
     image = await runtime.image_status(SHELL_IMAGE)
@@ -94,7 +94,7 @@ async def test_a_pod_lives_and_dies(runtime: ContainerRuntime, tmp_path: Path) -
     assert not await runtime.list_containers("uid-1")
 
 
-async def test_what_is_gone_is_gone_quietly(runtime: ContainerRuntime) -> None:
+async def test_missing_containers_and_sandboxes_are_handled(runtime: ContainerRuntime) -> None:
     assert await runtime.container_status("nothing") is None
     assert await runtime.sandbox_status("nothing") is None
     assert await runtime.image_status("hanse.local/none:1") is None
@@ -102,5 +102,5 @@ async def test_what_is_gone_is_gone_quietly(runtime: ContainerRuntime) -> None:
     await runtime.remove_container("nothing")
     await runtime.stop_sandbox("nothing")
     await runtime.remove_sandbox("nothing")
-    with pytest.raises(RuntimeFault):
+    with pytest.raises(ContainerRuntimeError):
         await runtime.start_container("nothing")

@@ -1,6 +1,4 @@
-"""
-The cluster's page with a container that really runs: its shell, its log, and the work of a day with the keyboard alone.
-"""
+"""The cluster's web UI with a real container: terminal, logs and common tasks using only the keyboard."""
 
 import asyncio
 import json
@@ -58,7 +56,7 @@ async def on_screen(page: Page, text: str) -> None:
     await page.until(f"document.querySelector('.screen').innerText.includes({json.dumps(text)})")
 
 
-async def test_a_terminal_is_one_and_tells_when_its_server_goes(
+async def test_terminal_works_and_reports_server_disconnect(
     node: NodeUnderTest, page: Page, etcd_url: str, tmp_path: Path
 ) -> None:
     await node.create("box", TALKS)
@@ -75,7 +73,7 @@ async def test_a_terminal_is_one_and_tells_when_its_server_goes(
         await page.type("i")
         await page.type("written in vi")
         await page.press("Escape")
-        await asyncio.sleep(0.3)  # or it begins the code of another key
+        await asyncio.sleep(0.3)  # otherwise it is read as an escape sequence
         await command(page, ":wq")
         await page.until(f"!{HAS_EMPTY_LINES}")
         await command(page, "cat /tmp/note; echo and-$((40 + 2))")
@@ -109,7 +107,7 @@ async def test_a_terminal_is_one_and_tells_when_its_server_goes(
 
 @long_run
 @pytest.mark.timeout(600)
-async def test_a_terminal_outlasts_five_idle_minutes(api: "Api", node: NodeUnderTest, page: Page) -> None:
+async def test_terminal_survives_five_idle_minutes(api: "Api", node: NodeUnderTest, page: Page) -> None:
     await node.create("box", TALKS)
     await node.until("box", is_running)
     await sign_in(page, api.url, TOKEN)
@@ -121,7 +119,7 @@ async def test_a_terminal_outlasts_five_idle_minutes(api: "Api", node: NodeUnder
     await on_screen(page, "still-42")
 
 
-async def test_a_claim_is_as_full_as_its_node_says(api: "Api", node: NodeUnderTest, page: Page) -> None:
+async def test_claim_shows_usage_reported_by_node(api: "Api", node: NodeUnderTest, page: Page) -> None:
     folder = node.host.directory / f"volume-{node.namespace}"
     await asyncio.to_thread(folder.mkdir)
     await bound_claim(node.client, node.namespace, "data", local(folder, node.namespace))
@@ -136,7 +134,7 @@ async def test_a_claim_is_as_full_as_its_node_says(api: "Api", node: NodeUnderTe
 
 
 async def focused(page: Page) -> str:
-    """What a screen reader calls it."""
+    """Return the accessible name of the focused element."""
     found: str = await page.run(_NAME)
     return found
 
@@ -165,8 +163,8 @@ async def open_tab(page: Page, name: str) -> None:
     await page.until(f"document.querySelector('[role=tab][aria-selected=true]')?.innerText === {json.dumps(name)}")
 
 
-async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, page: Page) -> None:
-    """Tasks 1 to 10 of those that people have, in a namespace where one Pod runs and another crashes."""
+async def test_common_tasks_work_with_keyboard_only(api: "Api", node: NodeUnderTest, page: Page) -> None:
+    """Run ten common tasks in a namespace with one running and one crashing Pod."""
     space = node.namespace
     labels = {"app": "shop"}
     await node.create("shop-1", TALKS, labels=labels)
@@ -180,7 +178,7 @@ async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, 
     await node.until("crashing", lambda pod: pod["status"]["containerStatuses"][0].get("restartCount"))
 
     await sign_in(page, api.url, TOKEN)
-    # What is broken, what it said before its end, and what happened to it.
+    # Find the failing Pod, its previous log and its Events.
     await shows(page, "crashing", "exits with code 3")
     await tab_to(page, "crashing")
     await page.press("Enter")
@@ -192,7 +190,7 @@ async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, 
     await open_tab(page, "Events")
     await shows(page, "BackOff")
 
-    # A workload is found by its name: the logs of all its Pods, searched and kept.
+    # Find a workload by name, then search and download the logs of all its Pods.
     await page.press("/")
     await page.type("shop")
     await page.until("location.hash === '#/workloads' && document.querySelector('.grid-row[id*=deployments]')")
@@ -210,14 +208,14 @@ async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, 
     await page.press("Enter")
     await shows(page, "Saved as shop.log.")
 
-    # It is restarted and scaled, and whoever says so is where they were.
+    # Restart and scale it. The focus returns to where it was.
     await open_tab(page, "Summary")
     await tab_to(page, "Restart")
     await page.press("Enter")
     await page.until("document.querySelector('dialog')")
     await tab_to(page, "Restart")
     await page.press("Enter")
-    await shows(page, "shop restarts.")
+    await shows(page, "Restarting shop.")
     await page.until(f"{_NAME}.includes('Restart')")
     await tab_to(page, "Scale")
     await page.press("Enter")
@@ -226,25 +224,25 @@ async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, 
     await page.press("Enter")
     await shows(page, "replicas.")
 
-    # An edit: see the difference, then do it.
+    # Edit it: review the diff, then apply.
     await open_tab(page, "YAML")
     await page.until("document.querySelector('pre.yaml')?.innerText.includes('web:1')")
     await tab_to(page, "Edit")
     await page.press("Enter")
     await page.until("document.activeElement.matches('textarea.yaml')")
-    page.expected = ("409",)  # whose fields these are
+    page.expected = ("409",)  # field manager conflict
     await page.run(_SELECT_VERSION)
     await page.type("2")
     await page.press("Tab", shift=True)
-    while "Check" not in await focused(page):
+    while "Preview" not in await focused(page):
         await page.press("Tab", shift=True)
     await page.press("Enter")
     await page.until("/[+] .*web:2/.test(document.querySelector('.diff')?.innerText)")
     await tab_to(page, "Apply")
     await page.press("Enter")
-    await shows(page, "shop is changed.")
+    await shows(page, "shop updated.")
 
-    # A shell, and the way out of it.
+    # Open a shell and leave it.
     await go(page, f"#/pods/{space}/shop-1")
     await shows(page, "Containers")
     await open_tab(page, "Terminal")

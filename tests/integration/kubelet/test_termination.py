@@ -1,4 +1,4 @@
-"""Pods that end at odd moments, kubelets that restart, static pods; on a real containerd."""
+"""Pod termination at unusual times, kubelet restarts and static pods, on a real containerd."""
 
 import asyncio
 import contextlib
@@ -44,7 +44,7 @@ def _directories(node: NodeUnderTest, uid: str) -> list[str]:
     return [str(p) for p in (*found, node.kubelet.settings.pods_dir / uid) if p.exists()]
 
 
-async def test_a_deletion_goes_on_after_a_restart_of_the_kubelet(api: "Api", host: ContainerdHost) -> None:
+async def test_deletion_resumes_after_kubelet_restart(api: "Api", host: ContainerdHost) -> None:
     await api.namespace("end-restart")
     async with running_node(api, host, "end-restart") as node:
         await node.create(
@@ -65,7 +65,7 @@ async def test_a_deletion_goes_on_after_a_restart_of_the_kubelet(api: "Api", hos
         assert statuses(await node.get("stays")) == before
 
 
-async def test_what_was_deleted_while_the_kubelet_was_down_is_taken_away(api: "Api", host: ContainerdHost) -> None:
+async def test_pod_deleted_while_kubelet_was_down_is_cleaned_up(api: "Api", host: ContainerdHost) -> None:
     await api.namespace("end-orphan")
     async with running_node(api, host, "end-orphan") as node:
         await node.create("lost", "containers: [{name: main, command: [sleep, '1000']}]")
@@ -78,7 +78,7 @@ async def test_what_was_deleted_while_the_kubelet_was_down_is_taken_away(api: "A
 
 
 @pytest.mark.timing_sensitive(reason="deletion must take less than the grace period")
-async def test_a_pod_can_go_while_it_pulls_and_while_it_crashes(api: "Api", host: ContainerdHost) -> None:
+async def test_pod_can_be_deleted_while_pulling_or_crashing(api: "Api", host: ContainerdHost) -> None:
     await api.namespace("end-pull")
     connected = asyncio.Event()
 
@@ -117,7 +117,7 @@ spec:
 """
 
 
-async def test_a_static_pod_has_a_mirror_that_follows_its_file(
+async def test_mirror_pod_follows_static_pod_manifest(
     api: "Api", host: ContainerdHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kubelet_module, "STATIC_SECONDS", 0.5)
@@ -132,7 +132,7 @@ async def test_a_static_pod_has_a_mirror_that_follows_its_file(
         assert mirror["metadata"]["annotations"]["kubernetes.io/config.source"] == "file"
         assert mirror["metadata"]["ownerReferences"][0]["kind"] == "Node"
         first = statuses(mirror)[0]["containerID"]
-        await node.delete(name, gracePeriodSeconds=0)  # the mirror is only an image: the pod runs on
+        await node.delete(name, gracePeriodSeconds=0)  # deleting the mirror does not stop the pod
         await node.until_new(name, mirror["metadata"]["uid"])
         again = await node.until(name, is_ready)
         assert statuses(again)[0]["containerID"] == first
@@ -143,14 +143,14 @@ async def test_a_static_pod_has_a_mirror_that_follows_its_file(
         await asyncio.to_thread(manifest.unlink)
         await node.until_gone(name)
         async with asyncio.timeout(TIMEOUT):
-            while node.kubelet.workers:  # noqa: ASYNC110  # the workers tell nobody
+            while node.kubelet.workers:  # noqa: ASYNC110  # workers have no event for this
                 await asyncio.sleep(0.1)
         assert not await node.kubelet.runtime.list_sandboxes()
         with pytest.raises(NotFound):
             await node.get(name)
 
 
-async def test_a_pod_that_crashes_is_seen_by_the_next_kubelet(api: "Api", host: ContainerdHost) -> None:
+async def test_restarted_kubelet_sees_crashed_pod(api: "Api", host: ContainerdHost) -> None:
     await api.namespace("end-state")
     async with running_node(api, host, "end-state") as node:
         await node.create("once", "restartPolicy: Never\ncontainers: [{name: main, command: [sh, -c, 'exit 4']}]")
@@ -165,7 +165,7 @@ async def test_a_pod_that_crashes_is_seen_by_the_next_kubelet(api: "Api", host: 
         await nothing_left(node, pod["metadata"]["uid"])
 
 
-async def test_a_killed_containerd_costs_no_container(api: "Api", host: ContainerdHost) -> None:
+async def test_containers_survive_containerd_kill(api: "Api", host: ContainerdHost) -> None:
     await api.namespace("end-runtime")
     async with running_node(api, host, "end-runtime") as node:
 
@@ -196,9 +196,7 @@ async def test_a_killed_containerd_costs_no_container(api: "Api", host: Containe
         assert (now["containerID"], now["restartCount"]) == (was["containerID"], 0)
 
 
-async def test_a_pod_stays_ready_while_its_container_gets_another_image(
-    node: NodeUnderTest, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_pod_stays_ready_during_image_change(node: NodeUnderTest, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(replacements, "MAX_DELAY", TIMEOUT)
     await node.create("changing", "containers: [{name: main, command: [sleep, '1000']}]")
     by_digest = (await node.until("changing", is_ready))["status"]["containerStatuses"][0]["imageID"]
