@@ -209,7 +209,7 @@ class Apiserver:
         metrics.others.append(self.encryption.lines)
         metrics.others.append(self.background.registration.queue.lines)
         if self.audit is not None:
-            metrics.figures = self.audit.figures
+            metrics.counters = self.audit.counters
         client = self.options.kubelet_client_certificate, self.options.kubelet_client_key
         authority = self.options.kubelet_certificate_authority
         self.files.on_change("the kubelet client certificate", [*client, authority], self.kubelets.reload_certificate)

@@ -66,18 +66,20 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
     async def make(old: Object) -> Object:
         result = patched(media, call, copy_object(old), document)
 
-        def refusal(why: str) -> ApiError:
+        def invalid_patch(why: str) -> ApiError:
             unpruned = patched(media, call, copy_object(old), document)  # includes the fields that `normalize` removed
             return _invalid_patch(resource, media, document, unpruned, why)
 
         try:
             faults = rules.normalize(resource, result, call.given_empty)
         except BadRequest as error:
-            raise refusal(getattr(error, "converting" if media == STRATEGIC else "cause", error.message)) from None
+            raise invalid_patch(
+                getattr(error, "converting" if media == STRATEGIC else "cause", error.message)
+            ) from None
         if len(faults) > 1 and media != STRATEGIC and not call.kind.custom:
             unpruned = patched(media, call, copy_object(old), document)
             faults = in_reading_order(patched_text.as_json(resource.shape, unpruned, document).encode(), faults)
-        _check_field_validation([*repeated, *faults], options, call, refusal)
+        _check_field_validation([*repeated, *faults], options, call, invalid_patch)
         write_options.check_name(call.route.name, result)
         return result
 
@@ -87,11 +89,13 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
     return entry, 200
 
 
-def _check_field_validation(faults: list[str], options: Object, call: Call, refusal: Callable[[str], ApiError]) -> None:
+def _check_field_validation(
+    faults: list[str], options: Object, call: Call, invalid_patch: Callable[[str], ApiError]
+) -> None:
     """Handle unknown and duplicate fields according to fieldValidation. For patches, Strict raises Invalid."""
     level = options.get("fieldValidation") or write_options.WARN
     if faults and level == write_options.STRICT:
-        raise refusal(f"strict decoding error: {', '.join(faults)}")
+        raise invalid_patch(f"strict decoding error: {', '.join(faults)}")
     if faults and level == write_options.WARN:
         call.warnings.extend(faults)
 

@@ -159,7 +159,7 @@ class RequestHandler:
 
     async def _audited_user(self, request: web.BaseRequest, found: Route, audit: "Audit") -> UserInfo:
         attributes = _attributes(found, ANONYMOUS)
-        audit.remember(request, attributes)
+        audit.save_attributes(request, attributes)
         user = await self._authenticate(request)
         long_running = found.verb == "watch" or found.subresource in _LONG_RUNNING
         await audit.begin(request, replace(attributes, user=user), long_running=long_running)
@@ -224,7 +224,7 @@ def _attributes(found: Route, user: UserInfo) -> Attributes:
 class Audit(Protocol):
     """The audit recorder."""
 
-    def remember(self, request: web.BaseRequest, attributes: Attributes) -> None:
+    def save_attributes(self, request: web.BaseRequest, attributes: Attributes) -> None:
         """Save the request's attributes before authentication."""
 
     async def begin(self, request: web.BaseRequest, attributes: Attributes, *, long_running: bool) -> None:

@@ -39,7 +39,7 @@ def body(
     )
 
 
-def pieces(data: list[bytes], *, whole: bool = False) -> web.Response:
+def pieces(data: list[bytes], *, always_join: bool = False) -> web.Response:
     """
     Return a response whose body is the parts in `data`, which is consumed.
 
@@ -48,7 +48,7 @@ def pieces(data: list[bytes], *, whole: bool = False) -> web.Response:
     Args:
         whole: Always join the parts, for callers that read the body again.
     """
-    if whole or sum(map(len, data)) < LARGE:
+    if always_join or sum(map(len, data)) < LARGE:
         return body(b"".join(data))
     data.reverse()
 

@@ -92,7 +92,7 @@ def build(options: Options, registry: Registry, profile: Profile = CLUSTER) -> S
     keys = _verification_keys(options)
     uses = LegacyTokenUse(registry)
     issuers = options.service_account_issuer
-    verifier = TokenVerifier(keys, issuers, registry, on_legacy_use=uses.note) if keys else None
+    verifier = TokenVerifier(keys, issuers, registry, on_legacy_use=uses.record_use) if keys else None
     issuer = None
     if options.service_account_signing_key_file and options.service_account_issuer:
         issuer = TokenIssuer(

@@ -125,8 +125,8 @@ def _charged(request: AdmissionRequest, existing: Object) -> Object | None:
     if qualified == "pods" and request.operation == CREATE:
         missing = quota.missing_compute(hard, request.obj)
         if missing:
-            said = "; ".join(f"{what} for: {','.join(who)}" for what, who in sorted(missing.items()))
-            raise refuse(request, f"failed quota: {name}: must specify {said}")
+            details = "; ".join(f"{what} for: {','.join(who)}" for what, who in sorted(missing.items()))
+            raise refuse(request, f"failed quota: {name}: must specify {details}")
     delta = quota.constrained(hard, quota.usage_of(qualified, request.obj))
     if request.operation == UPDATE and request.old is not None:
         before = quota.usage_of(qualified, request.old) if scopes_match(existing, qualified, request.old) else {}

@@ -34,7 +34,7 @@ class Webhooks:
         self, plugin_context: PluginContext, client: "Callable[[], WebhookClient]", versions: "Versions"
     ) -> None:
         """`client` is not invoked until a webhook configuration exists."""
-        self._around = plugin_context
+        self._context = plugin_context
         self._client = client
         self._versions = versions
         self._counts: WebhookMetrics | None = None
@@ -50,7 +50,7 @@ class Webhooks:
     def mutating(self) -> Dispatcher:
         from cluster.apiserver.webhooks import calls, dispatcher, hooks, metrics
 
-        plugin_context = self._around
+        plugin_context = self._context
         counts = self._counts = self._counts or metrics.WebhookMetrics()
         caller = calls.WebhookCaller(
             "admit", plugin_context.reader, plugin_context.authorizer, self._client(), self._versions, counts
@@ -61,7 +61,7 @@ class Webhooks:
     def validating(self) -> Dispatcher:
         from cluster.apiserver.webhooks import calls, dispatcher, hooks, metrics
 
-        plugin_context = self._around
+        plugin_context = self._context
         counts = self._counts = self._counts or metrics.WebhookMetrics()
         caller = calls.WebhookCaller(
             "validating", plugin_context.reader, plugin_context.authorizer, self._client(), self._versions, counts

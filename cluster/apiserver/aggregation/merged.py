@@ -15,11 +15,11 @@ class MergedDiscovery:
         self._cached: Discovery | None = None
 
     def get(
-        self, resources: tuple[Resource, ...], server_address: str, elsewhere: tuple[AggregatedGroupVersion, ...]
+        self, resources: tuple[Resource, ...], server_address: str, aggregated: tuple[AggregatedGroupVersion, ...]
     ) -> Discovery:
-        if self._cached is None or self._key is None or self._key[0] is not resources or self._key[1] != elsewhere:
-            self._key = resources, elsewhere
-            self._cached = Discovery(resources, server_address, elsewhere)
+        if self._cached is None or self._key is None or self._key[0] is not resources or self._key[1] != aggregated:
+            self._key = resources, aggregated
+            self._cached = Discovery(resources, server_address, aggregated)
         return self._cached
 
 

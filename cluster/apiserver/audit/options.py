@@ -58,7 +58,7 @@ def add_flags(parser: argparse.ArgumentParser, duration: Callable[[str], float],
         add(f"--audit-{backend}-truncate-max-batch-size", type=int, default=10 * 1024 * 1024)
 
 
-def take(values: dict[str, Any]) -> AuditOptions:
+def pop_options(values: dict[str, Any]) -> AuditOptions:
     """Remove the audit flags from `values` and return them as options. Raises ValueError for inconsistent values."""
     given = {name: values.pop(f"audit_{name}") for name in _DESTINATIONS}
     queues = {}

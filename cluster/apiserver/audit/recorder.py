@@ -57,7 +57,7 @@ class Recorder:
     """Emits audit events. `run` needs a task; call `close` after the server has stopped."""
 
     @staticmethod
-    def remember(request: web.BaseRequest, attributes: Attributes) -> None:
+    def save_attributes(request: web.BaseRequest, attributes: Attributes) -> None:
         """Save the request's attributes before authentication, so that a failed authentication can be audited."""
         request[_ATTRIBUTES] = attributes
 
@@ -68,7 +68,7 @@ class Recorder:
 
     request_factory = staticmethod(audited_request)
 
-    def figures(self) -> dict[str, float]:
+    def counters(self) -> dict[str, float]:
         """Return the counters for /metrics."""
         return {
             "apiserver_audit_event_total": sum(queue.delivered + queue.lost for queue in self._queues),

@@ -23,7 +23,7 @@ class LegacyTokenUse:
         self._writer = writer
         self._clock = clock
 
-    async def note(self, secret: Object) -> None:
+    async def record_use(self, secret: Object) -> None:
         """Update the label, at most once per day and Secret. A failed write is retried at the next use."""
         today = datetime.datetime.fromtimestamp(self._clock(), datetime.UTC).date()
         noted = (secret["metadata"].get("labels") or {}).get(LAST_USED)

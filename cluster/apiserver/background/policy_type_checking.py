@@ -95,7 +95,7 @@ def warnings(policy: Object, served: Sequence[Resource]) -> list[Object]:
     found = []
     for index, validation in enumerate(policy["spec"].get("validations") or ()):
         for key in ("expression", "messageExpression"):
-            text = types.faults(validation[key]) if validation.get(key) else ""
+            text = types.type_errors(validation[key]) if validation.get(key) else ""
             if text:
                 found.append({"fieldRef": f"spec.validations[{index}].{key}", "warning": text})
     return found

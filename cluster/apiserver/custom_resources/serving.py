@@ -23,7 +23,7 @@ from cluster.apiserver.custom_resources.definitions import FINALIZER, is_true, s
 from cluster.apiserver.custom_resources.kind import CustomKind
 from cluster.apiserver.custom_resources.strategy import InstanceStrategy
 from cluster.apiserver.registry.generic import Writer
-from cluster.apiserver.registry.registry import Registry, own_context
+from cluster.apiserver.registry.registry import Registry, internal_context
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
@@ -264,7 +264,7 @@ class CustomResources:
         for entry in list(kind.cache.entries()):
             options: Object = {"propagationPolicy": "Background"}
             try:
-                _, gone = await self._writer.delete(kind, entry.namespace, entry.name, options, own_context())
+                _, gone = await self._writer.delete(kind, entry.namespace, entry.name, options, internal_context())
                 left += not gone
             except NotFound:
                 continue

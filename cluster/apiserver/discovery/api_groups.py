@@ -91,7 +91,7 @@ class Discovery:
     """The discovery documents for one list of resources. A new instance is created when the list changes."""
 
     def __init__(
-        self, resources: Iterable[Resource], server_address: str = "", elsewhere: Iterable[AggregatedGroupVersion] = ()
+        self, resources: Iterable[Resource], server_address: str = "", aggregated: Iterable[AggregatedGroupVersion] = ()
     ) -> None:
         """
         Index the resources by group and version.
@@ -101,16 +101,16 @@ class Discovery:
             elsewhere: Aggregated group versions, which replace local resources of the same group and version.
         """
         self._server_address = server_address
-        self._elsewhere = {(one.group, one.version): one for one in elsewhere}
+        self._aggregated_versions = {(one.group, one.version): one for one in aggregated}
         self._groups: dict[str, dict[str, list[Resource]]] = {}
         for resource in resources:
-            if (resource.group, resource.version) not in self._elsewhere:
+            if (resource.group, resource.version) not in self._aggregated_versions:
                 self._groups.setdefault(resource.group, {}).setdefault(resource.version, []).append(resource)
-        for group, version in self._elsewhere:
+        for group, version in self._aggregated_versions:
             self._groups.setdefault(group, {}).setdefault(version, [])
 
     def _priorities(self, group: str, version: str) -> tuple[int, int]:
-        other = self._elsewhere.get((group, version))
+        other = self._aggregated_versions.get((group, version))
         return (other.group_priority, other.version_priority) if other else _local_priorities(group, version)
 
     def _ordered_groups(self) -> list[str]:
@@ -209,7 +209,7 @@ class Discovery:
         return Document.of(content, AGGREGATED)
 
     def _aggregated_version(self, group: str, version: str) -> Object:
-        other = self._elsewhere.get((group, version))
+        other = self._aggregated_versions.get((group, version))
         if other is None:
             listed = [_aggregated_entry(resource) for resource in _by_name(self._groups[group][version])]
             return {"version": version, "resources": listed, "freshness": "Current"}

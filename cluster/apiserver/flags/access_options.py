@@ -63,7 +63,7 @@ def add_flags(parser: argparse.ArgumentParser, duration: Callable[[str], float])
     add("--authorization-webhook-cache-unauthorized-ttl", type=duration, default=30.0)
 
 
-def take(values: dict[str, Any]) -> AccessOptions:
+def pop_options(values: dict[str, Any]) -> AccessOptions:
     """Remove these flags from `values` and return them as options. Raises ValueError for conflicting flags."""
     pop = values.pop
     names = (

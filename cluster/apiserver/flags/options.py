@@ -187,8 +187,8 @@ def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
     if not values["api_audiences"]:
         values["api_audiences"] = values["service_account_issuer"][:1]
     try:
-        values["audit"] = audit_flags.take(values)
-        values["access"] = access_options.take(values)
+        values["audit"] = audit_flags.pop_options(values)
+        values["access"] = access_options.pop_options(values)
     except ValueError as error:
         parser.error(str(error))
     access: AccessOptions = values["access"]

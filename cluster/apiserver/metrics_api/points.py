@@ -140,6 +140,6 @@ class NodePoints:
         self.pods = pods
         self._last = scrape
 
-    def hide(self) -> None:
+    def clear_usage(self) -> None:
         """Clear the node's usage until it is scraped successfully again."""
         self.node, self.pods = None, {}

@@ -121,7 +121,7 @@ class Scraper:
             async with session.get(url, ssl=self._kubelets.context(), raise_for_status=True) as answer:
                 points.add(read(await _text(answer), time.time()), since)
         except (ApiError, aiohttp.ClientError, OSError, TimeoutError, ValueError) as error:
-            points.hide()
+            points.clear_usage()
             if name not in self._failing:
                 log.warning("cannot scrape resource metrics from node %s: %s", name, str(error) or type(error).__name__)
             self._failing.add(name)

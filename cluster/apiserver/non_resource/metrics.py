@@ -41,7 +41,7 @@ class RequestMetrics:
         self.gauges: dict[str, float] = {}
         self.others: list[Callable[[], list[str]]] = []
         """Callbacks that return the metric lines of other components."""
-        self.figures: Callable[[], Mapping[str, float]] | None = None
+        self.counters: Callable[[], Mapping[str, float]] | None = None
         """A callback that returns additional counters on every scrape."""
         self.lines: list[Callable[[], list[str]]] = []
         """Callbacks that return additional lines on every scrape."""
@@ -90,7 +90,10 @@ class RequestMetrics:
                 )
         process = psutil.Process()
         times = process.cpu_times()
-        counters = {**(self.figures() if self.figures else {}), "process_cpu_seconds_total": times.user + times.system}
+        counters = {
+            **(self.counters() if self.counters else {}),
+            "process_cpu_seconds_total": times.user + times.system,
+        }
         gauges = {
             **self.gauges,
             **dict(sorted(self._more.items())),

@@ -32,7 +32,7 @@ class _CacheEntry:
 
 class ListBodies:
     def __init__(self) -> None:
-        self._kept: dict[Hashable, _CacheEntry] = {}
+        self._entries: dict[Hashable, _CacheEntry] = {}
         self._size = 0
         self._seen: dict[Hashable, int] = {}
 
@@ -43,7 +43,7 @@ class ListBodies:
         Args:
             state: A number that changes whenever the list may have changed.
         """
-        kept = self._kept.get(key)
+        kept = self._entries.get(key)
         if kept is not None:
             if kept.state == state:
                 kept.used = True
@@ -60,7 +60,7 @@ class ListBodies:
 
     def sweep(self) -> None:
         """Evict the lists that were not used since the last sweep."""
-        for key, kept in tuple(self._kept.items()):
+        for key, kept in tuple(self._entries.items()):
             if kept.used:
                 kept.used = False
             else:
@@ -72,9 +72,9 @@ class ListBodies:
         if size > LIMIT // 2:
             return
         while self._size + size > LIMIT:
-            self._evict(next(iter(self._kept)))
-        self._kept[key] = _CacheEntry(state, items)
+            self._evict(next(iter(self._entries)))
+        self._entries[key] = _CacheEntry(state, items)
         self._size += size
 
     def _evict(self, key: Hashable) -> None:
-        self._size -= len(self._kept.pop(key).items.data)
+        self._size -= len(self._entries.pop(key).items.data)

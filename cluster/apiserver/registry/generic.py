@@ -183,7 +183,7 @@ class Writer:
             strategy.prepare_for_create(obj)  # inside the loop, because a Job's labels contain its name
             try:
                 entry = await self._store_new(kind, namespace, obj, request, context)
-                return await kind.shown(entry) if kind.converts else entry
+                return await kind.converted_entry(entry) if kind.converts else entry
             except KeyExistsError:
                 if not generate or attempt == _NAME_TRIES - 1:
                     raise already_exists(resource.group, resource.plural, obj["metadata"]["name"]) from None
@@ -287,7 +287,7 @@ class Writer:
         async def change(entry: Entry) -> Object:
             nonlocal result, last, undo
             await release()
-            old = kind.decode(await kind.shown(entry) if kind.converts else entry)
+            old = kind.decode(await kind.converted_entry(entry) if kind.converts else entry)
             new, undo = await self._changed(kind, namespace, name, old, make, context, subresource, validate=validate)
             metadata = new["metadata"]
             if metadata.get("deletionTimestamp") and not metadata.get("finalizers"):
@@ -311,7 +311,7 @@ class Writer:
                     await release()
                 elif last is not None:
                     await kind.strategy.after_update(*last)
-                return result or (await kind.shown(entry) if kind.converts else entry)
+                return result or (await kind.converted_entry(entry) if kind.converts else entry)
             except KeyMissingError:
                 await release()
                 raise not_found(resource.group, resource.plural, name) from None
@@ -421,7 +421,7 @@ class Writer:
                 entry, fresh = await self.store.get(kind.place, namespace, name), True
             if entry is None:
                 raise not_found(resource.group, resource.plural, name)
-            old = kind.decode(await kind.shown(entry) if kind.converts else entry)
+            old = kind.decode(await kind.converted_entry(entry) if kind.converts else entry)
             try:
                 deletion.check_preconditions(kind.resource, old, options.get("preconditions") or {})
                 if self.admission is not None and context.admit:
@@ -459,7 +459,7 @@ class Writer:
                         return unstored(marked, entry.revision), False
                     wanted = await kind.stored(marked) if kind.converts else kind.to_storage(marked)
                     stored = await self.store.replace(kind.place, namespace, name, wanted, entry.revision)
-                    return await kind.shown(stored) if kind.converts else stored, False
+                    return await kind.converted_entry(stored) if kind.converts else stored, False
                 last = unstored(deletion.final_state(old, now), entry.revision) if plan.marks else entry
                 if context.dry_run:
                     return last, True

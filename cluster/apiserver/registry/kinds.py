@@ -96,7 +96,7 @@ class Kind:
         """Return the entries in this kind's version, in the same order. Raises ApiError if a conversion fails."""
         return list(entries)
 
-    async def shown(self, entry: Entry) -> Entry:
+    async def converted_entry(self, entry: Entry) -> Entry:
         if not self.converts:
             return entry
         [found] = await self.converted([entry])

@@ -135,7 +135,7 @@ class Registry:
     async def create(self, resource: Resource, obj: Object) -> Object:
         kind = self.kind(resource)
         namespace = obj["metadata"].get("namespace", "")
-        entry = await self._writer.create(kind, namespace, obj, own_context(resource.group))
+        entry = await self._writer.create(kind, namespace, obj, internal_context(resource.group))
         return kind.decode(entry)
 
     async def update(self, resource: Resource, obj: Object, subresource: str = "") -> Object:
@@ -147,19 +147,21 @@ class Registry:
             return obj
 
         namespace, name = metadata.get("namespace", ""), metadata["name"]
-        entry = await self._writer.update(kind, namespace, name, make, own_context(), subresource=subresource)
+        entry = await self._writer.update(kind, namespace, name, make, internal_context(), subresource=subresource)
         return kind.decode(entry)
 
     async def delete(self, resource: Resource, namespace: str, name: str) -> bool:
         """Delete an object without a grace period. Return whether it existed."""
         try:
-            await self._writer.delete(self.kind(resource), namespace, name, {"gracePeriodSeconds": 0}, own_context())
+            await self._writer.delete(
+                self.kind(resource), namespace, name, {"gracePeriodSeconds": 0}, internal_context()
+            )
         except NotFound:
             return False
         return True
 
 
-def own_context(group: str = "") -> WriteContext:
+def internal_context(group: str = "") -> WriteContext:
     """Return the context for an internal write. As upstream, flow control objects have their own field manager."""
     manager = "api-priority-and-fairness-config-producer-v1" if group == _FLOW_CONTROL else "kube-apiserver"
     return WriteContext(field_manager=manager, admit=False)

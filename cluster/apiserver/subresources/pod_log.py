@@ -56,7 +56,7 @@ def log_query(pod: str, query: Mapping[str, str]) -> str:
     return urlencode([(name, query[name]) for name in _FORWARDED_OPTIONS if query.get(name)])
 
 
-def refusal(status: int, text: str, pod: str) -> ApiError:
+def kubelet_error(status: int, text: str, pod: str) -> ApiError:
     """Convert a kubelet error response to an API error."""
     suffix = f"( pods/log {pod})"
     match status:
@@ -76,7 +76,7 @@ async def serve(request: web.BaseRequest, target: Target, headers: CIMultiDict[s
     """Stream the log. Raises ApiError."""
     if watch_websocket.is_requested(request):
         return await _serve_websocket(request, target, headers, pod)
-    manner = ProxyOptions(_unreachable, refusal=lambda status, text: refusal(status, text, pod))
+    manner = ProxyOptions(_unreachable, refusal=lambda status, text: kubelet_error(status, text, pod))
     return await forward(request, target, headers, manner)
 
 
@@ -90,7 +90,7 @@ async def _serve_websocket(
     headers["Host"] = target.authority
     async with new_session() as session, _request_log(session, target, headers) as answer:
         if not 200 <= answer.status <= 206:
-            raise refusal(answer.status, await answer.text(errors="replace"), pod)
+            raise kubelet_error(answer.status, await answer.text(errors="replace"), pod)
         socket = await watch_websocket.accept(request)
         gone = asyncio.Event()
         jobs = [

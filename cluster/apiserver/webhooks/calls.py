@@ -35,7 +35,7 @@ class WebhookCaller:
         versions: Versions,
         counts: metrics.WebhookMetrics,
     ) -> None:
-        self._form = form
+        self._webhook_type = form
         self._mutating = form == "admit"
         self._reader = reader
         self._authorizer = authorizer
@@ -63,7 +63,7 @@ class WebhookCaller:
         if match.error:
             raise refuse(request, match.error)
         if not match.matches:
-            self._counts.excluded(hook.name, self._form, request.operation)
+            self._counts.excluded(hook.name, self._webhook_type, request.operation)
             return None
         return versioned
 
@@ -98,7 +98,7 @@ class WebhookCaller:
         """
         operation = request.operation
         if request.dry_run and not hook.dry_run:
-            self._counts.rejected(hook.name, self._form, operation, metrics.INTERNAL, 0)
+            self._counts.rejected(hook.name, self._webhook_type, operation, metrics.INTERNAL, 0)
             raise admission_review.no_dry_run(hook.name)
         began = time.perf_counter()
         try:
@@ -107,27 +107,27 @@ class WebhookCaller:
             code = error.code if isinstance(error, CallError) else 200
             rejected = not hook.fails_open
             spent = time.perf_counter() - began
-            self._counts.called(hook.name, self._form, operation, spent, code, rejected=rejected)
+            self._counts.called(hook.name, self._webhook_type, operation, spent, code, rejected=rejected)
             step = "failed to call webhook" if isinstance(error, CallError) else "received invalid webhook response"
             if rejected:
-                self._counts.rejected(hook.name, self._form, operation, metrics.CALLING, 0)
+                self._counts.rejected(hook.name, self._webhook_type, operation, metrics.CALLING, 0)
                 log.warning("failed calling webhook, failing closed %s: %s: %s", hook.name, step, error)
                 raise InternalError(
                     f'Internal error occurred: failed calling webhook "{hook.name}": {step}: {error}'
                 ) from None
-            self._counts.failed_open(hook.name, self._form)
+            self._counts.failed_open(hook.name, self._webhook_type)
             log.warning("failed calling webhook, failing open %s: %s: %s", hook.name, step, error)
             form = "mutating" if self._mutating else "validating"
             request.annotations[f"failed-open.{form}.webhook.admission.k8s.io/{position}"] = hook.name
             return None
         spent = time.perf_counter() - began
-        self._counts.called(hook.name, self._form, operation, spent, 200, rejected=not response.allowed)
+        self._counts.called(hook.name, self._webhook_type, operation, spent, 200, rejected=not response.allowed)
         request.warnings.extend(shown for text in response.warnings if (shown := _printable(text)))
         for key, value in response.annotations.items():
             request.annotations[f"{hook.name}/{key}"] = value
         if not response.allowed:
             refusal = admission_review.rejection(hook.name, response.status)
-            self._counts.rejected(hook.name, self._form, operation, metrics.NO_ERROR, refusal.http_code)
+            self._counts.rejected(hook.name, self._webhook_type, operation, metrics.NO_ERROR, refusal.http_code)
             raise refusal
         return response
 

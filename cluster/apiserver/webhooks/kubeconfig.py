@@ -72,12 +72,12 @@ class KubeconfigWebhook:
     async def _exchange(self, body: bytes) -> bytes:
         refused = False
         while True:
-            if self._credentials.are_given and await self._credentials.log_in(refused=refused):
+            if self._credentials.uses_exec_plugin and await self._credentials.log_in(refused=refused):
                 await self.close()
             try:
                 return await self._once(body)
             except WebhookError as error:
-                if error.status != 401 or refused or not self._credentials.are_given:
+                if error.status != 401 or refused or not self._credentials.uses_exec_plugin:
                     raise
                 refused = True  # exec plugin credentials can be revoked early, so refresh them once
 

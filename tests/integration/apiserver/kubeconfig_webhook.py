@@ -14,14 +14,14 @@ from aiohttp import web
 from cluster.pki.authority import Authority, make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 
-Answer = Callable[[Any], Any]
+Responder = Callable[[Any], Any]
 """Maps the posted object to a response object or an HTTP status."""
 
 
 class WebhookServer:
     """Records requests. Tests can replace `answer`, or clear `open` to block all responses."""
 
-    def __init__(self, answer: Answer) -> None:
+    def __init__(self, answer: Responder) -> None:
         self.answer = answer
         self.asked: list[Any] = []
         self.open = asyncio.Event()
@@ -68,7 +68,7 @@ def server_context(directory: Path, authority: Authority) -> ssl.SSLContext:
 
 
 @contextlib.asynccontextmanager
-async def webhook(directory: Path, answer: Answer) -> AsyncIterator[WebhookServer]:
+async def webhook(directory: Path, answer: Responder) -> AsyncIterator[WebhookServer]:
     """Run a webhook server."""
     hook, authority = WebhookServer(answer), new_authority()
     hook.authority_pem = authority.certificate_pem

@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from aiohttp import web
 
-from tests.integration.apiserver.webhook_server import Answer, Handler, WebhookServer, webhook_server
+from tests.integration.apiserver.webhook_server import Handler, ReviewResponse, WebhookServer, webhook_server
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
 
 GROUP = "/apis/admissionregistration.k8s.io/v1"
 MERGE = "application/merge-patch+json"
-ALLOWED: Answer = {"allowed": True}
+ALLOWED: ReviewResponse = {"allowed": True}
 CONFIG_MAPS = {"operations": ["*"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}
 
 
-def patch(*operations: dict[str, Any]) -> Answer:
+def patch(*operations: dict[str, Any]) -> ReviewResponse:
     return {
         "allowed": True,
         "patchType": "JSONPatch",
@@ -30,14 +30,14 @@ def patch(*operations: dict[str, Any]) -> Answer:
 
 
 def label(name: str, value: str = "x") -> Handler:
-    def handler(asked: dict[str, Any]) -> Answer:
+    def handler(asked: dict[str, Any]) -> ReviewResponse:
         labels = {**(asked["object"]["metadata"].get("labels") or {}), name: value}
         return patch({"op": "add", "path": "/metadata/labels", "value": labels})
 
     return handler
 
 
-def allow(asked: dict[str, Any]) -> Answer:
+def allow(asked: dict[str, Any]) -> ReviewResponse:
     return ALLOWED
 
 
@@ -167,11 +167,11 @@ async def test_webhook_timeout_affects_only_matching_requests(
     base = await api.namespace("hooks-slow")
     never = asyncio.Event()
 
-    async def silent(asked: dict[str, Any]) -> Answer:
+    async def unresponsive(asked: dict[str, Any]) -> ReviewResponse:
         await never.wait()
         return ALLOWED
 
-    hook.handlers["/slow"] = silent
+    hook.handlers["/slow"] = unresponsive
     slow = webhook(hook.client("/slow"), "hooks-slow", timeoutSeconds=1)
     needed = {"objectSelector": {"matchLabels": {"need": "it"}}, "name": "needed.hooks.example.com"}
     await configured.add("validating", "slow", {**slow, "failurePolicy": "Ignore"}, {**slow, **needed})
@@ -200,11 +200,11 @@ async def test_webhook_is_reinvoked_after_a_later_mutation(
 ) -> None:
     base = await api.namespace("hooks-again")
 
-    def count(asked: dict[str, Any]) -> Answer:
+    def count(asked: dict[str, Any]) -> ReviewResponse:
         keys = len(asked["object"].get("data") or {})
         return patch({"op": "add", "path": "/metadata/annotations", "value": {"keys": str(keys)}})
 
-    def add_key(asked: dict[str, Any]) -> Answer:
+    def add_key(asked: dict[str, Any]) -> ReviewResponse:
         return patch({"op": "add", "path": "/data", "value": {**(asked["object"].get("data") or {}), "more": "1"}})
 
     hook.handlers |= {"/count": count, "/once": allow, "/add": add_key}
@@ -290,22 +290,22 @@ async def test_connect_requests_and_subresources_are_admitted_with_their_own_kin
     apps = base.replace("/api/v1", "/apis/apps/v1")
     assert (await api.call("POST", f"{apps}/deployments", deployment))[0] == 201
 
-    def judge(asked: dict[str, Any]) -> Answer:
+    def validate(asked: dict[str, Any]) -> ReviewResponse:
         if asked["operation"] == "CONNECT":
             return {"allowed": False, "status": {"message": "no shells", "code": 403}}
         return ALLOWED
 
-    def halve(asked: dict[str, Any]) -> Answer:
+    def halve(asked: dict[str, Any]) -> ReviewResponse:
         if asked["requestKind"]["kind"] != "Scale":
             return ALLOWED
         return patch({"op": "replace", "path": "/spec/replicas", "value": asked["object"]["spec"]["replicas"] // 2})
 
-    hook.handlers |= {"/judge": judge, "/halve": halve}
+    hook.handlers |= {"/validate": validate, "/halve": halve}
     parts = {
         "operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"],
         "resources": ["pods/exec", "pods/eviction", "pods/binding", "deployments/scale"],
     }  # fmt: skip
-    await configured.add("validating", "parts", webhook(hook.client("/judge"), "hooks-parts", rules=[parts]))
+    await configured.add("validating", "parts", webhook(hook.client("/validate"), "hooks-parts", rules=[parts]))
     await configured.add("mutating", "parts", webhook(hook.client("/halve"), "hooks-parts", rules=[parts]))
 
     status, refused = await api.call("POST", f"{base}/pods/p/exec?command=sh&command=-c&stdout=true&container=c")
@@ -321,7 +321,7 @@ async def test_connect_requests_and_subresources_are_admitted_with_their_own_kin
     assert (await api.call("POST", f"{base}/pods/p/eviction", eviction))[0] == 201
     seen = [
         (one["operation"], one["kind"]["kind"], one["resource"]["resource"], one["subResource"])
-        for one in hook.asked("/judge")
+        for one in hook.asked("/validate")
     ]
     assert seen == [
         ("CONNECT", "PodExecOptions", "pods", "exec"),
@@ -329,7 +329,7 @@ async def test_connect_requests_and_subresources_are_admitted_with_their_own_kin
         ("CREATE", "Binding", "pods", "binding"),
         ("CREATE", "Eviction", "pods", "eviction"),
     ]
-    assert hook.asked("/judge")[0]["object"] == {
+    assert hook.asked("/validate")[0]["object"] == {
         "kind": "PodExecOptions", "apiVersion": "v1", "stdout": True, "container": "c", "command": ["sh", "-c"],
     }  # fmt: skip
 
@@ -343,7 +343,7 @@ async def test_equivalent_rule_receives_the_object_in_the_rule_version(
 ) -> None:
     base = (await api.namespace("hooks-equal")).replace("/api/v1", "/apis/autoscaling/v2")
 
-    def lower(asked: dict[str, Any]) -> Answer:
+    def lower(asked: dict[str, Any]) -> ReviewResponse:
         return patch({"op": "replace", "path": "/spec/targetCPUUtilizationPercentage", "value": 30})
 
     hook.handlers |= {"/lower": lower, "/exact": allow}
@@ -380,7 +380,7 @@ async def test_webhook_cannot_change_server_managed_fields(
     base = await api.namespace("hooks-own")
     uid = "other"
 
-    def greedy(asked: dict[str, Any]) -> Answer:
+    def greedy(asked: dict[str, Any]) -> ReviewResponse:
         changes = [{"op": "add", "path": "/status", "value": {"phase": "Running", "podIP": "1.2.3.4"}}]
         if asked["operation"] == "UPDATE":
             changes.append({"op": "replace", "path": "/metadata/uid", "value": uid})
@@ -521,7 +521,7 @@ async def test_webhooks_apply_to_custom_resources(api: "Api", hook: WebhookServe
             break
         await asyncio.sleep(0.02)
 
-    def grow(asked: dict[str, Any]) -> Answer:
+    def grow(asked: dict[str, Any]) -> ReviewResponse:
         spec = {"size": asked["object"]["spec"]["size"] + 1, "unknown": 1}
         return patch({"op": "replace", "path": "/spec", "value": spec})
 

@@ -89,17 +89,17 @@ async def leave(writer: asyncio.StreamWriter) -> None:
 @pytest.fixture
 def fast_path_calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Record the collection of each read that the fast path serves."""
-    answered: list[str] = []
-    answer = FastReads.answer
+    paths: list[str] = []
+    body_parts = FastReads.body_parts
 
     def noting(self: FastReads, read: object) -> object:
-        parts = answer(self, read)  # type: ignore[arg-type]
+        parts = body_parts(self, read)  # type: ignore[arg-type]
         if parts is not None:
-            answered.append(read.reading.route.path)  # type: ignore[attr-defined]
+            paths.append(read.cached_route.route.path)  # type: ignore[attr-defined]
         return parts
 
-    monkeypatch.setattr(FastReads, "answer", noting)
-    return answered
+    monkeypatch.setattr(FastReads, "body_parts", noting)
+    return paths
 
 
 async def fill(api: Api, namespace: str, number: int, size: int = 10) -> str:
@@ -164,8 +164,8 @@ async def test_requests_unsupported_by_the_fast_path_go_to_the_handler(api: Api,
             ("/api/v1/nothing/x", [], 404),
         ]:
             assert (await client.ask(question, *headers)).status == status, question
-        told = await client.ask(f"{path}/c0?timeout=soon")
-        assert b"invalid timeout specified in the request URL" in told.body
+        callback = await client.ask(f"{path}/c0?timeout=soon")
+        assert b"invalid timeout specified in the request URL" in callback.body
         assert (await client.ask(f"{path}/c0", token="wrong")).status == 401
         assert (await client.ask(f"{path}/c0", "Impersonate-User: nobody")).status == 403
         head = await client.ask(f"{path}/c0", method="HEAD")
@@ -332,9 +332,9 @@ async def test_incomplete_body_gets_504(etcd_url: str, tmp_path: Path) -> None:
         client.writer.write(whole[:-50])
         answer = await client.answer()
         assert answer.status == 504
-        told = json.loads(answer.body)
-        assert told["reason"] == "Timeout"
-        assert told["message"] == "Timeout: request did not complete within the allotted timeout"
+        callback = json.loads(answer.body)
+        assert callback["reason"] == "Timeout"
+        assert callback["message"] == "Timeout: request did not complete within the allotted timeout"
         assert await client.ends() == b""
         async with wire(server) as other:
             assert (await other.ask("/api/v1/namespaces")).status == 200

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from cluster.apiserver.app import Apiserver
-from tests.integration.apiserver.webhook_server import Answer, WebhookServer, webhook_server
+from tests.integration.apiserver.webhook_server import ReviewResponse, WebhookServer, webhook_server
 from tests.integration.conftest import server_options
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
 
-def convert(asked: dict[str, Any]) -> Answer:
+def convert(asked: dict[str, Any]) -> ReviewResponse:
     """Convert between v1 (`spec.hostPort: "host:port"`) and v2 (separate host and port)."""
     return {"result": {"status": "Success"}, "convertedObjects": [one(o, asked) for o in asked["objects"]]}
 
@@ -163,7 +163,7 @@ async def test_watches_see_converted_events_in_order(api: "Api", hook: WebhookSe
     await api.call("POST", v1, door(group, "first", hostPort="web:0"))
     query = "watch=1&timeoutSeconds=5&fieldSelector=spec.host%3Dweb"
 
-    async def slow(asked: dict[str, Any]) -> Answer:
+    async def slow(asked: dict[str, Any]) -> ReviewResponse:
         await asyncio.sleep(0.02)
         return convert(asked)
 
@@ -260,14 +260,14 @@ async def test_unreachable_webhook_fails_only_requests_that_need_conversion(api:
     await api.call("DELETE", f"{CRDS}/doors.{group}")
 
 
-def renamed(asked: dict[str, Any]) -> Answer:
+def renamed(asked: dict[str, Any]) -> ReviewResponse:
     answer = convert(asked)
     for obj in answer["convertedObjects"]:
         obj["metadata"] = {**obj["metadata"], "name": "other"}
     return answer
 
 
-def labelled(asked: dict[str, Any]) -> Answer:
+def labelled(asked: dict[str, Any]) -> ReviewResponse:
     answer = convert(asked)
     for obj in answer["convertedObjects"]:
         obj["metadata"] = {**obj["metadata"], "labels": {"by": "hook"}, "finalizers": ["hook.example.com/own"]}
@@ -321,7 +321,7 @@ async def test_admission_webhooks_receive_custom_resources_in_the_rule_version(a
     group = "admit.doors.example.com"
     await define(api, definition(group, hook))
 
-    def move(asked: dict[str, Any]) -> Answer:
+    def move(asked: dict[str, Any]) -> ReviewResponse:
         operations = [{"op": "replace", "path": "/spec/hostPort", "value": asked["object"]["spec"]["hostPort"] + "0"}]
         encoded = base64.b64encode(json.dumps(operations).encode()).decode()
         return {"allowed": True, "patchType": "JSONPatch", "patch": encoded}

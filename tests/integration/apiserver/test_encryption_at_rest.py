@@ -92,11 +92,11 @@ async def test_keys_rotate_online_and_a_no_op_write_re_encrypts(etcd_url: str, t
         api.server.files.look()
         assert (await api.call("PUT", f"{path}?dryRun=All", found))[0] == 200
         assert (await stored(api, "secrets/rotated/login")).startswith(b"k8s:enc:secretbox:v1:one:")
-        anew = (await api.call("PUT", path, found))[1]
-        assert anew["metadata"]["resourceVersion"] != found["metadata"]["resourceVersion"]
+        rewritten = (await api.call("PUT", path, found))[1]
+        assert rewritten["metadata"]["resourceVersion"] != found["metadata"]["resourceVersion"]
         assert (await stored(api, "secrets/rotated/login")).startswith(b"k8s:enc:secretbox:v1:two:")
-        again = (await api.call("PUT", path, anew))[1]
-        assert again["metadata"]["resourceVersion"] == anew["metadata"]["resourceVersion"]
+        again = (await api.call("PUT", path, rewritten))[1]
+        assert again["metadata"]["resourceVersion"] == rewritten["metadata"]["resourceVersion"]
 
         config.write_text("kind: EncryptionConfiguration\napiVersion: v1\n")
         api.server.files.look()

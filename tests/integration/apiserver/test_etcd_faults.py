@@ -184,14 +184,14 @@ async def test_three_servers_start_concurrently_and_a_crashed_one_leaves_the_end
         starting = [serving(await options(number)) for number in (1, 2)]
         servers = await asyncio.gather(*(stack.enter_async_context(each) for each in starting))
         session = await stack.enter_async_context(client(servers[0]))
-        everybody = ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
-        await until_equal(lambda: addresses(session), everybody)
+        all_addresses = ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
+        await until_equal(lambda: addresses(session), all_addresses)
         async with session.get("/apis/rbac.authorization.k8s.io/v1/clusterroles/cluster-admin") as answer:
             assert answer.status == 200
         # The server crashes: its key is not renewed, and the expiry is noticed immediately.
         doomed.kill()
         await doomed.wait()
-        await until_equal(lambda: addresses(session), everybody[:2])
+        await until_equal(lambda: addresses(session), all_addresses[:2])
 
 
 async def test_unrenewed_key_expires_with_its_lease(etcd: Etcd, tmp_path: Path) -> None:

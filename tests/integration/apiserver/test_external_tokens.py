@@ -117,8 +117,8 @@ def attacks(given: Issuer) -> dict[str, str]:
         "iss of the web": given.token(iss="https://accounts.example"),
         "sub missing": given.token(sub=...),
         "sub empty": given.token(sub=""),
-        "a body that is no object": f"{head}.{encoded([])}.{signature}",
-        "a body that is no JSON": f"{head}.{encoded(b'{')}.{signature}",
+        "a body that is not an object": f"{head}.{encoded([])}.{signature}",
+        "a body that is not JSON": f"{head}.{encoded(b'{')}.{signature}",
         "deep JSON": f"{head}.{encoded(b'[' * 6000)}.{signature}",
     }  # fmt: skip
 

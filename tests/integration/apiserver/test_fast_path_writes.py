@@ -25,7 +25,7 @@ def fast_path_calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     ) -> "asyncio.Task[None] | None":
         task = start(self, write, data, tell)
         if task is not None:
-            begun.append(write.writing.route.verb)
+            begun.append(write.cached_route.route.verb)
         return task
 
     monkeypatch.setattr(FastWrites, "start", noting)

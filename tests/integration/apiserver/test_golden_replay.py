@@ -47,14 +47,14 @@ async def test_answers_agree_with_a_real_apiserver(store_url: str, tmp_path: Pat
 
     async with server.run():
         url = f"https://127.0.0.1:{server.port}"
-        await flow_control_is_told(url, server.serving[0])
+        await wait_for_flow_schema_conditions(url, server.serving[0])
         mismatches = await asyncio.to_thread(replay, recording, server.port, server.serving[0], TOKEN)
 
     assert len(recording) == REQUESTS
     assert len(mismatches) <= MAX_MISMATCHES, "\n".join(f"{name}: {found[:4]}" for name, found in mismatches.items())
 
 
-async def flow_control_is_told(url: str, ca_file: str) -> None:
+async def wait_for_flow_schema_conditions(url: str, ca_file: str) -> None:
     """The recorded server had run for a while: its FlowSchemas had their conditions."""
     headers, tls = {"Authorization": f"Bearer {TOKEN}"}, ssl.create_default_context(cafile=ca_file)
     connector = aiohttp.TCPConnector(ssl=tls)

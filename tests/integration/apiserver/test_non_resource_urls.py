@@ -71,7 +71,7 @@ async def test_openapi_tracks_crd_creation_update_and_deletion(api: "Api") -> No
             found = {version: await described(api, version) for version in ("v1", "v2")}
             if {version: told for version, (_, told) in found.items()} == wanted:
                 return {version: digest for version, (digest, _) in found.items()}
-        pytest.fail(f"documents say {found}, not {wanted}")
+        pytest.fail(f"the documents describe {found}, expected {wanted}")
 
     assert (await api.call("POST", DEFINITIONS, definition("v1", "v2")))[0] == 201
     first = await wait_for_documents({"v1": "first", "v2": "first"})

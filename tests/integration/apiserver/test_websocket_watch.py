@@ -96,7 +96,7 @@ async def test_watch_ends_on_timeout_or_client_disconnect(api: Api) -> None:
         assert told.type == aiohttp.WSMsgType.CLOSE
     watcher = api.server.watcher
     async with api.session.ws_connect(watched(api, f"{path}/configmaps")) as socket:
-        await socket.send_str("nobody listens to this")
+        await socket.send_str("this message is ignored")
         async with asyncio.timeout(TIMEOUT):
             while not watcher.watching:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)

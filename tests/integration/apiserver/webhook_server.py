@@ -15,8 +15,8 @@ from aiohttp import web
 from cluster.pki.authority import make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 
-Answer = dict[str, Any]
-Handler = Callable[[dict[str, Any]], Awaitable[Answer | web.Response] | Answer | web.Response]
+ReviewResponse = dict[str, Any]
+Handler = Callable[[dict[str, Any]], Awaitable[ReviewResponse | web.Response] | ReviewResponse | web.Response]
 """Maps a review's `request` to its `response`. The server fills in the uid and the rest of the review."""
 
 

@@ -57,7 +57,7 @@ def _applied(resource: Resource, obj: Object, value: Any) -> Object:
     if not isinstance(value, Struct) or value.name != "Object":
         raise PatchError(f"unsupported return type from ApplyConfiguration expression: {type_name(value)}")
     _check_names(value, "Object")
-    configuration = {**plain(value), "apiVersion": resource.api_version, "kind": resource.kind}
+    configuration = {**to_json_value(value), "apiVersion": resource.api_version, "kind": resource.kind}
     if atomic := list(_atomic_parts(resource.shape, configuration, "")):
         listed = ", ".join(atomic)
         raise PatchError(
@@ -112,7 +112,7 @@ def _json_patched(obj: Object, value: Any) -> Object:
             )
         if isinstance(part := one.fields.get("value"), Struct):
             _check_names(part, part.name)
-        operations.append({key: plain(part) for key, part in one.fields.items() if key != "from" or part})
+        operations.append({key: to_json_value(part) for key, part in one.fields.items() if key != "from" or part})
     done: Object = obj
     for at, operation in enumerate(operations):
         try:
@@ -125,14 +125,14 @@ def _json_patched(obj: Object, value: Any) -> Object:
     return done
 
 
-def plain(value: Any) -> Any:
+def to_json_value(value: Any) -> Any:
     """Convert a CEL value to a JSON value. Raises PatchError."""
     if isinstance(value, Struct):
-        return {unescaped(name): plain(part) for name, part in value.fields.items()}
+        return {unescaped(name): to_json_value(part) for name, part in value.fields.items()}
     if isinstance(value, dict):
-        return {str(key): plain(part) for key, part in value.items()}
+        return {str(key): to_json_value(part) for key, part in value.items()}
     if isinstance(value, list):
-        return [plain(part) for part in value]
+        return [to_json_value(part) for part in value]
     if value is None or isinstance(value, (bool, str, float)):
         return value
     if isinstance(value, int):

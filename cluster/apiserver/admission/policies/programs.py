@@ -28,12 +28,12 @@ class Expression:
 
     text: str
     program: Program | None = None
-    fault: str = ""
+    compile_error: str = ""
 
     def value(self, evaluation: Evaluation, variables: dict[str, Any]) -> Any:
         """Evaluate the expression. Raises CelError."""
         if self.program is None:
-            raise CelError(f"compilation error: {self.fault}")
+            raise CelError(f"compilation error: {self.compile_error}")
         return evaluation.value(self.program, variables, self.text)
 
 
@@ -86,23 +86,23 @@ class Policy:
 
 
 def _once(variable: Variable, evaluation: Evaluation, variables: dict[str, Any]) -> Callable[[], Any]:
-    fault: EvaluationError | None = None
+    compile_error: EvaluationError | None = None
 
     def make() -> Any:
-        nonlocal fault
-        if fault is not None:
-            raise fault
+        nonlocal compile_error
+        if compile_error is not None:
+            raise compile_error
         program = variable.expression.program
         if program is None:
-            why = f'composited variable "{variable.name}" fails to compile: {variable.expression.fault}'
+            why = f'composited variable "{variable.name}" fails to compile: {variable.expression.compile_error}'
             raise EvaluationError(why)
         try:
             return evaluation.spend(program, variables)
         except CostExceededError:
             raise
         except CelError as error:
-            fault = EvaluationError(f'composited variable "{variable.name}" fails to evaluate: {error}')
-            raise fault from None
+            compile_error = EvaluationError(f'composited variable "{variable.name}" fails to evaluate: {error}')
+            raise compile_error from None
 
     return make
 
@@ -197,4 +197,4 @@ def _compiled(text: str, compile_text: Callable[[], Program]) -> Expression:
     try:
         return Expression(text, compile_text())
     except CompileError as error:
-        return Expression(text, fault=str(error))
+        return Expression(text, compile_error=str(error))

@@ -29,7 +29,7 @@ class Types:
         variables = list(spec.get("variables") or ())
         self._environments = [(kind, _environment(kind, params, bool(wanted), variables)) for kind in kinds]
 
-    def faults(self, expression: str) -> str:
+    def type_errors(self, expression: str) -> str:
         """Return the expression's type errors for each kind, or an empty string."""
         found = []
         for kind, environment in self._environments:

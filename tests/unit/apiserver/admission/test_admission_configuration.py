@@ -124,7 +124,7 @@ async def test_least_recently_used_key_is_evicted() -> None:
         ([{"type": "Server", "burst": 1}], "limits[0].qps: Invalid value: 0: must be positive"),
         ([{"type": "Server", "qps": 1}], "limits[0].burst: Invalid value: 0: must be positive"),
         ([{"type": "User", "qps": 1, "burst": 1, "cacheSize": -1}], "must not be negative"),
-        ([{"type": "User", "qps": "1", "burst": 1}], "must be a whole number"),
+        ([{"type": "User", "qps": "1", "burst": 1}], "must be an integer"),
     ],
 )
 def test_invalid_limits_are_rejected(limits: list[dict[str, Any]], told: str) -> None:

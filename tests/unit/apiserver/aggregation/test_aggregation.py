@@ -151,12 +151,12 @@ def test_conflicting_definitions_are_renamed() -> None:
 
 
 def test_groups_and_versions_are_ordered_by_priority() -> None:
-    elsewhere = [
+    aggregated = [
         AggregatedGroupVersion("a.example.com", "v1", 100, 10),
         AggregatedGroupVersion("b.example.com", "v1", 17900, 10),
         AggregatedGroupVersion("b.example.com", "v1alpha1", 17900, 20),
     ]
-    found = orjson.loads(Discovery([], "", elsewhere).groups.body)["groups"]
+    found = orjson.loads(Discovery([], "", aggregated).groups.body)["groups"]
 
     assert [group["name"] for group in found] == ["b.example.com", "a.example.com"]
     assert found[0]["preferredVersion"]["version"] == "v1alpha1"

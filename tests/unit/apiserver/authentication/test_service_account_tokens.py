@@ -147,14 +147,14 @@ REJECTED = {
             **{"kubernetes.io": private(serviceaccount={"name": "gone", "uid": "u"})},
         )
     ),
-    "account made anew": signed(claims(**{"kubernetes.io": private(serviceaccount={"name": "sa", "uid": "old"})})),
+    "account recreated": signed(claims(**{"kubernetes.io": private(serviceaccount={"name": "sa", "uid": "old"})})),
     "account without uid": signed(claims(**{"kubernetes.io": private(serviceaccount={"name": "sa"})})),
     "pod gone": signed(claims(**{"kubernetes.io": private(pod={"name": "gone", "uid": "u"})})),
-    "pod made anew": signed(claims(**{"kubernetes.io": private(pod={"name": "p", "uid": "old"})})),
+    "pod recreated": signed(claims(**{"kubernetes.io": private(pod={"name": "p", "uid": "old"})})),
     "pod malformed": signed(claims(**{"kubernetes.io": private(pod="p")})),
     "secret gone": signed(claims(**{"kubernetes.io": private(secret={"name": "gone", "uid": "u"})})),
     "node gone": signed(claims(**{"kubernetes.io": private(node={"name": "gone", "uid": "u"})})),
-    "node made anew": signed(claims(**{"kubernetes.io": private(node={"name": "n1", "uid": "old"})})),
+    "node recreated": signed(claims(**{"kubernetes.io": private(node={"name": "n1", "uid": "old"})})),
     "legacy issuer without its secret": signed(
         {
             "iss": "kubernetes/serviceaccount",
@@ -233,11 +233,11 @@ async def test_token_is_invalid_after_its_pod_or_account_is_deleted() -> None:
     assert await check.verify(token, (ISSUER,))
 
     reader.remove(PODS, "ns", "p")
-    with pytest.raises(TokenRejected, match="pod ns/p is gone"):
+    with pytest.raises(TokenRejected, match="pod ns/p has been deleted"):
         await check.verify(token, (ISSUER,))
 
     reader.remove(SERVICE_ACCOUNTS, "ns", "sa")
-    with pytest.raises(TokenRejected, match="service account ns/sa is gone"):
+    with pytest.raises(TokenRejected, match="service account ns/sa has been deleted"):
         await check.verify(token, (ISSUER,))
 
 
@@ -280,7 +280,7 @@ async def test_legacy_token_use_is_recorded_and_invalidated_token_is_rejected() 
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s", "namespace": "ns"}}
     reader.put({**secret, "data": {"token": base64.b64encode(token.encode()).decode()}})
     use = LegacyTokenUse(reader, clock=lambda: NOW)
-    check = TokenVerifier(KEYS, (ISSUER,), reader, on_legacy_use=use.note, clock=lambda: NOW)
+    check = TokenVerifier(KEYS, (ISSUER,), reader, on_legacy_use=use.record_use, clock=lambda: NOW)
 
     await check.verify(token, (ISSUER,))
     await check.verify(token, (ISSUER,))

@@ -69,8 +69,8 @@ async def test_gateway_secrets_are_readable_once_the_crds_are_installed() -> Non
     spec = {"gatewayClassName": "other", "listeners": listeners}
     objects.gateways = ({"metadata": {"name": "gate", "namespace": "shop"}, "spec": spec},)
     assert not await may(authorizer, "get", "shop", "gate-tls")
-    ours = {"metadata": {"name": "ours", "namespace": "shop"}, "spec": {**spec, "gatewayClassName": CLASS}}
-    objects.gateways = (*objects.gateways, ours)
+    managed = {"metadata": {"name": "ours", "namespace": "shop"}, "spec": {**spec, "gatewayClassName": CLASS}}
+    objects.gateways = (*objects.gateways, managed)
     assert await may(authorizer, "get", "shop", "gate-tls")
     assert await may(authorizer, "get", "certificates", "common")
 

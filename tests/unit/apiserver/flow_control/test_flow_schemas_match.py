@@ -12,11 +12,11 @@ from cluster.apiserver.requests import Attributes, UserInfo
 BOOTSTRAP = json.loads((Path(cluster.api.__file__).parent / "tables" / "bootstrap_objects.json").read_text())
 FLOW_SCHEMAS = [schemas.read_schema(obj) for obj in BOOTSTRAP if obj["kind"] == "FlowSchema"]
 LEVELS = [obj["metadata"]["name"] for obj in BOOTSTRAP if obj["kind"] == "PriorityLevelConfiguration"]
-EVERYBODY = ("system:authenticated",)
+AUTHENTICATED = ("system:authenticated",)
 
 
 def user(name: str, *groups: str) -> UserInfo:
-    return UserInfo(name, (*groups, *EVERYBODY))
+    return UserInfo(name, (*groups, *AUTHENTICATED))
 
 
 def request(who: UserInfo, verb: str, resource: str = "", **what: str) -> Attributes:
@@ -38,12 +38,12 @@ CASES = [
     ("a node's pods", request(NODE, "list", "pods"), "system-nodes", "system:node:n1"),
     ("leader election", request(MANAGER, "update", "leases", group="coordination.k8s.io", namespace="kube-system"),
      "system-leader-election", "system:kube-controller-manager"),
-    ("a controller's work is told apart by namespace", request(MANAGER, "create", "pods", namespace="shop"),
+    ("a controller has one flow per namespace", request(MANAGER, "create", "pods", namespace="shop"),
      "kube-controller-manager", "shop"),
     ("accounts of the system", request(ACCOUNT, "list", "services"), "kube-system-service-accounts", ""),
     ("accounts of workloads", request(WORKLOAD, "get", "configmaps", namespace="shop"),
      "service-accounts", "system:serviceaccount:shop:cart"),
-    ("everybody else", request(ALICE, "get", "pods", namespace="shop"), "global-default", "alice"),
+    ("any other user", request(ALICE, "get", "pods", namespace="shop"), "global-default", "alice"),
     ("pages", request(ALICE, "get", path="/version"), "global-default", "alice"),
 ]  # fmt: skip
 

@@ -67,7 +67,7 @@ def test_failed_scrape_hides_usage_until_the_next_success() -> None:
     points = NodePoints()
     points.add(scrape(START + 100, cpu=50), 15)
     points.add(scrape(START + 115, cpu=57.5), 15)
-    points.hide()
+    points.clear_usage()
     assert (points.node, points.pods) == (None, {})
     points.add(scrape(START + 175, cpu=87.5), 15)
     assert points.pods[POD]["main"].window == 60
