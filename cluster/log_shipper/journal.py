@@ -41,10 +41,10 @@ class Journal:
         if units:
             self._thread.start()
 
-    def take(self, most: int) -> list[JournalEntry]:
+    def take(self, limit: int) -> list[JournalEntry]:
         found: list[JournalEntry] = []
         with contextlib.suppress(queue.Empty):
-            while len(found) < most:
+            while len(found) < limit:
                 found.append(self._read.get_nowait())
         return found
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from cluster.api import resources
 from cluster.api.storage.attachments import attachment_name, name_on_node
 from cluster.client.rest import ApiClient
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Forbidden, NotFound
 
@@ -29,7 +29,7 @@ _RESOURCE_EXHAUSTED = 8
 """The gRPC status code that the external-attacher copies from the driver."""
 
 
-class AttachFault(VolumeFault):
+class AttachError(VolumeError):
     """The driver failed to attach a volume. The attachment is retried."""
 
     def __init__(self, message: str, *, is_full: bool) -> None:
@@ -78,12 +78,12 @@ class Attachments:
                     error = status.get("attachError") or {}
                     if why := error.get("message"):
                         is_full = error.get("errorCode") == _RESOURCE_EXHAUSTED
-                        raise AttachFault(f"volume {handle} is not attached: {why}", is_full=is_full)
+                        raise AttachError(f"volume {handle} is not attached: {why}", is_full=is_full)
                     await asyncio.sleep(pause)
                     pause = min(2 * pause, LONGEST_PAUSE)
         except TimeoutError:
             text = f"timed out waiting for external-attacher of {driver} CSI driver to attach volume {handle}"
-            raise VolumeFault(f"{text}: {fault}") from None
+            raise VolumeError(f"{text}: {fault}") from None
 
     async def release(self, driver: str, handle: str) -> None:
         """Mark an unmounted volume as no longer in use. If the API is unavailable, `run` reports it later."""

@@ -12,7 +12,7 @@ from typing import TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from cluster.kubelet.generated import csi_pb2 as api
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 from cluster.net.grpc.channel import Channel
 from cluster.net.grpc.errors import GrpcError
 
@@ -36,7 +36,7 @@ class NodeCapability(IntEnum):
     MOUNT_GROUP = 6
 
 
-class CsiFault(VolumeFault):
+class CsiError(VolumeError):
     """A CSI call failed. The kubelet retries it."""
 
     def __init__(self, message: str, *, is_final: bool, code: str = "") -> None:
@@ -118,14 +118,14 @@ class CsiDriver:
         try:
             return kind.FromString(answer)
         except DecodeError as error:
-            raise CsiFault(f"driver {self.name} sent an invalid {method} response: {error}", is_final=True) from error
+            raise CsiError(f"driver {self.name} sent an invalid {method} response: {error}", is_final=True) from error
 
     async def _sent(self, method: str, request: bytes) -> bytes:
         try:
             return await self._channel.unary(f"{_SERVICE}{method}", request, CALL_SECONDS)
         except GrpcError as error:
             text = f"rpc error: code = {_camel(error.code)} desc = {error.details}"
-            raise CsiFault(text, is_final=error.code not in _UNDECIDED, code=error.code) from error
+            raise CsiError(text, is_final=error.code not in _UNDECIDED, code=error.code) from error
 
 
 def _camel(code: str) -> str:

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Sequence
 
 from cluster.client.rest import ApiClient
-from cluster.kubelet.csi.driver import CsiDriver, CsiFault
+from cluster.kubelet.csi.driver import CsiDriver, CsiError
 from cluster.kubelet.csi.node_objects import CsiNodeObjects, TopologyCollision
 from cluster.kubelet.resources.plugin_registry import PluginNotReady, PluginRefused
 from cluster.machinery.status_errors import ApiError
@@ -30,7 +30,7 @@ class CsiDrivers:
     def get(self, name: str) -> CsiDriver:
         """Return a registered driver. Raises CsiFault."""
         if name not in self._drivers:
-            raise CsiFault(f"driver name {name} not found in the list of registered CSI drivers", is_final=False)
+            raise CsiError(f"driver name {name} not found in the list of registered CSI drivers", is_final=False)
         return self._drivers[name]
 
     async def prepare(self) -> None:
@@ -50,7 +50,7 @@ class CsiDrivers:
             return
         try:
             await self._objects.limit(name, (await driver.info()).max_volumes_per_node)
-        except (CsiFault, ApiError) as error:
+        except (CsiError, ApiError) as error:
             log.warning("cannot update the volume limit of %s, will retry: %s", name, error)
 
     async def close(self) -> None:
@@ -77,7 +77,7 @@ class CsiDrivers:
         except (PluginRefused, TopologyCollision) as refusal:
             await driver.close()
             raise PluginRefused(str(refusal)) from refusal
-        except (CsiFault, ApiError) as error:
+        except (CsiError, ApiError) as error:
             await driver.close()
             raise PluginNotReady(str(error)) from error
         before = self._drivers.get(name)

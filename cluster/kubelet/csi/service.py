@@ -12,7 +12,7 @@ from cluster.kubelet.csi.records import Records
 from cluster.kubelet.csi.volume_limits import VolumeLimits
 from cluster.kubelet.csi.volumes import CsiVolumes
 from cluster.kubelet.pods.api_objects import ApiObjects
-from cluster.kubelet.volumes.volume import VolumeFault, Warn
+from cluster.kubelet.volumes.volume import VolumeError, Warn
 from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
@@ -49,5 +49,5 @@ class CsiService:
         """Unstage volumes that no pod uses. Call only after all pods are known."""
         try:
             await self.volumes.sweep()
-        except (VolumeFault, OSError) as error:
+        except (VolumeError, OSError) as error:
             log.warning("cannot unstage an unused volume, will retry: %s", error)

@@ -18,8 +18,8 @@ from pathlib import Path
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.kubelet.csi.attachments import AttachFault, Attachments
-from cluster.kubelet.csi.driver import CsiDriver, CsiFault, NodeCapability
+from cluster.kubelet.csi.attachments import AttachError, Attachments
+from cluster.kubelet.csi.driver import CsiDriver, CsiError, NodeCapability
 from cluster.kubelet.csi.drivers import CsiDrivers
 from cluster.kubelet.csi.expansion import bytes_to_reach, mark_expanded, mark_infeasible
 from cluster.kubelet.csi.records import Record, Records
@@ -37,7 +37,7 @@ from cluster.kubelet.pods.api_objects import ApiObjects, Reference
 from cluster.kubelet.volumes.claims import BoundVolume
 from cluster.kubelet.volumes.mounts import is_mount_point
 from cluster.kubelet.volumes.slow_ownership import apply_fs_group_with_events
-from cluster.kubelet.volumes.volume import MountFault, NodeFull, Volume, VolumeFault, Warn
+from cluster.kubelet.volumes.volume import MountError, NodeFull, Volume, VolumeError, Warn
 from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
@@ -75,8 +75,8 @@ class CsiVolumes:
         if (wanted := bytes_to_reach(bound)) and not source.read_only:
             try:
                 await self._expand(pod, source, volume, wanted)
-            except CsiFault as fault:
-                self._warn(pod, "VolumeResizeFailed", str(MountFault("NodeExpandVolume", bound.name, fault)))
+            except CsiError as fault:
+                self._warn(pod, "VolumeResizeFailed", str(MountError("NodeExpandVolume", bound.name, fault)))
                 if fault.is_infeasible:
                     await mark_infeasible(self._client, bound, str(fault))
             else:
@@ -137,7 +137,7 @@ class CsiVolumes:
         try:
             await self._stage(driver, source, asked, context, pod)
             await self._publish(driver, source, asked, context, pod, rules)
-        except CsiFault as fault:
+        except CsiError as fault:
             if fault.is_final and not was_called:
                 await asyncio.to_thread(self._records.write, record)
             raise
@@ -148,7 +148,7 @@ class CsiVolumes:
         """Wait for the attachment and return its publish context. Raises VolumeFault or ApiError."""
         try:
             return await self._attachments.ready(source.driver, source.handle)
-        except AttachFault as fault:
+        except AttachError as fault:
             if not fault.is_full or not rules.get("nodeAllocatableUpdatePeriodSeconds"):
                 raise
             await self._drivers.refresh_limit(source.driver)  # before the scheduler places the next pod
@@ -162,8 +162,8 @@ class CsiVolumes:
                     try:
                         driver, target = self._drivers.get(record.driver), self._records.target(record)
                         await _undo(driver.unpublish(record.handle, str(target)), target)
-                    except CsiFault as fault:
-                        raise MountFault("UnmountVolume.TearDown", record.name, fault) from fault
+                    except CsiError as fault:
+                        raise MountError("UnmountVolume.TearDown", record.name, fault) from fault
                 await asyncio.to_thread(self._records.remove, record)
                 self._published.pop((uid, record.name), None)
                 if not record.is_ephemeral:
@@ -205,7 +205,7 @@ class CsiVolumes:
         )
         try:
             await driver.stage(request)
-        except CsiFault as fault:
+        except CsiError as fault:
             if fault.is_final and before is None:
                 await asyncio.to_thread(self._records.remove, staged)
             raise
@@ -273,8 +273,8 @@ class CsiVolumes:
             try:
                 driver, path = self._drivers.get(staged.driver), self._records.staging(staged)
                 await _undo(driver.unstage(staged.handle, str(path)), path)
-            except CsiFault as fault:
-                raise MountFault("UnmountDevice", staged.name, fault) from fault
+            except CsiError as fault:
+                raise MountError("UnmountDevice", staged.name, fault) from fault
             self._staged.discard(staged.volume)
             await asyncio.to_thread(self._records.remove, staged)
         if record.is_attached:
@@ -305,13 +305,13 @@ class CsiVolumes:
         mode = "Ephemeral" if source.is_ephemeral else "Persistent"
         if found is None:
             if source.is_ephemeral:
-                raise VolumeFault(f'volume mode "{mode}" not supported by driver {source.driver} (no CSIDriver object)')
+                raise VolumeError(f'volume mode "{mode}" not supported by driver {source.driver} (no CSIDriver object)')
             return {}
         rules: Object = found["spec"]
         modes = rules.get("volumeLifecycleModes") or ["Persistent"]
         if mode not in modes:
             text = f"(only supports {' '.join(modes)})"
-            raise VolumeFault(f'volume mode "{mode}" not supported by driver {source.driver} {text}')
+            raise VolumeError(f'volume mode "{mode}" not supported by driver {source.driver} {text}')
         return rules
 
     async def _capability(self, driver: CsiDriver, source: CsiSource, pod: Object) -> api.Capability:
@@ -325,7 +325,7 @@ class CsiVolumes:
             return {}
         found = await self._objects.get(Reference(resources.SECRETS, *named))
         if found is None:
-            raise VolumeFault(f'fetching secret {named[0]}/{named[1]} failed: secrets "{named[1]}" not found')
+            raise VolumeError(f'fetching secret {named[0]}/{named[1]} failed: secrets "{named[1]}" not found')
         return {key: base64.b64decode(value).decode() for key, value in (found.get("data") or {}).items()}
 
     async def _tokens(self, pod: Object, rules: Object) -> dict[str, str]:
@@ -343,6 +343,6 @@ async def _undo(call: Awaitable[None], place: Path) -> None:
     """
     try:
         await call
-    except CsiFault as fault:
+    except CsiError as fault:
         if not fault.is_unknown or await asyncio.to_thread(is_mount_point, place):
             raise

@@ -18,7 +18,7 @@ MAX_FILE_BYTES = 1024 * 1024
 MAX_DEPTH = 64
 
 
-class ManifestFault(Exception):
+class ManifestError(Exception):
     """A static pod manifest is invalid."""
 
 
@@ -32,9 +32,9 @@ def read_directory(directory: Path, node: str) -> dict[str, Object]:
             continue
         try:
             if file.stat().st_size > MAX_FILE_BYTES:
-                raise ManifestFault(f"larger than {MAX_FILE_BYTES} bytes")
+                raise ManifestError(f"larger than {MAX_FILE_BYTES} bytes")
             pod = parse_manifest(file.read_bytes(), str(file), node)
-        except (ManifestFault, OSError) as error:
+        except (ManifestError, OSError) as error:
             log.error("skipping static pod %s: %s", file, error)
             continue
         pods[pod["metadata"]["uid"]] = pod
@@ -49,11 +49,11 @@ def parse_manifest(content: bytes, source: str, node: str) -> Object:
         _check_depth(yaml.scan(text, Loader=loader))
         pod = yaml.load(text, Loader=loader)  # noqa: S506  # a safe loader
     except (yaml.YAMLError, text_file.TextError) as error:
-        raise ManifestFault(f"invalid YAML: {error}") from error
+        raise ManifestError(f"invalid YAML: {error}") from error
     if not isinstance(pod, dict) or pod.get("kind") != "Pod" or not isinstance(pod.get("spec"), dict):
-        raise ManifestFault("the manifest is not a Pod")
+        raise ManifestError("the manifest is not a Pod")
     if not pod["spec"].get("containers") or not (pod.get("metadata") or {}).get("name"):
-        raise ManifestFault("the Pod lacks metadata.name or spec.containers")
+        raise ManifestError("the Pod lacks metadata.name or spec.containers")
     return complete(pod, source, node)
 
 
@@ -66,9 +66,9 @@ def _check_depth(tokens: Any) -> None:
         elif kind in ("BlockEndToken", "FlowMappingEndToken", "FlowSequenceEndToken"):
             depth -= 1
         elif kind == "AliasToken":
-            raise ManifestFault("YAML aliases are not allowed in a manifest")
+            raise ManifestError("YAML aliases are not allowed in a manifest")
         if depth > MAX_DEPTH:
-            raise ManifestFault(f"nested deeper than {MAX_DEPTH}")
+            raise ManifestError(f"nested deeper than {MAX_DEPTH}")
 
 
 def complete(pod: Object, source: str, node: str) -> Object:

@@ -72,9 +72,9 @@ def journal_arguments(units: Sequence[str], options: Mapping[str, str]) -> list[
     return arguments
 
 
-def _number(option: str, text: str, least: int, maximum: int) -> int:
-    if not re.fullmatch(r"-?[0-9]{1,9}", text) or not least <= int(text) <= maximum:
-        raise ValueError(f"{option}: {text!r} is not a number from {least} to {maximum}")
+def _number(option: str, text: str, minimum: int, maximum: int) -> int:
+    if not re.fullmatch(r"-?[0-9]{1,9}", text) or not minimum <= int(text) <= maximum:
+        raise ValueError(f"{option}: {text!r} is not a number from {minimum} to {maximum}")
     return int(text)
 
 

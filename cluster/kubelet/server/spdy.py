@@ -42,7 +42,7 @@ _VALUES = (
 DICTIONARY = b"".join(struct.pack(">I", len(n)) + n.encode() for n in (*_NAMES, *_MORE)) + _VALUES.encode()
 
 
-class StreamingFault(Exception):
+class StreamingError(Exception):
     """The runtime's streaming server rejected the upgrade or closed the connection."""
 
 
@@ -69,11 +69,11 @@ async def upgrade(url: str, protocol: str) -> tuple[asyncio.StreamReader, asynci
         writer.write("\r\n".join([*lines, "", ""]).encode())
         head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
         if " 101 " not in f"{head[0]} ":
-            raise StreamingFault(f"the runtime's streaming server returned {head[0]!r} instead of an upgrade")
+            raise StreamingError(f"the runtime's streaming server returned {head[0]!r} instead of an upgrade")
     except (OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError) as error:
         writer.close()
-        raise StreamingFault(f"the runtime's streaming server at {parts.netloc} disconnected: {error}") from error
-    except StreamingFault:
+        raise StreamingError(f"the runtime's streaming server at {parts.netloc} disconnected: {error}") from error
+    except StreamingError:
         writer.close()
         raise
     headers = dict(line.lower().split(": ", 1) for line in head[1:] if ": " in line)

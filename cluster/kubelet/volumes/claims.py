@@ -11,7 +11,7 @@ from cluster.api.storage.claims import is_fully_bound, volume_mode
 from cluster.api.storage.cloud_volumes import as_csi
 from cluster.kubelet.pods.accessors import all_containers, uid_of
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 
@@ -19,7 +19,7 @@ CLAIMS, VOLUMES = resources.named("persistentvolumeclaims"), resources.named("pe
 PROTECTION = "kubernetes.io/pvc-protection"
 
 
-class ClaimFault(VolumeFault):
+class ClaimError(VolumeError):
     """A claim cannot be resolved to a volume yet. It is read again later."""
 
 
@@ -50,13 +50,13 @@ async def bound_volume(objects: ApiObjects | None, pod: Object, volume: Object) 
     namespace, name = pod["metadata"]["namespace"], claim_name(pod, volume)
     try:
         if objects is None:
-            raise ClaimFault("claims cannot be read without an apiserver")
+            raise ClaimError("claims cannot be read without an apiserver")
         claim = await _claim(objects, namespace, name)
         if volume.get("ephemeral") is not None:
             _check_owner(pod, claim)
         found = await _volume(objects, claim)
-    except ClaimFault as fault:
-        raise ClaimFault(f"error processing PVC {namespace}/{name}: {fault}") from fault
+    except ClaimError as fault:
+        raise ClaimError(f"error processing PVC {namespace}/{name}: {fault}") from fault
     bound = BoundVolume(as_csi(found), claim, bool((volume.get("persistentVolumeClaim") or {}).get("readOnly")))
     _check_mode(pod, volume["name"], bound)
     return bound
@@ -66,27 +66,27 @@ async def _claim(objects: ApiObjects, namespace: str, name: str) -> Object:
     try:
         claim = await objects.read(Reference(CLAIMS, namespace, name))
     except ApiError as error:
-        raise ClaimFault(f"failed to fetch PVC from API server: {error}") from error
+        raise ClaimError(f"failed to fetch PVC from API server: {error}") from error
     if claim is None:
-        raise ClaimFault(f'failed to fetch PVC from API server: persistentvolumeclaims "{name}" not found')
+        raise ClaimError(f'failed to fetch PVC from API server: persistentvolumeclaims "{name}" not found')
     metadata = claim["metadata"]
     if metadata.get("deletionTimestamp") and PROTECTION not in (metadata.get("finalizers") or ()):
-        raise ClaimFault("PVC is being deleted")
+        raise ClaimError("PVC is being deleted")
     phase = (claim.get("status") or {}).get("phase") or "Pending"
     # The binder writes the phase last. A pod need not wait for it once the binding is complete.
     if phase != "Bound" and not (phase == "Pending" and is_fully_bound(claim)):
-        raise ClaimFault("PVC is not bound")
+        raise ClaimError("PVC is not bound")
     if not claim["spec"].get("volumeName"):
-        raise ClaimFault("PVC has empty pvc.Spec.VolumeName")
+        raise ClaimError("PVC has empty pvc.Spec.VolumeName")
     return claim
 
 
 def _check_owner(pod: Object, claim: Object) -> None:
     owners = claim["metadata"].get("ownerReferences") or ()
     if not any(o.get("controller") and o["uid"] == uid_of(pod) for o in owners):
-        own, claim_metadata = pod["metadata"], claim["metadata"]
-        text = f"PVC {claim_metadata['namespace']}/{claim_metadata['name']} was not created for pod {own['namespace']}/{own['name']}"
-        raise ClaimFault(f"{text} (pod is not owner)")
+        own, pvc = pod["metadata"], claim["metadata"]
+        text = f"PVC {pvc['namespace']}/{pvc['name']} was not created for pod {own['namespace']}/{own['name']}"
+        raise ClaimError(f"{text} (pod is not owner)")
 
 
 async def _volume(objects: ApiObjects, claim: Object) -> Object:
@@ -94,16 +94,16 @@ async def _volume(objects: ApiObjects, claim: Object) -> Object:
     try:
         volume = await objects.read(Reference(VOLUMES, "", name))
     except ApiError as error:
-        raise ClaimFault(f"failed to fetch PV {name} from API server: {error}") from error
+        raise ClaimError(f"failed to fetch PV {name} from API server: {error}") from error
     if volume is None:
-        raise ClaimFault(f'failed to fetch PV {name} from API server: persistentvolumes "{name}" not found')
+        raise ClaimError(f'failed to fetch PV {name} from API server: persistentvolumes "{name}" not found')
     claimed = volume["spec"].get("claimRef")
     if claimed is None:
         text = "but it has a nil pv.Spec.ClaimRef indicating it is not yet bound to the claim"
-        raise ClaimFault(f"found PV object {name} {text}")
+        raise ClaimError(f"found PV object {name} {text}")
     if claimed.get("uid") != uid:
         text = f"but its pv.Spec.ClaimRef.UID {claimed.get('uid') or ''} does not point to claim.UID {uid}"
-        raise ClaimFault(f"found PV object {name} {text}")
+        raise ClaimError(f"found PV object {name} {text}")
     return volume
 
 
@@ -111,4 +111,4 @@ def _check_mode(pod: Object, name: str, bound: BoundVolume) -> None:
     """Check that Filesystem volumes are used in volumeMounts and Block volumes in volumeDevices."""
     field, mode = ("volumeMounts", "Block") if bound.is_block else ("volumeDevices", "Filesystem")
     if any(used["name"] == name for c in all_containers(pod) for used in c.spec.get(field) or ()):
-        raise ClaimFault(f"volume {name} has volumeMode {mode}, but is specified in {field}")
+        raise ClaimError(f"volume {name} has volumeMode {mode}, but is specified in {field}")

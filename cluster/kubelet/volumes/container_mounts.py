@@ -6,7 +6,7 @@ from pathlib import Path
 from cluster.kubelet.containers.environment import expand
 from cluster.kubelet.runtime.interface import Device, Mount
 from cluster.kubelet.volumes.sub_paths import OutsideVolume, bind_sub_path
-from cluster.kubelet.volumes.volume import Volume, VolumeFault
+from cluster.kubelet.volumes.volume import Volume, VolumeError
 from cluster.machinery.objects import Object
 
 
@@ -16,12 +16,12 @@ def is_recursive(mount: Object, supported: bool) -> bool:
     if mode == "Disabled":
         return False
     if not mount.get("readOnly"):
-        raise VolumeFault(f'volume "{name}" requested recursive read-only mode, but it is not read-only')
+        raise VolumeError(f'volume "{name}" requested recursive read-only mode, but it is not read-only')
     if (propagation := mount.get("mountPropagation") or "None") != "None":
         text = f'requested recursive read-only mode, but it is not compatible with propagation "{propagation}"'
-        raise VolumeFault(f'volume "{name}" {text}')
+        raise VolumeError(f'volume "{name}" {text}')
     if mode == "Enabled" and not supported:
-        raise VolumeFault(f'volume "{name}" requested recursive read-only mode, but it is not supported by the runtime')
+        raise VolumeError(f'volume "{name}" requested recursive read-only mode, but it is not supported by the runtime')
     return supported
 
 
@@ -31,7 +31,7 @@ def container_devices(container: Object, volumes: Mapping[str, Volume]) -> tuple
     for wanted in container.get("volumeDevices") or ():
         volume = volumes.get(wanted["name"])
         if volume is None or not volume.is_block:
-            raise VolumeFault(f'cannot find volume "{wanted["name"]}" to pass into container "{container["name"]}"')
+            raise VolumeError(f'cannot find volume "{wanted["name"]}" to pass into container "{container["name"]}"')
         permissions = "r" if volume.read_only else "mrw"
         devices.append(Device(wanted["devicePath"], str(volume.path.resolve()), permissions))
     return tuple(devices)
@@ -55,7 +55,7 @@ def container_mounts(
     for index, wanted in enumerate(container.get("volumeMounts") or ()):
         volume = volumes.get(wanted["name"])
         if volume is None:
-            raise VolumeFault(f'cannot find volume "{wanted["name"]}" to mount into container "{container["name"]}"')
+            raise VolumeError(f'cannot find volume "{wanted["name"]}" to mount into container "{container["name"]}"')
         host = volume.path
         sub_path = wanted.get("subPath") or ""
         if wanted.get("subPathExpr"):
@@ -65,7 +65,7 @@ def container_mounts(
             try:
                 host = bind_sub_path(volume.path, sub_path, target, group)
             except OutsideVolume as error:
-                raise VolumeFault(str(error)) from error
+                raise VolumeError(str(error)) from error
         elif not volume.is_remote and not host.exists():
             # A missing hostPath without a type is created as a directory, as runtimes do upstream.
             host.mkdir(parents=True, exist_ok=True)

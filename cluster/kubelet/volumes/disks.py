@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.kubelet.volumes.mounts import is_mounted_disk
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 
 DEFAULT_KIND = "ext4"
 _EXT = ("ext2", "ext3", "ext4")
@@ -27,13 +27,13 @@ def mount_disk(device: Path, target: Path, kind: str, options: Sequence[str] = (
     found, wanted = kind_of(device), kind or DEFAULT_KIND
     if not found:
         if "ro" in options:
-            raise VolumeFault(f"{device} has no file system and cannot be formatted because it is read-only")
+            raise VolumeError(f"{device} has no file system and cannot be formatted because it is read-only")
         if wanted not in _FORMAT:
-            raise VolumeFault(f"{device} has no file system, and {wanted} is not one of {', '.join(_FORMAT)}")
+            raise VolumeError(f"{device} has no file system, and {wanted} is not one of {', '.join(_FORMAT)}")
         _run([*_FORMAT[wanted], str(device)])
         found = wanted
     elif kind and found != kind:
-        raise VolumeFault(f"{device} has a file system of type {found}, not {kind}: refusing to reformat it")
+        raise VolumeError(f"{device} has a file system of type {found}, not {kind}: refusing to reformat it")
     if found in _EXT and "ro" not in options and not is_mounted_disk(device):
         is_small = _ext_size(device) < _size(device)
         _run([f"fsck.{found}", "-p", *(["-f"] if is_small else []), str(device)], max_status=_ERRORS_LEFT - 1)
@@ -49,7 +49,7 @@ def kind_of(device: Path) -> str:
     told = _run(command, max_status=_NOTHING_FOUND)
     values = dict(line.split("=", 1) for line in told.splitlines() if "=" in line)
     if "TYPE" not in values and "PTTYPE" in values:
-        raise VolumeFault(f"{device} has partitions: specify one of them")
+        raise VolumeError(f"{device} has partitions: specify one of them")
     return values.get("TYPE", "")
 
 
@@ -85,8 +85,8 @@ def _run(command: Sequence[str], max_status: int = 0) -> str:
             env={**os.environ, "LC_ALL": "C", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
         )  # fmt: skip
     except FileNotFoundError:
-        raise VolumeFault(f"`{command[0]}` is not installed on this host") from None
+        raise VolumeError(f"`{command[0]}` is not installed on this host") from None
     if not 0 <= done.returncode <= max_status:
         text = (done.stderr or done.stdout).strip()
-        raise VolumeFault(f"`{' '.join(command)}` failed with exit status {done.returncode}: {text}")
+        raise VolumeError(f"`{' '.join(command)}` failed with exit status {done.returncode}: {text}")
     return done.stdout

@@ -4,7 +4,7 @@ import contextlib
 import stat
 from pathlib import Path
 
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 
 
 def check_host_path(path: str, kind: str) -> None:
@@ -29,4 +29,4 @@ def check_host_path(path: str, kind: str) -> None:
         with contextlib.suppress(FileNotFoundError):
             if check(target.stat().st_mode):
                 return
-        raise VolumeFault(f"hostPath type check failed: {path} is not a {what}")
+        raise VolumeError(f"hostPath type check failed: {path} is not a {what}")

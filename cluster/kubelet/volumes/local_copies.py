@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from cluster.api.storage.classes import LOCAL_IMAGE
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 
 RESERVATIONS = ".promised"
 """The directory that stores each volume's reserved size, its lock and incomplete volumes."""
@@ -36,7 +36,7 @@ def locked(place: Path, *, exclusive: bool) -> Iterator[None]:
             fcntl.flock(opened, (fcntl.LOCK_EX if exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
         except BlockingIOError:
             what = "mounted" if exclusive else "copied"
-            raise VolumeFault(f"volume {volume.name} is being {what}; will retry afterwards") from None
+            raise VolumeError(f"volume {volume.name} is being {what}; will retry afterwards") from None
         yield
 
 
@@ -58,7 +58,7 @@ async def copy_files(source: Path, target: Path, begin: Callable[[Path], object]
         _, told = await process.communicate()
         if process.returncode:
             lines = told.decode(errors="replace").strip().splitlines() or [f"exit status {process.returncode}"]
-            raise VolumeFault(f"cannot copy {source}: {lines[0]}")
+            raise VolumeError(f"cannot copy {source}: {lines[0]}")
     except BaseException:
         if process.returncode is None:
             process.kill()

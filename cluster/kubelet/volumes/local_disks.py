@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster.kubelet.volumes import disks
 from cluster.kubelet.volumes.loop_devices import attach, attached, detach
 from cluster.kubelet.volumes.mounts import is_mount_point, unmount
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object
 
 DEVICES = "volumeDevices/kubernetes.io~local-volume"
@@ -45,7 +45,7 @@ class LocalDisks:
         """Return the device for a container and record that the pod uses it. Raises VolumeFault or OSError."""
         disk = Path(volume["spec"]["local"]["path"])
         if not is_disk(disk):
-            raise VolumeFault(f"{disk} is not a block device or disk image, which volumeMode Block requires")
+            raise VolumeError(f"{disk} is not a block device or disk image, which volumeMode Block requires")
         note = self._pods / uid / DEVICES / str(volume["metadata"]["name"])
         note.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
         with contextlib.suppress(FileExistsError):

@@ -24,12 +24,12 @@ from cluster.kubelet.pods.api_objects import ApiObjects, Reference
 from cluster.kubelet.resources.requests_and_limits import parse_amount
 from cluster.kubelet.volumes import nfs
 from cluster.kubelet.volumes.atomic_writer import write_files
-from cluster.kubelet.volumes.claims import ClaimFault, bound_volume, claim_name
+from cluster.kubelet.volumes.claims import ClaimError, bound_volume, claim_name
 from cluster.kubelet.volumes.host_paths import check_host_path
 from cluster.kubelet.volumes.mounts import mount_tmpfs, mounts_below, remove_mount_points, unmount
 from cluster.kubelet.volumes.persistent import LOCAL, PersistentVolumes
 from cluster.kubelet.volumes.projections import FileSources, has_projected_files, volume_files
-from cluster.kubelet.volumes.volume import MountFault, NodeFull, Volume, VolumeFault, Warn
+from cluster.kubelet.volumes.volume import MountError, NodeFull, Volume, VolumeError, Warn
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import run_uninterrupted
 
@@ -98,18 +98,18 @@ class Volumes:
                     made[volume["name"]] = await self._set_up_volume(pod, volume, facts, snapshot)
             except NodeFull:
                 raise
-            except ClaimFault as error:
+            except ClaimError as error:
                 unclaimed[volume["name"]] = str(error)
-            except MountFault as error:
+            except MountError as error:
                 faults.append(str(error))
-            except (MissingReference, VolumeFault, OSError, ValueError) as error:
-                faults.append(str(MountFault("MountVolume.SetUp", volume["name"], error)))
+            except (MissingReference, VolumeError, OSError, ValueError) as error:
+                faults.append(str(MountError("MountVolume.SetUp", volume["name"], error)))
         if unclaimed:
             names, reasons = " ".join(sorted(unclaimed)), "; ".join(unclaimed.values())
             text = f"unmounted volumes=[{names}], unattached volumes=[], failed to process volumes=[{names}]"
             faults.append(f"Unable to attach or mount volumes: {text}: {reasons}")
         if faults:
-            raise VolumeFault("; ".join(faults))
+            raise VolumeError("; ".join(faults))
         self._volumes[uid_of(pod)] = made
         return made
 
@@ -145,7 +145,7 @@ class Volumes:
         disk = inline_volume_as_csi(volume, pod["metadata"]["namespace"])
         if disk is not None or volume.get("csi") is not None:
             if self._csi is None:
-                raise VolumeFault("CSI volumes require an apiserver")
+                raise VolumeError("CSI volumes require an apiserver")
             csi = of_volume(disk) if disk is not None else of_pod_volume(pod, volume)
             return await self._csi.set_up(pod, csi, again=again)
         if claim_name(pod, volume):
@@ -156,16 +156,16 @@ class Volumes:
                 else:
                     found = await self._persistent.set_up(pod, bound)
                 return dataclasses.replace(found, claim=bound.claim["metadata"]["name"])
-            except (MountFault, NodeFull):
+            except (MountError, NodeFull):
                 raise
-            except (VolumeFault, OSError) as error:
-                raise MountFault("MountVolume.SetUp", bound.name, error) from error
+            except (VolumeError, OSError) as error:
+                raise MountError("MountVolume.SetUp", bound.name, error) from error
         if source := volume.get("nfs"):
             target = self.pod_dir(uid_of(pod)) / "volumes" / nfs.FOLDER / volume["name"]
             return await nfs.mount_nfs(source, target, (), read_only=bool(source.get("readOnly")))
         kind = next((k for k in _KINDS if volume.get(k) is not None), None)
         if kind is None:
-            raise VolumeFault(f"volume source {', '.join(k for k in volume if k != 'name')} is not supported here")
+            raise VolumeError(f"volume source {', '.join(k for k in volume if k != 'name')} is not supported here")
         path = self.pod_dir(uid_of(pod)) / "volumes" / f"kubernetes.io~{_KINDS[kind]}" / volume["name"]
         if kind == "emptyDir":
             await asyncio.to_thread(make_empty_dir, path, volume["emptyDir"], group)
@@ -188,7 +188,7 @@ class Volumes:
         for part in (volume.get("projected") or {}).get("sources") or ():
             if projection := part.get("serviceAccountToken"):
                 if self._objects is None:
-                    raise VolumeFault("service account tokens require an apiserver")
+                    raise VolumeError("service account tokens require an apiserver")
                 tokens[projection["path"]] = await self._objects.token(pod, projection)
         return tokens
 
@@ -211,7 +211,7 @@ def _unmount_all(root: Path) -> None:
 def _remove(root: Path) -> None:
     left = mounts_below(root)
     if left:  # deleting through a mount would destroy the volume's data
-        raise VolumeFault(f"still mounted: {', '.join(left)}")
+        raise VolumeError(f"still mounted: {', '.join(left)}")
     for places in ("volume-subpaths/*/*/*", f"volumes/{LOCAL}/*", f"volumes/{nfs.FOLDER}/*"):
         remove_mount_points(places, root)
     if root.exists():

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.kubelet.volumes.mounts import is_mount_point, mounts_below
-from cluster.kubelet.volumes.volume import Volume, VolumeFault
+from cluster.kubelet.volumes.volume import Volume, VolumeError
 from cluster.machinery.objects import Object
 
 FOLDER = "kubernetes.io~nfs"
@@ -35,7 +35,7 @@ async def mount_nfs(source: Object, target: Path, options: Sequence[str], *, rea
         chosen = [*options, "ro"] if read_only and "ro" not in options else options
         try:
             await _run(mount_command(source, target, chosen), MOUNT_SECONDS)
-        except VolumeFault:
+        except VolumeError:
             if not await asyncio.to_thread(is_mount_point, target):  # otherwise pod teardown removes it
                 await asyncio.to_thread(target.rmdir)
             raise
@@ -48,7 +48,7 @@ async def unmount_nfs(root: Path) -> None:
     for point in await asyncio.to_thread(mounts_below, root, "nfs"):
         try:
             await _run(["umount", point], UNMOUNT_SECONDS)
-        except VolumeFault:
+        except VolumeError:
             await _run(["umount", "--lazy", point], UNMOUNT_SECONDS)
 
 
@@ -62,20 +62,20 @@ async def _run(command: Sequence[str], seconds: float) -> None:
             stderr=asyncio.subprocess.PIPE,
         )
     except FileNotFoundError:
-        raise VolumeFault(f"`{command[0]}` is not installed on this host") from None
+        raise VolumeError(f"`{command[0]}` is not installed on this host") from None
     try:
         async with asyncio.timeout(seconds):
             _, told = await process.communicate()
     except TimeoutError:
         text = f"`{' '.join(command)}` took longer than {seconds:g} s: is the NFS server reachable?"
-        raise VolumeFault(text) from None
+        raise VolumeError(text) from None
     finally:
         if process.returncode is None:
             await _kill(process)
     if process.returncode:
         text = told.decode(errors="replace").strip()
         hint = ": install nfs-common on this host" if "helper program" in text else ""
-        raise VolumeFault(f"`{' '.join(command)}` failed with exit status {process.returncode}: {text}{hint}")
+        raise VolumeError(f"`{' '.join(command)}` failed with exit status {process.returncode}: {text}{hint}")
 
 
 async def _kill(process: asyncio.subprocess.Process) -> None:

@@ -22,7 +22,7 @@ from cluster.kubelet.volumes.local_disks import LocalDisks, is_disk
 from cluster.kubelet.volumes.loop_devices import device_of
 from cluster.kubelet.volumes.mounts import bind, is_mount_point, mounts_below
 from cluster.kubelet.volumes.slow_ownership import apply_fs_group_with_events
-from cluster.kubelet.volumes.volume import MountFault, Volume, VolumeFault, Warn
+from cluster.kubelet.volumes.volume import MountError, Volume, VolumeError, Warn
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import run_uninterrupted
 
@@ -40,7 +40,7 @@ class PersistentVolumes:
         """Set up a bound volume. Idempotent. Raises VolumeFault or OSError."""
         spec = bound.volume["spec"]
         if bound.is_block and not spec.get("local"):
-            raise VolumeFault(f"PersistentVolume {bound.name} uses volumeMode Block, which its type does not support")
+            raise VolumeError(f"PersistentVolume {bound.name} uses volumeMode Block, which its type does not support")
         if host := spec.get("hostPath"):
             await asyncio.to_thread(check_host_path, host["path"], host.get("type") or "")
             return Volume(Path(host["path"]), bound.read_only, is_measured=False)
@@ -53,7 +53,7 @@ class PersistentVolumes:
             target = self._pods_dir / uid_of(pod) / "volumes" / nfs.FOLDER / bound.name
             return await nfs.mount_nfs(spec["nfs"], target, spec.get("mountOptions") or (), read_only=bound.read_only)
         kind = next((field for field in spec if isinstance(spec[field], dict) and field not in _NO_SOURCES), "unknown")
-        raise VolumeFault(f"PersistentVolume {bound.name} is of kind {kind}: this node has no driver for it")
+        raise VolumeError(f"PersistentVolume {bound.name} is of kind {kind}: this node has no driver for it")
 
     async def _local(self, pod: Object, bound: BoundVolume) -> Volume:
         uid, name = uid_of(pod), bound.name
@@ -66,8 +66,8 @@ class PersistentVolumes:
         spec = bound.volume["spec"]
         try:
             source = await run_uninterrupted(asyncio.to_thread(self._source, bound.volume))
-        except VolumeFault as fault:
-            raise MountFault("MountVolume.NewMounter initialization", name, fault) from fault
+        except VolumeError as fault:
+            raise MountError("MountVolume.NewMounter initialization", name, fault) from fault
         context = pod["spec"].get("securityContext") or {}
         group = context.get("fsGroup")
         others = await asyncio.to_thread(self.users, name)
@@ -119,13 +119,13 @@ def local_place(path: str) -> Path:
     """The directory or disk that a `local` volume names. Blocking. Raises VolumeFault."""
     found = Path(path)
     if ".." in found.parts:
-        raise VolumeFault(f"invalid path: {path} must not contain '..'")
+        raise VolumeError(f"invalid path: {path} must not contain '..'")
     try:
         mode = found.stat().st_mode
     except FileNotFoundError:
-        raise VolumeFault(f'path "{path}" does not exist') from None
+        raise VolumeError(f'path "{path}" does not exist') from None
     if not (stat.S_ISDIR(mode) or stat.S_ISBLK(mode) or stat.S_ISREG(mode)):
-        raise VolumeFault(f"{path} is neither a directory nor a disk")
+        raise VolumeError(f"{path} is neither a directory nor a disk")
     return found
 
 

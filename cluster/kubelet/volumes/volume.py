@@ -10,18 +10,18 @@ Warn = Callable[[Object, str, str], None]
 """Records a Warning Event for a pod, from a reason and a message."""
 
 
-class VolumeFault(Exception):
+class VolumeError(Exception):
     """A volume cannot be set up. It is reported as FailedMount and retried."""
 
 
-class MountFault(VolumeFault):
+class MountError(VolumeError):
     """A VolumeFault whose message names the step that failed, and the volume as upstream's Events do."""
 
     def __init__(self, step: str, volume: str, error: Exception) -> None:
         super().__init__(f'{step} failed for volume "{volume}" : {error}')
 
 
-class NodeFull(VolumeFault):
+class NodeFull(VolumeError):
     """The node has reached a driver's volume limit. The pod fails, so that it can be recreated elsewhere."""
 
 

@@ -1,4 +1,4 @@
-"""Gateways against a real control plane: their addresses and their statuses, from the upstream definitions on."""
+"""Gateway addresses and statuses on a real control plane with the upstream CRDs."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -43,7 +43,7 @@ async def watch_until(client: ApiClient, resource: Resource, name: str, is_true:
                     return event.object
 
 
-async def test_a_gateway_gets_an_address_and_says_what_it_serves(client: ApiClient) -> None:
+async def test_gateway_gets_address_and_reports_status(client: ApiClient) -> None:
     services, slices = Informer(client, resources.SERVICES), Informer(client, resources.ENDPOINT_SLICES)
     changed = asyncio.Event()
     around = SharedState(services, slices, lambda key: None, changed=changed.set)
@@ -86,7 +86,7 @@ async def test_a_gateway_gets_an_address_and_says_what_it_serves(client: ApiClie
 
 
 async def _created(client: ApiClient, resource: Resource, name: str, spec: Object) -> None:
-    """Its kind is served a moment after it was defined."""
+    """Create an object, retrying until its new CRD is served."""
     obj = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": {"name": name}, "spec": spec}
     if resource.namespaced:
         obj["metadata"]["namespace"] = "default"

@@ -1,4 +1,4 @@
-"""Secrets of Ingresses, read by the name that nodes have for it, from an apiserver that shows it no others."""
+"""Reading Ingress Secrets with a node's ingress identity, which may access only referenced Secrets."""
 
 import asyncio
 import base64
@@ -18,11 +18,11 @@ from tests.waiting import TIMEOUT
 INGRESS_TOKEN = "token-of-the-ingress"
 
 
-@pytest.mark.parametrize("followed", [40, 0], ids=["watched", "asked for"])
-async def test_a_secret_is_known_while_an_ingress_names_it(
+@pytest.mark.parametrize("followed", [40, 0], ids=["watched", "polled"])
+async def test_secret_is_cached_while_an_ingress_references_it(
     store_url: str, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, followed: int
 ) -> None:
-    for name, value in {"FOLLOWED": followed, "AGAIN": 0.1, "SOON": 0.1, "WATCH": 2}.items():
+    for name, value in {"MAX_WATCHES": followed, "POLL_INTERVAL": 0.1, "RETRY_DELAY": 0.1, "WATCH_TIMEOUT": 2}.items():
         monkeypatch.setattr(secrets, name, value)
     shop = f"shop-{followed}"  # they share a store
     tokens = tmp_path / "tokens.csv"
@@ -45,7 +45,7 @@ async def test_a_secret_is_known_while_an_ingress_names_it(
                         changed.clear()
                         await changed.wait()
 
-            # Nobody names them yet: that is an answer, too.
+            # Unreferenced Secrets also count as looked up.
             assert named.get(wanted) is named.get(other) is None
             assert not named.settled
             await wait_for_change(lambda: named.settled)

@@ -1,4 +1,4 @@
-"""HAProxy refuses some certificates that can be read: that costs their listener, and leaves no files behind."""
+"""A certificate that HAProxy rejects disables only its listener and leaves no files behind."""
 
 import datetime as dt
 from pathlib import Path
@@ -24,7 +24,7 @@ def weak_certificate() -> str:
     return (shown + private).decode()
 
 
-async def test_a_refused_certificate_costs_nobody_else(front: Front, tmp_path: Path) -> None:
+async def test_rejected_certificate_does_not_affect_other_listeners(front: Front, tmp_path: Path) -> None:
     secure = Listener(
         "gateway", free_port(), Protocol.HTTPS, "gateway", certificates=(Certificate("shop/tls", weak_certificate()),)
     )

@@ -1,4 +1,4 @@
-"""What the ingress of the nodes does is allowed by its role and the apiserver; what it has no reason to do is not."""
+"""The ingress identity is authorized for everything that it needs and nothing else."""
 
 import asyncio
 import pathlib
@@ -36,7 +36,7 @@ WEB: Object = {
 }
 
 
-async def test_the_ingress_does_its_work_and_no_more(store_url: str, tmp_path: pathlib.Path) -> None:
+async def test_ingress_has_only_the_permissions_it_needs(store_url: str, tmp_path: pathlib.Path) -> None:
     tokens = tmp_path / "tokens.csv"
     tokens.write_text(f'{TOKEN},admin,1,"system:masters"\n{INGRESS_TOKEN},system:cluster-ingress,2\n')
     async with serving(store_url, tmp_path / "server", f"--token-auth-file={tokens}") as api:
@@ -79,7 +79,7 @@ async def test_the_ingress_does_its_work_and_no_more(store_url: str, tmp_path: p
 
 
 async def _prepare(admin: ApiClient) -> None:
-    """A node, a Service of somebody's, a Gateway, and the addon."""
+    """Create a Node, an unrelated Service, a Gateway and the ingress addon."""
     definition = resources.named("customresourcedefinitions.apiextensions.k8s.io")
     for one in definitions():
         if one["metadata"]["name"] in {kind.qualified for kind in kinds.ALL}:
@@ -95,7 +95,7 @@ async def _prepare(admin: ApiClient) -> None:
         while True:
             try:
                 await admin.create(kinds.GATEWAYS, GATEWAY)
-            except NotFound:  # served a moment after it was defined
+            except NotFound:  # the new CRD is not served yet
                 await asyncio.sleep(0.1)
             else:
                 return

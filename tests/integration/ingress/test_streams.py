@@ -1,4 +1,4 @@
-"""Connections that HAProxy passes on unread."""
+"""TLS passthrough and TCP routes through a real HAProxy."""
 
 import asyncio
 import contextlib
@@ -28,7 +28,7 @@ from tests.ports import free_port
 
 @contextlib.asynccontextmanager
 async def greeter(name: str, context: ssl.SSLContext | None = None) -> AsyncIterator[Endpoint]:
-    """Says its name to whoever comes."""
+    """Run a server that sends its name to every client."""
 
     async def greet(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(name.encode())
@@ -48,8 +48,8 @@ def server_context(folder: Path) -> ssl.SSLContext:
     return context
 
 
-async def heard(port: int, name: str = "") -> str:
-    """What a client hears that asks for a name by TLS, or just connects; nothing where nobody serves."""
+async def greeting_from(port: int, name: str = "") -> str:
+    """Connect, with TLS SNI if `name` is given, and return the greeting. Empty if no backend serves it."""
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     try:
@@ -69,7 +69,7 @@ def route(table: str, service: str, host: Host) -> Route:
     )
 
 
-async def test_tls_goes_by_its_name_and_tcp_as_it_comes(front: Front, tmp_path: Path) -> None:
+async def test_tls_is_routed_by_sni_and_tcp_by_port(front: Front, tmp_path: Path) -> None:
     context, tls, tcp = server_context(tmp_path), free_port(), free_port()
     listeners = (
         front.listener,
@@ -89,8 +89,8 @@ async def test_tls_goes_by_its_name_and_tcp_as_it_comes(front: Front, tmp_path: 
         }
         applied = await front.manager.apply(Traffic(listeners, routes, {}, endpoints))
         assert applied.refusals == ()
-        assert await heard(tls, "one.example.com") == "one"
-        assert await heard(tls, "a.b.example.com") == "rest"
-        assert await heard(tls, "example.org") == ""
-        assert await heard(tls, "own.example.com") == ""
-        assert await heard(tcp) == "plain"
+        assert await greeting_from(tls, "one.example.com") == "one"
+        assert await greeting_from(tls, "a.b.example.com") == "rest"
+        assert await greeting_from(tls, "example.org") == ""
+        assert await greeting_from(tls, "own.example.com") == ""
+        assert await greeting_from(tcp) == "plain"

@@ -1,4 +1,4 @@
-"""Claims that are bound already: what the binder would have written."""
+"""Helpers that create already bound claims, as the binder would."""
 
 from pathlib import Path
 from typing import Any
@@ -11,7 +11,7 @@ CLAIMS, VOLUMES = resources.named("persistentvolumeclaims"), resources.named("pe
 
 
 async def bound_claim(client: ApiClient, namespace: str, name: str, source: Object, **spec: Any) -> str:
-    """A claim and its PersistentVolume, whose name is returned."""
+    """Create a claim and its PersistentVolume, and return the volume's name."""
     volume = f"{namespace}-{name}"
     common = {"accessModes": ["ReadWriteOnce"], "storageClassName": "", **spec}
     claim = await client.create(
@@ -36,6 +36,6 @@ async def bound_claim(client: ApiClient, namespace: str, name: str, source: Obje
 
 
 def local(path: Path, node: str) -> Object:
-    """What is a volume's spec where a directory of that node is it."""
+    """Return the PersistentVolume spec for a local directory on a node."""
     term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}
     return {"local": {"path": str(path)}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}

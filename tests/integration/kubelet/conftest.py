@@ -1,4 +1,4 @@
-"""A real containerd for the tests of a file, and a node on it. Without its programs they are skipped."""
+"""Fixtures: one real containerd per test module, and a node on it. Tests are skipped if programs are missing."""
 
 import uuid
 from collections.abc import AsyncIterator, Iterator
@@ -23,7 +23,7 @@ def host() -> Iterator[ContainerdHost]:
 
 @pytest.fixture
 async def node(api: "Api", host: ContainerdHost) -> AsyncIterator[NodeUnderTest]:
-    """With a namespace of its own, which bears its name."""
+    """A running node with a namespace of the same name."""
     name = f"node-{uuid.uuid4().hex[:8]}"
     await api.namespace(name)
     async with running_node(api, host, name) as running:

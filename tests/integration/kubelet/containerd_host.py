@@ -1,6 +1,4 @@
-"""
-A containerd of the tests' own: private root, state, socket and CNI, ended with the block. Needs root.
-"""
+"""Run a private containerd for tests, with its own root, state, socket and CNI configuration. Needs root."""
 
 import contextlib
 import glob
@@ -25,13 +23,13 @@ SHELL_IMAGE = "hanse.local/busybox:1"
 _PREFIX = "hanse-test-containerd-"
 _OWN_MOUNT = "mkdir -p /run/netns && rmdir /run/netns && mkdir /run/netns && mount --bind /run/netns /run/netns"
 """
-Fails where it is one, or is in use. The first `ip netns add` would do it over the namespaces of running Pods, and where
-mounts are private, as in a container, those Pods could not be removed.
+Makes /run/netns a mount point; fails if it already is one or is in use. Otherwise the first `ip netns add` would mount
+over the namespaces of running Pods, which could then not be removed where mounts are private, as in a container.
 """
 
 
 def missing_programs() -> list[str]:
-    """What this machine lacks; with root missing named too."""
+    """Return the missing programs, plus "root" if the process is unprivileged."""
     lacking = [program for program in NEEDED if shutil.which(program) is None]
     if not Path("/usr/lib/cni/bridge").exists():
         lacking.append("/usr/lib/cni/bridge")
@@ -44,7 +42,7 @@ class ContainerdHost:
     process: "subprocess.Popen[bytes]"
 
     def kill(self) -> None:
-        """kill -9; the shims, and what runs in them, stay."""
+        """Send SIGKILL to containerd. The shims and their containers keep running."""
         self.process.kill()
         self.process.wait()
 
@@ -72,7 +70,7 @@ def running_containerd() -> Iterator[ContainerdHost]:
             _import(directory, archive)
         yield host
     finally:
-        # Shims outlive containerd: pods go while it can still end them.
+        # Shims outlive containerd, so remove the pods while it still runs.
         command = [sys.executable, "-m", "tests.integration.kubelet.remove_pods", f"unix://{directory}/c.sock"]
         subprocess.run(command, cwd=Path(__file__).parents[3], check=False, capture_output=True, timeout=30)
         host.process.send_signal(signal.SIGTERM)
@@ -89,7 +87,7 @@ def _remove_files(directory: Path) -> None:
 
 
 def _remove_remains() -> None:
-    """Of runs that were killed."""
+    """Clean up after test runs that were killed."""
     for directory in Path("/var/tmp").glob(f"{_PREFIX}*"):
         process = directory.name.removeprefix(_PREFIX).partition("-")[0]
         if not Path("/proc", process).exists():
@@ -102,9 +100,9 @@ def _start(directory: Path) -> "subprocess.Popen[bytes]":
 
 
 def _remove_cgroups(pods: Path) -> None:
-    """Of the pods that a kubelet left here."""
+    """Remove the cgroups of pods that a kubelet left behind."""
     for pod in pods.iterdir() if pods.exists() else ():
-        # Other tests' groups come and go meanwhile: pathlib's own glob would fail on them.
+        # Other tests create and remove cgroups concurrently, which would make pathlib's glob fail.
         for group in sorted(glob.glob(f"/sys/fs/cgroup/**/kubepods/**/pod{pod.name}", recursive=True), reverse=True):
             with contextlib.suppress(OSError):
                 Path(group).rmdir()

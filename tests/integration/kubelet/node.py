@@ -71,7 +71,7 @@ class NodeUnderTest:
         await self.client.delete(resources.PODS, name, namespace=self.namespace, options=options)
 
     async def until(self, name: str, holds: Predicate, seconds: float = TIMEOUT) -> Object:
-        """Waits until the pod in the API is so; the failure shows how it was instead."""
+        """Wait until the pod in the API satisfies the predicate. A failure shows its last state."""
         pod: Object = {}
         try:
             async with asyncio.timeout(seconds):
@@ -85,7 +85,7 @@ class NodeUnderTest:
             raise AssertionError(f"pod {name} is {pod.get('status')} after {seconds} s; events {events}") from None
 
     async def until_new(self, name: str, old_uid: str, seconds: float = TIMEOUT) -> Object:
-        """Another pod of the same name."""
+        """Wait for a pod with the same name and a different UID."""
         async with asyncio.timeout(seconds):
             while True:
                 with contextlib.suppress(NotFound):
@@ -158,7 +158,7 @@ def waits_for(reason: str) -> Predicate:
 async def running_node(
     api: "Api", host: ContainerdHost, namespace: str, **settings: Any
 ) -> AsyncIterator[NodeUnderTest]:
-    """A kubelet for the length of the block. What it runs stays, as after a stop of the kubelet."""
+    """Run a kubelet while the context is active. Its containers keep running afterwards."""
     directory = host.directory
     kubeconfig = directory / "kubelet.conf"
     text = KUBECONFIG.format(url=api.url, ca=api.server.serving[0], token=TOKEN)
@@ -199,7 +199,7 @@ async def running_node(
 
 
 def trusting() -> ssl.SSLContext:
-    """A context for a kubelet whose certificate nobody signed."""
+    """Return a TLS context that accepts the kubelet's self-signed certificate."""
     context = ssl.create_default_context()
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -1,4 +1,4 @@
-"""Ends and removes every pod of one runtime: `python -m tests.integration.kubelet.remove_pods unix:///path`."""
+"""Stop and remove every pod of one runtime: `python -m tests.integration.kubelet.remove_pods unix:///path`."""
 
 import asyncio
 import sys

@@ -1,4 +1,4 @@
-"""Pods that use claims on a real containerd, as charts with a database do: not as root, in a part of the volume."""
+"""Pods that use claims as database charts do, non-root and with a subPath, on a real containerd."""
 
 import asyncio
 from pathlib import Path
@@ -26,7 +26,7 @@ async def _make_directory(node: NodeUnderTest, name: str) -> Path:
 
 
 @pytest.mark.timeout(180)
-async def test_a_database_keeps_its_data_over_pods(node: NodeUnderTest) -> None:
+async def test_database_data_survives_pod_replacement(node: NodeUnderTest) -> None:
     name = f"pvc-{node.namespace}"
     path = await _make_directory(node, name)
     volume = await bound_claim(node.client, node.namespace, "data", local(path, node.namespace))
@@ -51,7 +51,7 @@ async def test_a_database_keeps_its_data_over_pods(node: NodeUnderTest) -> None:
 
 
 @pytest.mark.timeout(180)
-async def test_a_pod_waits_for_its_claim_and_says_why(node: NodeUnderTest) -> None:
+async def test_pod_waits_for_its_claim_and_reports_why(node: NodeUnderTest) -> None:
     await node.create("early", DATABASE)
     await node.until_event(
         "early",
@@ -68,7 +68,7 @@ async def test_a_pod_waits_for_its_claim_and_says_why(node: NodeUnderTest) -> No
     await node.until("early", is_running)
 
 
-async def test_how_full_a_claim_is(node: NodeUnderTest) -> None:
+async def test_claim_usage_is_reported(node: NodeUnderTest) -> None:
     path = await _make_directory(node, f"pvc-{node.namespace}")
     await bound_claim(node.client, node.namespace, "data", local(path, node.namespace))
     await node.create("db", DATABASE)

@@ -1,4 +1,4 @@
-"""Pods with volumes of a CSI driver, on a real containerd: files, a raw device, one of the pod's own, and growth."""
+"""CSI volumes on a real containerd: file system, raw block and inline volumes, and expansion."""
 
 import asyncio
 import contextlib
@@ -48,7 +48,7 @@ async def _registered(node: NodeUnderTest) -> list[Object]:
 
 
 async def _attach(node: NodeUnderTest, handle: str, volume: str) -> None:
-    """As the controller and an external-attacher do."""
+    """Attach a volume as the attach/detach controller and an external-attacher would."""
     name = attachment_name(handle, NAME, node.namespace)
     spec = {"attacher": NAME, "nodeName": node.namespace, "source": {"persistentVolumeName": volume}}
     await node.client.create(ATTACHMENTS, {"metadata": {"name": name}, "spec": spec})
@@ -66,7 +66,7 @@ async def driver(node: NodeUnderTest):
 
 
 @pytest.mark.timeout(180)
-async def test_files_devices_and_growth(node: NodeUnderTest, driver: DirectoryDriver) -> None:
+async def test_filesystem_block_and_expanded_volumes(node: NodeUnderTest, driver: DirectoryDriver) -> None:
     (entry,) = await _registered(node)
     assert (entry["nodeID"], entry["allocatable"]) == ("node-1", {"count": 7})
     files, disk = f"files-{node.namespace}", f"disk-{node.namespace}"

@@ -1,4 +1,4 @@
-"""Environment, missing references, last words, restarts and pull policies, on a real containerd."""
+"""Environment, missing references, termination messages, restarts and pull policies, on a real containerd."""
 
 import asyncio
 import base64
@@ -22,7 +22,7 @@ async def secret(node: NodeUnderTest, name: str, **data: str) -> None:
     await node.client.create(resources.SECRETS, body, namespace=node.namespace)
 
 
-async def test_variables_come_from_everywhere(node: NodeUnderTest) -> None:
+async def test_variables_from_all_sources(node: NodeUnderTest) -> None:
     await config_map(node, "conf", color="blue", size="XL")
     await secret(node, "hidden", word="xyzzy")
     await node.create(
@@ -61,7 +61,7 @@ async def test_variables_come_from_everywhere(node: NodeUnderTest) -> None:
     assert "A_NONE" not in found
 
 
-async def test_a_missing_reference_is_waited_for(node: NodeUnderTest) -> None:
+async def test_container_waits_for_missing_reference(node: NodeUnderTest) -> None:
     await config_map(node, "partly", other="x")
     container = {"name": "main", "command": ["sleep", "1000"]}
 
@@ -84,7 +84,7 @@ async def test_a_missing_reference_is_waited_for(node: NodeUnderTest) -> None:
     await node.until("no-map", is_running)
 
 
-async def test_a_missing_volume_source_is_waited_for(node: NodeUnderTest) -> None:
+async def test_pod_waits_for_missing_volume_source(node: NodeUnderTest) -> None:
     await node.create(
         "mounts",
         """
@@ -104,7 +104,7 @@ async def test_a_missing_volume_source_is_waited_for(node: NodeUnderTest) -> Non
     assert await node.log("mounts") == "here\n"
 
 
-async def test_a_changed_label_is_soon_in_the_file(node: NodeUnderTest) -> None:
+async def test_label_change_updates_downward_api_file(node: NodeUnderTest) -> None:
     await node.create(
         "told",
         """
@@ -123,7 +123,7 @@ async def test_a_changed_label_is_soon_in_the_file(node: NodeUnderTest) -> None:
             await asyncio.sleep(0.1)
 
 
-async def test_last_words_come_from_the_file_or_else_from_the_log(node: NodeUnderTest) -> None:
+async def test_termination_message_comes_from_file_or_log(node: NodeUnderTest) -> None:
     await node.create(
         "words",
         """
@@ -149,16 +149,16 @@ async def test_last_words_come_from_the_file_or_else_from_the_log(node: NodeUnde
     assert (found["other"]["message"], found["other"]["reason"]) == ("here", "Completed")
     assert sorted(found["log"]["message"].split()) == ["one", "two"]
     assert "message" not in found["fine"]
-    assert found["long"]["message"] == "x" * (12 * 1024 // 5), "five containers share what a Pod may say"
+    assert found["long"]["message"] == "x" * (12 * 1024 // 5), "five containers share the Pod's message limit"
 
 
-async def test_restarts_wait_longer_each_time(node: NodeUnderTest) -> None:
+async def test_restart_backoff_increases(node: NodeUnderTest) -> None:
     await node.create("crash", {"containers": [{"name": "main", "command": ["sh", "-c", "echo run; exit 5"]}]})
     await node.create("nothing", {"containers": [{"name": "main", "command": ["/no/such/program"]}]})
     pod = await node.until("crash", waits_for("CrashLoopBackOff"))
     text = f"back-off 10s restarting failed container=main pod=crash_{node.namespace}({pod['metadata']['uid']})"
     assert state(pod)["waiting"]["message"] == text
-    assert statuses(pod)[0]["restartCount"] == 1  # the first restart is at once
+    assert statuses(pod)[0]["restartCount"] == 1  # the first restart is immediate
     assert (pod["status"]["phase"], statuses(pod)[0]["lastState"]["terminated"]["exitCode"]) == ("Running", 5)
     await node.until_event("crash", "BackOff", "Back-off restarting failed container main in pod")
     began = time.monotonic()
@@ -172,7 +172,7 @@ async def test_restarts_wait_longer_each_time(node: NodeUnderTest) -> None:
     assert statuses(pod)[0]["lastState"]["terminated"]["reason"] == "StartError"
 
 
-async def test_images_are_taken_as_the_policy_says(node: NodeUnderTest) -> None:
+async def test_image_pull_policies(node: NodeUnderTest) -> None:
     cases = {
         "never-here": (SHELL_IMAGE, "Never"),
         "never-there": ("hanse.local/none:1", "Never"),

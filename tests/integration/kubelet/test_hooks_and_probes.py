@@ -46,7 +46,7 @@ async def test_hooks_run_after_the_start_and_before_the_stop(node: NodeUnderTest
     assert paused - began >= 1
 
 
-async def test_a_failed_post_start_hook_ends_the_container(node: NodeUnderTest) -> None:
+async def test_failed_post_start_hook_kills_container(node: NodeUnderTest) -> None:
     await node.create(
         "bad-hook",
         """
@@ -57,12 +57,12 @@ async def test_a_failed_post_start_hook_ends_the_container(node: NodeUnderTest) 
         """,
     )
     event = await node.until_event("bad-hook", "FailedPostStartHook")
-    assert event["message"] == "PostStartHook failed"  # what a hook says may be secret
+    assert event["message"] == "PostStartHook failed"  # hook output may contain secrets
     pod = await node.until("bad-hook", lambda p: statuses(p) and statuses(p)[0]["restartCount"] >= 1)
     assert statuses(pod)[0]["lastState"]["terminated"]["exitCode"] == 137
 
 
-async def test_a_startup_probe_holds_the_other_probes_back(node: NodeUnderTest) -> None:
+async def test_startup_probe_delays_other_probes(node: NodeUnderTest) -> None:
     await node.create(
         "slow",
         """
@@ -85,7 +85,7 @@ async def test_a_startup_probe_holds_the_other_probes_back(node: NodeUnderTest) 
 
 
 @pytest.mark.timing_sensitive(reason="the restart must take less than the Pod's grace period")
-async def test_probes_end_and_unready_containers(node: NodeUnderTest) -> None:
+async def test_failing_probes_kill_containers_or_mark_them_unready(node: NodeUnderTest) -> None:
     await node.create(
         "sick",
         """
@@ -122,7 +122,7 @@ async def test_probes_end_and_unready_containers(node: NodeUnderTest) -> None:
     assert killing["message"] == "Container main failed liveness probe, will be restarted"
 
 
-async def test_the_grace_period_ends_with_a_kill_and_can_be_cut(node: NodeUnderTest) -> None:
+async def test_grace_period_ends_in_kill_and_can_be_shortened(node: NodeUnderTest) -> None:
     stubborn = """
         terminationGracePeriodSeconds: {seconds}
         containers: [{{name: main, command: [sh, -c, "trap '' TERM; while :; do sleep 0.2; done"]}}]
@@ -140,10 +140,10 @@ async def test_the_grace_period_ends_with_a_kill_and_can_be_cut(node: NodeUnderT
     await node.until_gone("long")
 
 
-async def test_a_pod_that_others_call_unready_is_called_ready_again(node: NodeUnderTest) -> None:
+async def test_kubelet_restores_ready_condition_overwritten_by_controller(node: NodeUnderTest) -> None:
     await node.create("steady", "containers: [{name: main, command: [sleep, '1000']}]")
     await node.until("steady", is_ready)
-    # As the controller manager does with the Pods of a node that it does not hear of.
+    # The controller manager does this to the Pods of an unreachable node.
     unready = {"status": {"conditions": [{"type": "Ready", "status": "False"}]}}
     done = await node.client.patch(
         resources.PODS, "steady", unready, namespace=node.namespace, patch_type="strategic", subresource="status"

@@ -1,4 +1,4 @@
-"""Volumes of the class `local` that are disks: full when they are full, grown for the next pod, given as devices."""
+"""Disk-backed `local` volumes: size limits, expansion and raw block devices."""
 
 from pathlib import Path
 
@@ -33,7 +33,7 @@ async def _make_image(node: NodeUnderTest, name: str, size: int) -> Path:
 
 
 @pytest.mark.timeout(180)
-async def test_a_volume_with_a_size_of_its_own(node: NodeUnderTest) -> None:
+async def test_disk_image_volume_enforces_its_size_and_grows(node: NodeUnderTest) -> None:
     name = f"pvc-{node.namespace}"
     image = await _make_image(node, name, 16 * MIB)
     await bound_claim(node.client, node.namespace, "data", local(image, node.namespace))
@@ -55,7 +55,7 @@ async def test_a_volume_with_a_size_of_its_own(node: NodeUnderTest) -> None:
 
 
 @pytest.mark.timeout(180)
-async def test_a_disk_as_a_device(node: NodeUnderTest) -> None:
+async def test_disk_image_as_block_device(node: NodeUnderTest) -> None:
     image = await _make_image(node, f"pvc-raw-{node.namespace}", 4 * MIB)
     volume = {**local(image, node.namespace), "volumeMode": "Block"}
     await bound_claim(node.client, node.namespace, "raw", volume)

@@ -1,4 +1,4 @@
-"""A whole kubelet over a real containerd: a static pod runs, is asked, survives a restart of the kubelet, and goes."""
+"""A complete kubelet on a real containerd: a static pod runs, is queried, survives a restart and is removed."""
 
 import asyncio
 import contextlib
@@ -74,7 +74,7 @@ def is_ready(kubelet: Kubelet) -> bool:
 
 
 async def run_command(session: aiohttp.ClientSession, pod: str, query: str, stdin: bytes) -> dict[int, bytes]:
-    """Channel -> all that came on it."""
+    """Run a command and return the data received on each channel."""
     url = f"https://127.0.0.1:{PORT}/exec/default/{pod}/main?{query}&input=1&output=1&error=1"
     found: dict[int, bytes] = {}
     async with session.ws_connect(url, protocols=["v5.channel.k8s.io"]) as socket:
@@ -86,7 +86,7 @@ async def run_command(session: aiohttp.ClientSession, pod: str, query: str, stdi
     return found
 
 
-async def test_a_static_pod_runs_answers_survives_and_goes(host: ContainerdHost) -> None:
+async def test_static_pod_lifecycle(host: ContainerdHost) -> None:
     manifest = host.directory / "static" / "web.yaml"
     await asyncio.to_thread(manifest.parent.mkdir)
     await asyncio.to_thread(manifest.write_text, POD)

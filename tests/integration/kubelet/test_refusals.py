@@ -1,4 +1,4 @@
-"""What a node cannot give is refused with a reason, and limits of its disk are kept; on a real containerd."""
+"""Rejection of unsupported pods and enforcement of disk limits, on a real containerd."""
 
 import asyncio
 
@@ -13,7 +13,7 @@ from tests.integration.kubelet.containerd_host import SHELL_IMAGE
 from tests.integration.kubelet.node import NodeUnderTest, is_ready, state, statuses, waits_for
 
 
-async def test_isolation_that_is_not_there_is_refused(node: NodeUnderTest) -> None:
+async def test_unavailable_isolation_is_rejected(node: NodeUnderTest) -> None:
     runtime: Object = {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": node.namespace}}
     await node.client.create(resources.named("runtimeclasses.node.k8s.io"), {**runtime, "handler": "gvisor"})
     containers = [{"name": "main", "command": ["sleep", "9"]}]
@@ -25,7 +25,7 @@ async def test_isolation_that_is_not_there_is_refused(node: NodeUnderTest) -> No
         assert (await node.get(name))["status"]["phase"] == "Pending"
 
 
-async def test_a_pod_that_outgrows_its_part_of_the_disk_is_evicted(node: NodeUnderTest) -> None:
+async def test_pod_over_its_disk_limit_is_evicted(node: NodeUnderTest) -> None:
     await node.create(
         "cache-full",
         """
@@ -41,7 +41,7 @@ async def test_a_pod_that_outgrows_its_part_of_the_disk_is_evicted(node: NodeUnd
     assert pod["status"]["message"] == 'Usage of EmptyDir volume "d" exceeds the limit "2Mi". '
 
 
-async def test_a_container_starts_again_with_the_changed_file(node: NodeUnderTest) -> None:
+async def test_restarted_container_sees_changed_file(node: NodeUnderTest) -> None:
     maps = resources.named("configmaps")
     settings: Object = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cfg"}, "data": {"db": "old\n"}}
     await node.client.create(maps, settings, namespace=node.namespace)
@@ -58,14 +58,14 @@ async def test_a_container_starts_again_with_the_changed_file(node: NodeUnderTes
     )
     await node.until("reads", is_ready)
     await node.client.patch(maps, "cfg", {"data": {"db": "new\n"}}, namespace=node.namespace)
-    await asyncio.sleep(5.1)  # reads of ConfigMaps are shared for so long
+    await asyncio.sleep(5.1)  # ConfigMaps are cached for 5 s
     await node.run("reads", ["touch", "/tmp/end"])
     await node.until("reads", lambda p: is_ready(p) and statuses(p)[0]["restartCount"] == 1)
     assert await node.log("reads") == "new\n"
     assert await node.log("reads", query="previous=true") == "old\n"
 
 
-async def test_the_apiserver_tells_why_there_is_no_log_and_serves_logs_as_messages(node: NodeUnderTest) -> None:
+async def test_apiserver_explains_missing_log_and_serves_logs_over_websocket(node: NodeUnderTest) -> None:
     await node.create("absent", "containers: [{name: main, image: 'hanse.local/absent:1', imagePullPolicy: Never}]")
     await node.until("absent", waits_for("ErrImageNeverPull"))
     with pytest.raises(BadRequest, match='"main" in pod "absent" is waiting to start: ErrImageNeverPull'):
@@ -82,7 +82,7 @@ async def test_the_apiserver_tells_why_there_is_no_log_and_serves_logs_as_messag
         assert [m.data async for m in socket if len(m.data) > 1] == [b"\x01hi\n"]
 
 
-async def test_an_image_is_a_volume(node: NodeUnderTest) -> None:
+async def test_image_volume(node: NodeUnderTest) -> None:
     volume = {"name": "files", "image": {"reference": SHELL_IMAGE, "pullPolicy": "IfNotPresent"}}
     mounts = [{"name": "files", "mountPath": "/image"}, {"name": "files", "mountPath": "/programs", "subPath": "bin"}]
     container = {"name": "main", "command": ["sleep", "1000"], "volumeMounts": mounts}

@@ -1,5 +1,4 @@
-"""What containers have for themselves, on a real containerd: resources that change while a pod runs (cgroups first,
-status after), and CPUs that others leave."""
+"""In-place resize (cgroups first, then status) and exclusive CPUs, on a real containerd."""
 
 import asyncio
 import glob
@@ -51,7 +50,7 @@ def is_settled(generation: int) -> Any:
     return settled
 
 
-async def test_cpu_changes_in_place_memory_by_a_restart_and_too_much_waits(node: NodeUnderTest) -> None:
+async def test_cpu_resizes_in_place_memory_by_restart_and_excess_is_deferred(node: NodeUnderTest) -> None:
     await node.create("grows", POD)
     pod = await node.until("grows", is_ready)
     assert in_cgroup(pod, "cpu.shares") == 102
@@ -83,8 +82,8 @@ async def test_cpu_changes_in_place_memory_by_a_restart_and_too_much_waits(node:
     assert {"ResizeStarted", "ResizeCompleted", "ResizeDeferred"} <= reasons
 
 
-@pytest.mark.skipif((os.cpu_count() or 1) < 2, reason="needs a CPU beside the reserved one")
-async def test_others_leave_the_cpu_that_a_container_has_for_itself(api: "Api", host: "ContainerdHost") -> None:
+@pytest.mark.skipif((os.cpu_count() or 1) < 2, reason="needs a CPU in addition to the reserved one")
+async def test_shared_containers_move_off_an_exclusive_cpu(api: "Api", host: "ContainerdHost") -> None:
     await api.namespace("cpus")
     settings = {"cpu_policy": "static", "reserved_cpus": "0", "cpu_reconcile_interval": 0.5}
     async with running_node(api, host, "cpus", **settings) as node:

@@ -1,4 +1,4 @@
-"""The kubelet as a service: eviction, certificates and callers, its start and its end."""
+"""The kubelet as a service: eviction, certificates, authorization, startup and shutdown."""
 
 import asyncio
 import contextlib
@@ -33,7 +33,7 @@ GIB = 1 << 30
 
 
 @pytest.mark.parametrize(("resource", "eaten"), [("memory", "memory"), ("disk", "ephemeral-storage")])
-async def test_the_greediest_pod_is_evicted_and_no_other(
+async def test_only_the_pod_with_highest_usage_is_evicted(
     api: "Api", host: ContainerdHost, monkeypatch: pytest.MonkeyPatch, resource: str, eaten: str
 ) -> None:
     name = f"evict-{resource}"
@@ -82,7 +82,7 @@ async def test_the_greediest_pod_is_evicted_and_no_other(
         await node.until("later", is_running)
 
 
-async def test_callers_are_known_and_allowed_by_the_apiserver(api: "Api", host: ContainerdHost) -> None:
+async def test_callers_are_authenticated_and_authorized_by_apiserver(api: "Api", host: ContainerdHost) -> None:
     await api.namespace("callers")
     binding = {
         "apiVersion": "rbac.authorization.k8s.io/v1",
@@ -117,7 +117,7 @@ async def test_callers_are_known_and_allowed_by_the_apiserver(api: "Api", host: 
         assert (code, "subresource(s)=[proxy]" in text) == (403, True)
 
 
-async def test_a_renewed_serving_certificate_is_taken_up(
+async def test_renewed_serving_certificate_is_reloaded(
     api: "Api", host: ContainerdHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(serving_tls, "CHECK_INTERVAL", 0.2)
@@ -149,7 +149,7 @@ spec:
 """
 
 
-async def test_the_service_starts_soon_stays_small_and_ends_at_once(host: ContainerdHost) -> None:
+async def test_service_starts_quickly_uses_little_memory_and_stops_promptly(host: ContainerdHost) -> None:
     static, port, health = host.directory / "manifests", *free_ports(2)
     await asyncio.to_thread(static.mkdir)
     await asyncio.to_thread((static / "p.yaml").write_text, MANIFEST)
@@ -177,7 +177,7 @@ async def test_the_service_starts_soon_stays_small_and_ends_at_once(host: Contai
                 session.ws_connect(
                     f"https://127.0.0.1:{port}/exec/default/lives-svc/main?command=cat&input=1&output=1"
                 ),
-            ):  # both are open when the kubelet is told to end
+            ):  # both are open when the kubelet is stopped
                 assert await following.content.readline() == b"up\n"
                 told = time.monotonic()
                 process.send_signal(signal.SIGTERM)

@@ -23,7 +23,7 @@ STDIN, STDOUT, ERROR, RESIZE = b"\x00", 1, 3, b"\x04"
 
 
 class Terminal:
-    """What `kubectl -it` does over a websocket."""
+    """A terminal session over a websocket, as with `kubectl -it`."""
 
     def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         self.socket, self.shown, self.verdict = socket, "", ""
@@ -59,7 +59,7 @@ async def terminal(node: NodeUnderTest, path: str, query: str) -> AsyncIterator[
         yield Terminal(socket)
 
 
-async def test_a_shell_in_a_terminal_knows_its_size(node: NodeUnderTest) -> None:
+async def test_terminal_resize_reaches_shell(node: NodeUnderTest) -> None:
     await node.create("box", "containers: [{name: main, command: [sleep, '1000']}]")
     await node.until("box", is_running)
     query = "command=sh&input=1&output=1&tty=1"
@@ -91,9 +91,9 @@ async def test_attach_joins_the_first_process(node: NodeUnderTest) -> None:
     async with terminal(node, f"attach/{node.namespace}/talk/main", "input=1&output=1&error=1") as joined:
         await joined.type("one\n")
         await joined.until("got one\n")
-        await joined.socket.send_str("\0two\n")  # what the Python client does with text
+        await joined.socket.send_str("\0two\n")  # the Python client sends text frames
         await joined.until("got two\n")
-        await joined.socket.send_bytes(bytes([255, 0]))  # stdin ends, and with stdinOnce the process hears it
+        await joined.socket.send_bytes(bytes([255, 0]))  # close stdin; with stdinOnce the process sees EOF
         await joined.until("over\n")
     async with terminal(node, f"attach/{node.namespace}/talk/term", "input=1&output=1&tty=1") as joined:
         await joined.resize(66, 22)
@@ -133,7 +133,7 @@ async def test_an_ephemeral_container_sees_the_processes_of_its_target(node: Nod
     assert pod["status"]["containerStatuses"][0]["restartCount"] == 0
 
 
-async def test_a_followed_log_goes_on_over_rotations(node: NodeUnderTest) -> None:
+async def test_followed_log_continues_across_rotations(node: NodeUnderTest) -> None:
     count = 12_000
     await node.create(
         "chatty",
@@ -156,7 +156,7 @@ async def test_a_followed_log_goes_on_over_rotations(node: NodeUnderTest) -> Non
     small = _with_small_logs(node)
     rotated = 0
     run = worker.observed.latest("main")
-    # A follower that comes after a rotation rightly begins with the newest file, so let it come first.
+    # A follower that starts after a rotation reads only the newest file, so wait until it has started.
     await _is_read(str(worker.observed.latest("main").log_path))
     while not following.done():
         before = await asyncio.to_thread(_names, worker)
@@ -200,7 +200,7 @@ async def test_a_log_over_ten_megabytes_is_rotated_and_five_files_are_kept(
 ) -> None:
     async def not_now(*_: Any) -> None: ...
 
-    monkeypatch.setattr(kubelet_module, "rotate_logs", not_now)  # the kubelet's own look must not come in between
+    monkeypatch.setattr(kubelet_module, "rotate_logs", not_now)  # disable the kubelet's own rotation
     settings = node.kubelet.settings
     assert (settings.log_max_size, settings.log_max_files) == (10 * 1024 * 1024, 5)
     await node.create(
@@ -219,7 +219,7 @@ async def test_a_log_over_ten_megabytes_is_rotated_and_five_files_are_kept(
             await asyncio.sleep(0.1)
         before = -1
         while (now := (await asyncio.to_thread(log.stat)).st_size) != before or now <= settings.log_max_size:
-            before = now  # what has left the container is still on its way through the runtime
+            before = now  # output may still be buffered in the runtime
             await asyncio.sleep(0.5)
     for number in range(6):
         await asyncio.to_thread(log.with_name(f"{log.name}.2020010{number}-000000").write_text, "old")

@@ -1,4 +1,4 @@
-"""subPath mounts on a real containerd: files, directories, expressions, and the ways out that must be shut."""
+"""subPath mounts on a real containerd: files, directories, expressions and escape attempts."""
 
 import asyncio
 from pathlib import Path
@@ -81,8 +81,8 @@ async def test_a_link_out_of_the_volume_is_refused(node: NodeUnderTest, made: st
     await node.delete("escape", gracePeriodSeconds=0)
 
 
-async def test_what_is_swapped_after_the_check_is_not_followed(node: NodeUnderTest) -> None:
-    """A container that turns the directory into a link, again and again, while its neighbour restarts."""
+async def test_symlink_swapped_in_after_check_is_not_followed(node: NodeUnderTest) -> None:
+    """One container repeatedly replaces the directory with a symlink while another restarts."""
     await node.create(
         "race",
         """
@@ -109,7 +109,7 @@ async def test_what_is_swapped_after_the_check_is_not_followed(node: NodeUnderTe
         starts = run.attempt if run is not None else 0
         if starts > 5:
             break
-        # No back-off: the more starts, the more chances.
+        # Disable backoff, so that more restarts can hit the race.
         worker._backoff.forget(crash_key(worker.pod["spec"]["containers"][1]))
         worker._retry_at.clear()
         worker.wake()

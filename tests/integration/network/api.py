@@ -1,6 +1,4 @@
-"""
-A private etcd and apiserver as processes, and the few objects that the network services read, written by hand.
-"""
+"""A private etcd and apiserver, and helpers to create the objects that the network services read."""
 
 import contextlib
 import json
@@ -30,12 +28,12 @@ users: [{name: test, user: {token: %s}}]
 
 @dataclass(frozen=True)
 class ClusterApi:
-    """Objects by hand: there is no controller beside."""
+    """Creates API objects directly, because no controllers run."""
 
     port: int
     etcd_port: int
     kubeconfig: Path
-    """Names 127.0.0.1:6443: a relay or an apiserver has to be there."""
+    """Points to 127.0.0.1:6443, where a relay or an apiserver must listen."""
 
     def call(self, method: str, path: str, body: Any = None, content_type: str = "application/json") -> Any:
         request = urllib.request.Request(
@@ -65,7 +63,7 @@ class ClusterApi:
         ports: list[dict[str, Any]] | None = None,
         node: str = "n1",
     ) -> None:
-        """Make `addresses` the whole of the Service's one EndpointSlice; a dict is an endpoint as it stands."""
+        """Replace the endpoints of the Service's only EndpointSlice. A dict is used as a literal endpoint."""
         path = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
         labels = {"kubernetes.io/service-name": service}
         first = addresses[0] if addresses else ""
@@ -83,13 +81,13 @@ class ClusterApi:
             "ports": ports or [{"name": "http", "port": 8080, "protocol": "TCP"}],
             "endpoints": each,
         }
-        try:  # in one step: nobody shall find the Service without endpoints
+        try:  # in one write, so that the Service never lacks endpoints
             self.call("PUT", f"{path}/{name}", body)
         except AssertionError:
             self.call("POST", path, body)
 
     def node(self, name: str, address: str, pod_cidr: str) -> None:
-        """Both may have one of each family, with a comma between."""
+        """Create a Node. The address and the CIDR may each be a comma-separated dual-stack pair."""
         cidrs = pod_cidr.split(",")
         body = {
             "apiVersion": "v1",
@@ -104,7 +102,7 @@ class ClusterApi:
 
 @contextlib.contextmanager
 def etcd(directory: Path) -> Iterator[int]:
-    """The port of an etcd of its own."""
+    """Run a private etcd and yield its port."""
     found = etcd_program()
     client, peer = free_ports(2)
     url, peer_url = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
@@ -130,7 +128,7 @@ def apiserver_argv(directory: Path, etcd_port: int, port: int, address: str = "1
 
 @contextlib.contextmanager
 def cluster_api(directory: Path, *flags: str) -> Iterator[ClusterApi]:
-    """`flags`: more of the apiserver's."""
+    """Run etcd and an apiserver. `flags` are extra apiserver flags."""
     kubeconfig = directory / "kubeconfig"
     kubeconfig.write_text(KUBECONFIG % TOKEN)
     (port,) = free_ports(1)

@@ -1,7 +1,7 @@
 """
-Hosts and pods of the tests' own: network namespaces, links between them, sockets inside, all removed with the block.
+Simulate hosts and pods with network namespaces, links and sockets that are removed after use. Needs root.
 
-Namespaces are called hanse-t-<pid>-<name>; no link is ever made in the machine's own namespace. Needs root.
+Namespaces are named hanse-t-<pid>-<name>. No link is created in the machine's own namespace.
 """
 
 import contextlib
@@ -51,11 +51,11 @@ class Namespace:
         return _call("ip", "netns", "exec", self.name, *argv)
 
     def pids(self) -> list[int]:
-        """Processes that run inside; the tests' own is none, only threads of it have been there."""
+        """Return the PIDs of processes in the namespace. The test process is not one: only its threads enter."""
         return [int(pid) for pid in _call("ip", "netns", "pids", self.name).split()]
 
     def inside(self, make: Callable[[], T]) -> T:
-        """The result of `make` on a thread inside; sockets made there stay there."""
+        """Call `make` on a thread in the namespace and return its result. Sockets stay in that namespace."""
         results: list[T] = []
         errors: list[BaseException] = []
 
@@ -76,7 +76,7 @@ class Namespace:
         return results[0]
 
     def socket(self, kind: socket.SocketKind = socket.SOCK_STREAM, *, address: str = "") -> socket.socket:
-        """Of the address's family; without one of IPv4."""
+        """Create a socket in the namespace, in the family of `address` (IPv4 by default)."""
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         return self.inside(lambda: socket.socket(family, kind))
 
@@ -103,7 +103,7 @@ def namespaces(*names: str) -> Iterator[tuple[Namespace, ...]]:
 
 
 def connect(left: Namespace, left_name: str, right: Namespace, right_name: str) -> None:
-    """A cable between two namespaces, both ends up."""
+    """Connect two namespaces with a veth pair and bring both ends up."""
     left.ip(f"link add {left_name} type veth peer name {right_name} netns {right.name}")
     left.ip(f"link set {left_name} up")
     right.ip(f"link set {right_name} up")
@@ -121,7 +121,7 @@ def attach(switch: Namespace, port: str, host: Namespace, *addresses: str) -> No
 
 
 def add_pod(host: Namespace, pod: Namespace, address: str, gateway: str) -> None:
-    """Hang a pod on its host as the ptp plugin does: a routed link, the host's end has the gateway's address."""
+    """Attach a pod to its host as the ptp plugin does: a routed link whose host end has the gateway address."""
     link = f"p{address.replace('.', '').replace(':', '')[-12:]}"
     connect(pod, "eth0", host, link)
     bits, at_once = (128, " nodad") if ":" in address else (32, "")
@@ -139,7 +139,7 @@ def add_pod(host: Namespace, pod: Namespace, address: str, gateway: str) -> None
 def program(
     argv: list[str], log: Path, environment: dict[str, str] | None = None
 ) -> Iterator["subprocess.Popen[bytes]"]:
-    """A child process for the length of the block; what it says is appended to the log."""
+    """Run a child process while the context is active, appending its output to the log."""
     with log.open("ab") as output:
         process = subprocess.Popen(
             argv, cwd=ROOT, stdout=output, stderr=output, env={**os.environ, **(environment or {})}
@@ -157,7 +157,7 @@ def program(
 
 @contextlib.contextmanager
 def service(where: Namespace, module: str, *flags: str, directory: Path) -> Iterator["subprocess.Popen[bytes]"]:
-    """`python -m <module>` inside, from the moment it has told READY=1."""
+    """Run `python -m <module>` in the namespace and yield once it has sent READY=1."""
     address = directory / f"notify-{module.rpartition('.')[2]}-{time.monotonic_ns()}"
     log = directory / f"{where.name}-{module}.log"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
@@ -179,7 +179,7 @@ def service(where: Namespace, module: str, *flags: str, directory: Path) -> Iter
 
 
 class Threaded:
-    """Something with sockets that a thread looks after; `close` ends it."""
+    """Base class for socket servers that run on a thread until `close`."""
 
     def __init__(self, *listening: socket.socket) -> None:
         self._selector = selectors.DefaultSelector()
@@ -212,7 +212,7 @@ class Threaded:
 
 
 class Echo(Threaded):
-    """Says its own name and the client's address, over TCP and UDP."""
+    """A TCP and UDP server that responds with its name and the client's address."""
 
     def __init__(self, where: Namespace, port: int, name: str = "", address: str = "0.0.0.0") -> None:
         self.name = name or where.name.rpartition("-")[2]
@@ -234,7 +234,7 @@ class Echo(Threaded):
 
 
 class Relay(Threaded):
-    """Carries TCP connections from a port inside to one of the machine's own namespace."""
+    """Forwards TCP connections from a port in a namespace to one in the machine's own namespace."""
 
     def __init__(self, where: Namespace, address: tuple[str, int], target: tuple[str, int]) -> None:
         self._target = target
@@ -263,7 +263,7 @@ class Relay(Threaded):
                 other.sendall(data)
                 return
         except OSError:
-            pass  # one end is gone; both are closed
+            pass  # one end disconnected; close both
         for each in (which, other):
             self._selector.unregister(each)
             del self._partner[each]
@@ -271,7 +271,7 @@ class Relay(Threaded):
 
 
 def ask_tcp(where: Namespace, address: str, port: int, *, source: str = "", timeout: float = 2.0) -> tuple[str, str]:
-    """(who answered, as whom it saw us). Raises ConnectionRefusedError or TimeoutError."""
+    """Return (server name, client address that it saw). Raises ConnectionRefusedError or TimeoutError."""
     with where.socket(address=address) as client:
         client.settimeout(timeout)
         if source:

@@ -28,7 +28,7 @@ class Node:
     directory: Path
     name: str
     address: str
-    """Or one of each family, with a comma between."""
+    """One address, or a comma-separated dual-stack pair."""
     running: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
 
     @property
@@ -53,7 +53,7 @@ class Node:
         )
 
     def cni(self, command: str, pod: Namespace) -> Any:
-        """Call the plugin as the container runtime does; addresses are noted in the test's own folder."""
+        """Call the plugin as the container runtime does, storing IP allocations in the test's directory."""
         conf = json.loads((self.directory / FILE_NAME).read_text())
         (plugin,) = conf["plugins"]
         plugin["ipam"]["dataDir"] = str(self.directory / "addresses")

@@ -1,5 +1,5 @@
 """
-A router that hears of Services' addresses from bird on two nodes, configured as `provision cluster` does it.
+A router that learns LoadBalancer IPs from BIRD on two nodes, configured as by `provision cluster`.
 
     router 192.0.2.9 ── switch ── n1 192.0.2.1, n2 192.0.2.2 with a pod each
 """
@@ -58,7 +58,7 @@ class Lab:
     nodes: list[Node]
 
     def next_hops(self) -> set[str]:
-        """Over which nodes the router reaches the address."""
+        """Return the router's next hops for the address."""
         found = self.router.ip(f"route show {ADDRESS}")
         return set(re.findall(r"via (\S+)", found))
 
@@ -124,7 +124,7 @@ def test_a_router_spreads_connections_over_all_nodes(lab: Lab) -> None:
     eventually(lambda: lab.answer()[0] == "pod2", "the address answers")
 
 
-def test_a_port_of_the_host_does_not_answer_there(lab: Lab) -> None:
+def test_host_ports_are_not_reachable_on_load_balancer_ip(lab: Lab) -> None:
     assert ask_port(lab.router, "192.0.2.1", 10256)
     assert not ask_port(lab.router, ADDRESS, 10256)
 
@@ -135,7 +135,7 @@ def ask_port(where: Namespace, address: str, port: int) -> bool:
         return client.connect_ex((address, port)) == 0
 
 
-def test_a_node_that_is_drained_is_no_next_hop(lab: Lab) -> None:
+def test_drained_node_is_not_a_next_hop(lab: Lab) -> None:
     lab.change("/api/v1/nodes/n1", spec={"unschedulable": True})
     eventually(lambda: lab.next_hops() == {"192.0.2.2"}, "the other node alone is")
     assert lab.answer()[0] == "pod2"
@@ -143,7 +143,7 @@ def test_a_node_that_is_drained_is_no_next_hop(lab: Lab) -> None:
     eventually(lambda: lab.next_hops() == BOTH, "it is one again")
 
 
-def test_a_local_policy_leads_to_the_pod_and_shows_it_the_client(lab: Lab) -> None:
+def test_local_policy_routes_to_pod_node_and_preserves_client_ip(lab: Lab) -> None:
     lab.change(SHOP, spec={"externalTrafficPolicy": "Local"})
     eventually(lambda: lab.next_hops() == {"192.0.2.2"}, "the pod's node alone is a next hop")
     eventually(lambda: lab.answer() == ("pod2", "192.0.2.9"), "the pod sees the client")
@@ -151,7 +151,7 @@ def test_a_local_policy_leads_to_the_pod_and_shows_it_the_client(lab: Lab) -> No
     eventually(lambda: lab.next_hops() == BOTH, "both are again")
 
 
-def test_a_restart_tells_routers_nothing_and_another_mode_takes_the_device_away(lab: Lab) -> None:
+def test_restart_keeps_routes_and_mode_change_deletes_device(lab: Lab) -> None:
     node = lab.nodes[0]
     node.running.close()
     assert lab.next_hops() == BOTH
@@ -163,6 +163,6 @@ def test_a_restart_tells_routers_nothing_and_another_mode_takes_the_device_away(
     eventually(lambda: lab.next_hops() == BOTH, "it does again")
 
 
-def test_a_service_that_goes_leaves_no_route(lab: Lab) -> None:
+def test_deleted_service_withdraws_its_route(lab: Lab) -> None:
     lab.api.call("DELETE", SHOP)
     eventually(lambda: not lab.next_hops(), "nobody leads there")

@@ -1,5 +1,5 @@
 """
-cluster-dns in a namespace, asked by dnspython from a pod, from the host and from a stranger, over UDP and TCP.
+cluster-dns in a namespace, queried with dnspython from a pod, the host and an external client, over UDP and TCP.
 
     stranger 192.0.2.9 ── host 192.0.2.1 (10.96.0.10, upstream resolver on 127.0.0.53) ── pod 10.244.0.11
 """
@@ -44,7 +44,7 @@ POD = "10.244.0.11"
 
 
 class Upstream(Threaded):
-    """The resolver of the world outside: knows example.test, counts questions, truncates what is long."""
+    """An upstream resolver that serves example.test, records queries and truncates long responses."""
 
     def __init__(self, where: Namespace, address: str = "127.0.0.53") -> None:
         self.questions: list[str] = []
@@ -186,8 +186,8 @@ def _objects(api: ClusterApi) -> None:
         ("dns-version.cluster.local.", "TXT", ['"1.1.0"']),
     ],
 )
-def test_names_of_the_cluster_are_answered(lab: Lab, name: str, kind: str, texts: list[str], tcp: bool) -> None:
-    for _ in range(2):  # the second answer is spliced from the first
+def test_cluster_names_resolve(lab: Lab, name: str, kind: str, texts: list[str], tcp: bool) -> None:
+    for _ in range(2):  # the second response is precompiled
         assert lab.texts(name, kind, tcp=tcp) == texts
 
 
@@ -203,7 +203,7 @@ def test_names_of_the_cluster_are_answered(lab: Lab, name: str, kind: str, texts
         ("_tcp.db.default.svc.cluster.local.", "SRV", dns.rcode.NOERROR),
     ],
 )
-def test_a_denial_carries_the_soa(lab: Lab, name: str, kind: str, rcode: dns.rcode.Rcode) -> None:
+def test_negative_response_includes_soa(lab: Lab, name: str, kind: str, rcode: dns.rcode.Rcode) -> None:
     for _ in range(2):
         answer = lab.ask(name, kind)
         assert (answer.rcode(), answer.answer) == (rcode, [])
@@ -211,7 +211,7 @@ def test_a_denial_carries_the_soa(lab: Lab, name: str, kind: str, rcode: dns.rco
         assert [rrset.rdtype for rrset in answer.authority] == [dns.rdatatype.SOA]
 
 
-def test_changes_are_answered_at_once(lab: Lab) -> None:
+def test_changes_are_served_immediately(lab: Lab) -> None:
     name = "later.default.svc.cluster.local."
     assert lab.ask(name).rcode() == dns.rcode.NXDOMAIN
     lab.api.service("later", clusterIP="10.96.8.8")
@@ -220,7 +220,7 @@ def test_changes_are_answered_at_once(lab: Lab) -> None:
     eventually(lambda: lab.ask(name).rcode() == dns.rcode.NXDOMAIN, "the name is gone")
 
 
-def test_a_long_answer_is_cut_for_datagrams_and_whole_over_tcp(lab: Lab) -> None:
+def test_long_response_is_truncated_over_udp_and_complete_over_tcp(lab: Lab) -> None:
     name = "crowd.default.svc.cluster.local."
     for payload, fewest, most in [(0, 20, 30), (512, 20, 30), (1232, 60, 75), (4096, 60, 75)]:
         answer = lab.ask(name, payload=payload)
@@ -230,7 +230,7 @@ def test_a_long_answer_is_cut_for_datagrams_and_whole_over_tcp(lab: Lab) -> None
     assert len(lab.texts(name, tcp=True)) == 90
 
 
-def test_edns_is_answered_with_edns_and_plain_with_plain(lab: Lab) -> None:
+def test_response_uses_edns_only_if_query_does(lab: Lab) -> None:
     assert lab.ask("web.default.svc.cluster.local.", payload=4096).edns == 0
     assert lab.ask("web.default.svc.cluster.local.").edns == -1
     query = dns.message.make_query("web.default.svc.cluster.local.", "A", use_edns=1, payload=1232)
@@ -244,7 +244,7 @@ def test_zone_transfers_and_other_classes_are_refused(lab: Lab) -> None:
     assert lab.exchange(query, lab.pod, tcp=True).rcode() == dns.rcode.REFUSED
 
 
-def test_other_names_are_forwarded_and_kept(lab: Lab) -> None:
+def test_external_names_are_forwarded_and_cached(lab: Lab) -> None:
     asked = lab.upstream.questions
     first = lab.ask("www.example.test.")
     assert [rrset.rdtype for rrset in first.answer] == [dns.rdatatype.CNAME, dns.rdatatype.A]
@@ -259,7 +259,7 @@ def test_other_names_are_forwarded_and_kept(lab: Lab) -> None:
     assert lab.ask("broken.example.test.").rcode() == dns.rcode.SERVFAIL
 
 
-def test_a_forwarded_ttl_grows_less_while_it_is_kept(lab: Lab) -> None:
+def test_cached_ttl_decreases(lab: Lab) -> None:
     assert lab.ask("www.example.test.").answer[0].ttl <= 20
     eventually(lambda: lab.ask("www.example.test.").answer[0].ttl < 20, "a second has passed")
 
@@ -270,12 +270,12 @@ def test_a_truncated_reply_is_fetched_over_tcp(lab: Lab) -> None:
     assert len(lab.texts("long.example.test.", "TXT", tcp=True)) == 40
 
 
-def test_strangers_get_the_clusters_names_only(lab: Lab) -> None:
+def test_external_clients_resolve_only_cluster_names(lab: Lab) -> None:
     for tcp in (False, True):
         own = lab.ask("web.default.svc.cluster.local.", where=lab.stranger, tcp=tcp)
         assert own.answer[0][0].to_text() == "10.96.7.7"
         before = len(lab.upstream.questions)
-        # "www" is in the cache by now: that must not help either.
+        # "www" is cached by now, but must still be refused.
         for name in ("www.example.test.", "secret.example.test."):
             refused = lab.ask(name, where=lab.stranger, tcp=tcp)
             assert (refused.rcode(), refused.answer) == (dns.rcode.REFUSED, [])
@@ -284,7 +284,7 @@ def test_strangers_get_the_clusters_names_only(lab: Lab) -> None:
     assert [rrset.rdtype for rrset in alias.answer] == [dns.rdatatype.CNAME]
 
 
-def test_names_of_a_federation_are_answered_here_or_there_as_the_config_map_says(lab: Lab) -> None:
+def test_federated_names_resolve_locally_or_remotely_per_config_map(lab: Lab) -> None:
     name, there = "web.default.fed.svc.cluster.local.", "web.default.fed.svc.z1.r1.fed.test."
     path = "/api/v1/namespaces/kube-system/configmaps"
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kube-dns"}}
@@ -317,7 +317,7 @@ def test_names_of_a_federation_are_answered_here_or_there_as_the_config_map_says
         server.close()
 
 
-def test_imported_services_are_answered_while_the_cluster_knows_the_kind(lab: Lab) -> None:
+def test_imported_services_resolve_while_crd_is_installed(lab: Lab) -> None:
     name = "shared.default.svc.clusterset.local."
     assert lab.ask("dns-version.clusterset.local.", "TXT").rcode() == dns.rcode.NXDOMAIN
     files = sorted((Path(__file__).parents[3] / "federation/multicluster").glob("*.yaml"))
@@ -347,7 +347,7 @@ def test_imported_services_are_answered_while_the_cluster_knows_the_kind(lab: La
     eventually(lambda: not lab.texts("dns-version.clusterset.local.", "TXT"), "the zone is the world's again")
 
 
-def test_hostile_packets_change_nothing(lab: Lab) -> None:
+def test_malformed_packets_do_not_affect_server(lab: Lab) -> None:
     chance = random.Random(7)
     seeds = [
         dns.message.make_query(name, kind, use_edns=edns).to_wire()
@@ -381,8 +381,8 @@ def test_hostile_packets_change_nothing(lab: Lab) -> None:
     assert lab.texts("www.example.test.")
 
 
-def test_hostile_resolver_replies_are_not_believed(lab: Lab) -> None:
-    """A spoofer who guesses the port but not the ID, and garbage, do not end a question that is under way."""
+def test_spoofed_resolver_replies_are_ignored(lab: Lab) -> None:
+    """Garbage and spoofed replies with the right port but the wrong ID do not end a pending query."""
     chance = random.Random(8)
     genuine = lab.upstream.answer
 
@@ -412,7 +412,7 @@ def _ask_quietly(lab: Lab, name: str) -> None:
         lab.ask(name)
 
 
-def test_many_pipelined_questions_on_one_connection_are_all_answered(lab: Lab) -> None:
+def test_all_pipelined_queries_on_one_connection_get_responses(lab: Lab) -> None:
     names = ["web.default.svc.cluster.local.", "www.example.test.", "nobody.default.svc.cluster.local."]
     queries = [dns.message.make_query(names[number % 3], "A") for number in range(60)]
     with lab.pod.socket() as client:
@@ -431,8 +431,8 @@ def test_many_pipelined_questions_on_one_connection_are_all_answered(lab: Lab) -
 
 
 @pytest.mark.parametrize("name", ["web.default.svc.cluster.local.", "crowd.default.svc.cluster.local."])
-def test_it_answers_thousands_of_questions_a_second(lab: Lab, name: str) -> None:
-    """A floor far below what it does, so that a slow machine passes and an accident does not."""
+def test_server_handles_thousands_of_queries_per_second(lab: Lab, name: str) -> None:
+    """The threshold is far below the real rate, so that a slow machine passes but a serious regression fails."""
     packet = dns.message.make_query(name, "A", use_edns=0, payload=1232).to_wire()
     count = 0
     with lab.host.socket(socket.SOCK_DGRAM) as client:

@@ -27,12 +27,12 @@ pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason
 
 NODE = "192.0.2.1"
 SERVICES = {name: f"10.96.0.{number}" for number, name in enumerate(PODS, 1)}
-"""Pod -> the address of a Service that has it alone."""
-SETTLED = 0.03  # seconds in which a packet that may pass has long arrived
+"""Pod -> the cluster IP of a Service that selects only that Pod."""
+SETTLED = 0.03  # seconds within which an allowed packet arrives
 
 
 class Server:
-    """A Pod's open ports, on the test's own thread: a connection counts when the kernel has made it."""
+    """A Pod's listening ports, on the test's thread. A connection counts once the kernel has established it."""
 
     def __init__(self, where: Namespace) -> None:
         self.sockets = where.inside(lambda: {port: _listening(port) for port in PORTS})
@@ -78,7 +78,7 @@ class Lab:
         table.applied()
 
     def reached(self, awaited: Reached) -> Reached:
-        """Who reaches whom. Returns as soon as all that are awaited have, and the others have had their chance."""
+        """Return the reachable pairs, once all expected ones have connected and the others have had time to."""
         for server in self.servers.values():
             server.empty()
         found: set[tuple[str, str, str]] = set()
@@ -107,7 +107,7 @@ class Lab:
         return frozenset(found)
 
     def _tries(self, client: str) -> list[tuple[socket.socket, str, str]]:
-        """Sockets that have just begun to talk to every Service at every port."""
+        """Start a connection to every port of every Service and return the sockets."""
         made = []
         for server, address in SERVICES.items():
             for port in PORTS:
@@ -133,7 +133,7 @@ class Lab:
 
 
 def _services() -> Table:
-    """A Service a Pod, as kube-proxy has it."""
+    """Build kube-proxy's table with one Service per Pod."""
     table = proxy_table(ProxySettings("10.244.0.0/16", "10.96.0.0/16", (f"{NODE}/32",), True))
     ports = [{"name": p, "port": int(p[:2]), "protocol": p[3:].upper()} for p in PORTS]
     for name, address in SERVICES.items():
@@ -154,7 +154,7 @@ def lab() -> Iterator[Lab]:
         node, *pods = stack.enter_context(namespaces("n1", *(name.replace("/", "") for name in PODS)))
         node.run("sysctl", "-qw", "net.ipv4.ip_forward=1")
         node.ip(f"address add {NODE}/32 dev lo")
-        node.ip("route add 10.96.0.0/16 dev lo")  # as every host's, Service addresses need some route
+        node.ip("route add 10.96.0.0/16 dev lo")  # Service addresses need some route, as on any host
         running = Lab(node, dict(zip(PODS, pods, strict=True)), {}, PolicyRules("n1", "10.244.1.0/24"))
         for (name, address), where in zip(PODS.items(), pods, strict=True):
             add_pod(node, where, address, "10.244.1.1")
@@ -165,7 +165,7 @@ def lab() -> Iterator[Lab]:
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario["name"])
-def test_policies_hold_in_the_kernel(lab: Lab, scenario: dict[str, Any]) -> None:
+def test_kernel_enforces_policies(lab: Lab, scenario: dict[str, Any]) -> None:
     before = None
     for step in steps(scenario):
         lab.put(before, step)

@@ -1,4 +1,4 @@
-"""One libnftables for the whole of kube-proxy: Services and NetworkPolicies write to it from threads of their own."""
+"""kube-proxy shares one libnftables context between the Service and NetworkPolicy threads."""
 
 import subprocess
 import sys
@@ -33,7 +33,7 @@ with ThreadPoolExecutor(4) as threads:
 """
 
 
-def test_threads_that_write_at_once_have_each_its_own_answer() -> None:
+def test_concurrent_writers_each_get_their_own_output() -> None:
     with namespaces("n1") as (where,):
         argv = ["ip", "netns", "exec", where.name, sys.executable, "-c", WRITERS]
         done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=100)

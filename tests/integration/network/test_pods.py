@@ -68,7 +68,7 @@ def talks(where: Namespace, address: str) -> bool:
     return False
 
 
-def test_pods_of_two_nodes_talk_through_the_tunnel(lab: Lab) -> None:
+def test_pods_on_two_nodes_connect_through_tunnel(lab: Lab) -> None:
     first, second = lab.addresses
     eventually(lambda: talks(lab.pods[0], second), "the pods reach each other")
     before = lab.nodes[0].device()["stats64"]["tx"]["packets"]
@@ -94,7 +94,7 @@ def test_full_packets_fit_through_the_tunnel(lab: Lab) -> None:
             assert sum(len(part) for part in iter(lambda: connection.recv(65536), b"")) == 200_000
 
 
-def test_pods_leave_the_cluster_with_their_nodes_address(lab: Lab) -> None:
+def test_pod_egress_is_masqueraded_to_node_address(lab: Lab) -> None:
     assert ask_tcp(lab.pods[0], "192.0.2.9", 8080) == ("outside", "192.0.2.1")
     assert ask_tcp(lab.pods[1], "192.0.2.9", 8080) == ("outside", "192.0.2.2")
 
@@ -103,7 +103,7 @@ def test_a_node_reaches_the_pods_of_the_other(lab: Lab) -> None:
     assert ask_tcp(lab.nodes[0].where, lab.addresses[1], 8080)[0] == "pod2"
 
 
-def test_a_service_leads_to_a_pod_behind_the_tunnel(lab: Lab) -> None:
+def test_service_reaches_pod_behind_tunnel(lab: Lab) -> None:
     address = lab.api.service("far")["clusterIP"]
     lab.api.endpoints("far", lab.addresses[1], node="n2")
 
@@ -131,7 +131,7 @@ def _pod(name: str, node: str, address: str) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def known(lab: Lab) -> Lab:
-    """The API has the pods, too."""
+    """Also create the pods in the API."""
     pods = "/api/v1/namespaces/default/pods"
     lab.api.call("POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
     for number, address in enumerate(lab.addresses, 1):
@@ -144,7 +144,7 @@ def known(lab: Lab) -> Lab:
 
 @pytest.fixture
 def closed(known: Lab) -> Iterator[Lab]:
-    """pod2 lets nobody in but Pods with the label app=three."""
+    """pod2 allows ingress only from Pods with the label app=three."""
     spec = {
         "podSelector": {"matchLabels": {"app": "pod2"}},
         "ingress": [{"from": [{"podSelector": {"matchLabels": {"app": "three"}}}]}],
@@ -163,25 +163,25 @@ def _has_policies(node: Node) -> bool:
     return "hanse-policy" in node.where.run("nft", "list", "tables")
 
 
-def test_a_policy_binds_everybody_but_the_pods_own_node(closed: Lab) -> None:
+def test_policy_applies_to_all_but_the_pods_own_node(closed: Lab) -> None:
     eventually(lambda: talks(closed.nodes[1].where, closed.addresses[1]), "its own node reaches it")
     eventually(lambda: talks(closed.pods[1], closed.addresses[0]), "it may begin what it likes")
     assert not talks(closed.nodes[0].where, closed.addresses[1])
     assert not talks(closed.pods[0], closed.addresses[1])
 
 
-def test_a_pod_that_has_just_started_is_closed_until_its_rules_are_in_force(closed: Lab) -> None:
+def test_new_pod_is_blocked_until_its_rules_are_applied(closed: Lab) -> None:
     node = closed.nodes[1]
     with namespaces("pod3") as (pod,):
         address = node.cni("ADD", pod)["ips"][0]["address"].partition("/")[0]
         assert not talks(pod, closed.addresses[0])
         asyncio.run(announce(node.pod_starts, _pod("three", "", address), address))
-        for other in closed.addresses:  # the API has never heard of this pod
+        for other in closed.addresses:  # this pod is not in the API
             eventually(lambda other=other: talks(pod, other), "it reaches the others")  # type: ignore[misc]
         node.cni("DEL", pod)
 
 
-def test_a_policy_ends_open_connections_that_it_forbids(lab: Lab, request: pytest.FixtureRequest) -> None:
+def test_policy_terminates_open_connections_that_it_forbids(lab: Lab, request: pytest.FixtureRequest) -> None:
     with lab.pods[1].socket() as server, lab.pods[0].socket() as client:
         server.bind((lab.addresses[1], 9001))
         server.listen(1)
@@ -212,7 +212,7 @@ def _holders(lab: Lab) -> list[str]:
 
 @pytest.fixture(scope="module")
 def balanced(lab: Lab) -> Lab:
-    """A Service with an address of the hosts' network, as the controller manager gives it."""
+    """A Service with a LoadBalancer IP on the hosts' network, as the controller manager assigns it."""
     lab.api.service("shop", type="LoadBalancer")
     lab.api.endpoints("shop", lab.addresses[1], node="n2")
     condition = {"type": "hanse.io/Balanced", "status": "True", "reason": "Assigned", "message": ""}
@@ -229,7 +229,7 @@ def _answers(lab: Lab) -> bool:
 
 
 @pytest.mark.usefixtures("known")
-def test_one_node_has_a_services_address_and_opens_no_port_of_its_own_there(balanced: Lab) -> None:
+def test_one_node_holds_load_balancer_ip_without_exposing_its_own_ports(balanced: Lab) -> None:
     (holder,) = _holders(balanced)
     where = next(node.where for node in balanced.nodes if node.name == holder)
     with contextlib.closing(Echo(where, 2222)):
@@ -245,7 +245,7 @@ def _opens(lab: Lab, address: str, port: int) -> bool:
     return False
 
 
-def test_a_drained_node_gives_a_services_address_away(balanced: Lab) -> None:
+def test_drained_node_releases_load_balancer_ip(balanced: Lab) -> None:
     (holder,) = _holders(balanced)
     node = f"/api/v1/nodes/{holder}"
     balanced.api.call("PATCH", node, {"spec": {"unschedulable": True}}, "application/merge-patch+json")
@@ -257,7 +257,7 @@ def test_a_drained_node_gives_a_services_address_away(balanced: Lab) -> None:
 
 @contextlib.contextmanager
 def _callers(lab: Lab) -> Iterator[list[str]]:
-    """One connection to the Service's address after the other; what went wrong is in the list."""
+    """Connect to the LoadBalancer IP repeatedly and yield the list of errors."""
     ended, faults = threading.Event(), list[str]()
 
     def call() -> None:
@@ -276,23 +276,23 @@ def _callers(lab: Lab) -> Iterator[list[str]]:
         thread.join()
 
 
-def test_a_node_that_loses_the_api_serves_a_services_address_until_another_one_does(balanced: Lab) -> None:
+def test_node_without_api_serves_load_balancer_ip_until_takeover(balanced: Lab) -> None:
     (holder,) = _holders(balanced)
     (other,) = {"n1", "n2"} - {holder}
     where = next(node.where for node in balanced.nodes if node.name == holder)
     with _callers(balanced) as faults:
-        where.ip("link set lo down")  # by which it reaches the API
+        where.ip("link set lo down")  # the API is reached through loopback
         try:
             eventually(lambda: other in _holders(balanced), "the other node takes the address")
             eventually(lambda: _holders(balanced) == [other], "it is the only one")
-            time.sleep(1.5)  # until neighbours ask again where the address is
+            time.sleep(1.5)  # until neighbours refresh their ARP entry
         finally:
             where.ip("link set lo up")
     assert faults == []
 
 
-def test_packets_to_addresses_that_no_pod_has_end_on_the_node(lab: Lab) -> None:
-    strays = ("10.244.9.9", "10.244.1.250")  # of no node's range, and of the first node's own
+def test_packets_to_unassigned_pod_ips_stay_on_node(lab: Lab) -> None:
+    strays = ("10.244.9.9", "10.244.1.250")  # outside any node's CIDR, and inside the first node's
     for stray in strays:
         lab.outside.ip(f"address add {stray}/32 dev lo")  # the default gateway would answer
     for where in (lab.pods[0], lab.nodes[0].where):
@@ -302,7 +302,7 @@ def test_packets_to_addresses_that_no_pod_has_end_on_the_node(lab: Lab) -> None:
     assert ask_tcp(lab.pods[0], "192.0.2.9", 8080)[0] == "outside"
 
 
-def test_a_removed_node_leaves_nothing_and_a_new_one_is_joined(lab: Lab) -> None:
+def test_node_removal_and_addition_update_routes(lab: Lab) -> None:
     node = lab.nodes[0]
     assert "10.244.2.0/24" in node.routes()
     lab.api.call("DELETE", "/api/v1/nodes/n2")
@@ -313,7 +313,7 @@ def test_a_removed_node_leaves_nothing_and_a_new_one_is_joined(lab: Lab) -> None
     eventually(lambda: talks(lab.pods[0], lab.addresses[1]), "the pods reach each other again")
 
 
-def test_a_restart_leaves_device_and_connections_alone(lab: Lab) -> None:
+def test_restart_keeps_device_and_connections(lab: Lab) -> None:
     node = lab.nodes[0]
     index = node.device()["ifindex"]
     node.running.close()
@@ -323,16 +323,16 @@ def test_a_restart_leaves_device_and_connections_alone(lab: Lab) -> None:
     assert node.device()["ifindex"] == index
 
 
-def test_what_somebody_removed_is_put_back(lab: Lab) -> None:
+def test_externally_removed_entries_are_restored(lab: Lab) -> None:
     node = lab.nodes[0]
     node.where.ip("link del hanse-vxlan")
-    lab.api.node("n3", "192.0.2.3", "10.244.3.0/24")  # any change of the nodes makes it look
+    lab.api.node("n3", "192.0.2.3", "10.244.3.0/24")  # any Node change triggers a reconcile
     eventually(lambda: talks(lab.pods[0], lab.addresses[1]), "the device is back")
     lab.api.call("DELETE", "/api/v1/nodes/n3")
     eventually(lambda: "10.244.3.0/24" not in node.routes(), "the third node's route is gone")
 
 
-def test_nodes_on_one_link_can_do_with_routes_only(lab: Lab) -> None:
+def test_host_routes_mode_works_on_shared_link(lab: Lab) -> None:
     for node in lab.nodes:
         node.running.close()
         node.start("host-routes")
@@ -351,7 +351,7 @@ def test_nodes_on_one_link_can_do_with_routes_only(lab: Lab) -> None:
     eventually(lambda: talks(lab.pods[0], lab.addresses[1]), "the pods reach each other through it")
 
 
-def test_cleanup_takes_device_and_table_away(lab: Lab) -> None:
+def test_cleanup_removes_device_and_table(lab: Lab) -> None:
     node = lab.nodes[1]
     node.running.close()
     node.where.run(sys.executable, "-m", "cluster.kube_proxy", "--cleanup")
@@ -363,7 +363,7 @@ def test_cleanup_takes_device_and_table_away(lab: Lab) -> None:
     eventually(lambda: talks(lab.pods[0], lab.addresses[1]), "all is back")
 
 
-def test_a_pods_end_frees_its_address(lab: Lab) -> None:
+def test_pod_removal_frees_its_address(lab: Lab) -> None:
     node, pod = lab.nodes[1], lab.pods[1]
     node.cni("DEL", pod)
     assert "eth0" not in pod.ip("-br link show")

@@ -1,5 +1,5 @@
 """
-kube-proxy in a namespace of its own, with the real nftables: who answers, and whom they see.
+kube-proxy in a namespace of its own, with the real nftables: which backend responds, and which client IP it sees.
 
     outside 192.0.2.9 ── switch ── n1 192.0.2.1 ── pods one, two, three 10.244.0.{11,12,13}
                             └───── n2 192.0.2.2, with a pod's address 10.244.1.21 of its own
@@ -80,7 +80,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
         other.ip(f"address add {REMOTE}/32 dev lo")
         node.ip("route add 10.244.1.0/24 via 192.0.2.2")
         other.ip("route add 10.244.0.0/24 via 192.0.2.1")
-        node.ip("route add default via 192.0.2.9")  # as every host's, Service addresses need some route
+        node.ip("route add default via 192.0.2.9")  # Service addresses need some route, as on any host
         outside.ip(f"route add default via {NODE}")
         stack.callback(Echo(other, 8080, "remote").close)
         stack.callback(Relay(node, ("127.0.0.1", 6443), ("127.0.0.1", api.port)).close)
@@ -123,13 +123,14 @@ def silent(where: Namespace, address: str, port: int) -> bool:
     return False
 
 
-def test_a_cluster_ip_answers_to_pods_and_to_the_host(lab: Lab) -> None:
+def test_cluster_ip_is_reachable_from_pods_and_host(lab: Lab) -> None:
     address = lab.api.service("plain")["clusterIP"]
     lab.api.endpoints("plain", PODS["two"])
     eventually(served(lab.pods["one"], address, 80), "the Service answers")
     assert ask_tcp(lab.pods["one"], address, 80) == ("two", PODS["one"])
     assert ask_tcp(lab.node, address, 80)[0] == "two"
-    assert ask_tcp(lab.outside, address, 80) == ("two", "10.244.0.1")  # masqueraded: answers have to come back here
+    # masqueraded, so that replies return through this node
+    assert ask_tcp(lab.outside, address, 80) == ("two", "10.244.0.1")
 
 
 def test_a_pod_reaches_itself_through_its_service(lab: Lab) -> None:
@@ -144,7 +145,7 @@ def test_connections_are_split_fairly(lab: Lab) -> None:
     lab.api.endpoints("fair", *PODS.values())
     eventually(served(lab.pods["one"], address, 80), "the Service answers")
     seen = collections.Counter(ask_tcp(lab.pods["one"], address, 80)[0] for _ in range(300))
-    # 100 expected each, deviation 8.2: five of them are a fault in two million runs.
+    # Each expects 100 with a standard deviation of 8.2. Five deviations occur once in two million runs.
     assert set(seen) == set(PODS)
     assert all(60 <= count <= 140 for count in seen.values()), seen
 
@@ -169,11 +170,11 @@ def test_a_port_that_no_service_has_is_refused(lab: Lab) -> None:
     assert refused(lab.node, address, 81)
 
 
-def test_packets_to_unused_service_addresses_go_nowhere(lab: Lab) -> None:
+def test_packets_to_unused_service_addresses_are_dropped(lab: Lab) -> None:
     assert silent(lab.pods["one"], "10.96.250.250", 80)
 
 
-def test_a_node_port_answers_outside_inside_and_on_the_host(lab: Lab) -> None:
+def test_node_port_is_reachable_from_outside_pods_and_host(lab: Lab) -> None:
     spec = lab.api.service("open", type="NodePort")
     port = spec["ports"][0]["nodePort"]
     lab.api.endpoints("open", REMOTE, node="n2")
@@ -199,7 +200,7 @@ def test_a_client_with_affinity_stays_with_its_endpoint_while_it_exists(lab: Lab
     assert len({ask_tcp(lab.outside, address, 80)[0] for _ in range(20)}) == 1
 
 
-def test_a_local_policy_keeps_the_clients_address_and_drops_without_an_endpoint_here(lab: Lab) -> None:
+def test_local_policy_preserves_client_ip_and_drops_without_local_endpoint(lab: Lab) -> None:
     spec = lab.api.service("here", type="NodePort", externalTrafficPolicy="Local")
     port = spec["ports"][0]["nodePort"]
     lab.api.endpoints("here", PODS["one"])
@@ -207,12 +208,12 @@ def test_a_local_policy_keeps_the_clients_address_and_drops_without_an_endpoint_
     assert ask_tcp(lab.outside, NODE, port) == ("one", "192.0.2.9")
     lab.api.endpoints("here", REMOTE, node="n2")
     eventually(lambda: silent(lab.outside, NODE, port), "nothing is here any more")
-    # Pods and the node itself are not bound by the policy.
+    # The policy does not apply to pods or to the node itself.
     assert ask_tcp(lab.pods["one"], NODE, port)[0] == "remote"
     assert ask_tcp(lab.node, NODE, port)[0] == "remote"
 
 
-def test_a_load_balancers_health_port_tells_of_local_endpoints(lab: Lab) -> None:
+def test_health_check_node_port_reports_local_endpoints(lab: Lab) -> None:
     spec = lab.api.service("balanced", type="LoadBalancer", externalTrafficPolicy="Local")
     port = spec["healthCheckNodePort"]
 
@@ -251,7 +252,7 @@ def test_a_load_balancers_health_port_tells_of_local_endpoints(lab: Lab) -> None
     eventually(closed, "the health port is closed")
 
 
-def test_external_addresses_lead_to_the_service(lab: Lab) -> None:
+def test_external_ips_reach_the_service(lab: Lab) -> None:
     lab.api.service("outer", externalIPs=["198.51.100.7"])
     lab.api.endpoints("outer", PODS["two"])
     eventually(served(lab.outside, "198.51.100.7", 80), "the external address answers")
@@ -272,7 +273,7 @@ def test_a_balancers_address_admits_only_its_source_ranges(lab: Lab) -> None:
     eventually(served(lab.outside, "198.51.100.8", 80), "the client is admitted")
 
 
-def test_an_internal_local_policy_keeps_to_this_node(lab: Lab) -> None:
+def test_internal_local_policy_uses_only_local_endpoints(lab: Lab) -> None:
     address = lab.api.service("near", internalTrafficPolicy="Local")["clusterIP"]
     here = {"addresses": [PODS["one"]], "nodeName": "n1", "conditions": {"ready": True}}
     there = {"addresses": [REMOTE], "nodeName": "n2", "conditions": {"ready": True}}
@@ -283,7 +284,7 @@ def test_an_internal_local_policy_keeps_to_this_node(lab: Lab) -> None:
     eventually(lambda: silent(lab.pods["two"], address, 80), "nothing is here any more")
 
 
-def test_host_ports_lead_to_the_pod_and_keep_the_client(lab: Lab) -> None:
+def test_host_ports_reach_pod_and_preserve_client_ip(lab: Lab) -> None:
     lab.api.call("POST", "/api/v1/namespaces/default/serviceaccounts", _account())
     body = {
         "apiVersion": "v1",
@@ -338,7 +339,7 @@ def _account() -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
 
 
-def test_udp_clients_leave_an_endpoint_that_is_gone(lab: Lab) -> None:
+def test_udp_clients_move_off_removed_endpoint(lab: Lab) -> None:
     port = [{"name": "http", "port": 53, "protocol": "UDP", "targetPort": 8080}]
     behind = [{"name": "http", "port": 8080, "protocol": "UDP"}]
     spec = lab.api.service("datagrams", ports=port, type="NodePort")
@@ -365,7 +366,7 @@ def test_udp_clients_leave_an_endpoint_that_is_gone(lab: Lab) -> None:
         eventually(lambda: moved(lab.outside, NODE, node_port, outer), "the same port outside does too")
 
 
-def test_udp_clients_that_were_early_reach_the_first_endpoint(lab: Lab) -> None:
+def test_existing_udp_clients_reach_first_endpoint(lab: Lab) -> None:
     port = [{"name": "http", "port": 54, "protocol": "UDP", "targetPort": 8080}]
     address = lab.api.service("early", ports=port)["clusterIP"]
     with lab.pods["two"].socket(socket.SOCK_DGRAM) as client:
@@ -395,11 +396,11 @@ def test_a_deleted_service_leaves_nothing_in_the_table(lab: Lab) -> None:
 
 
 def test_no_transaction_was_refused(lab: Lab) -> None:
-    """After the tests above; a refused one is repaired by a full replacement, and so would go unnoticed."""
+    """Runs after the tests above. A rejected transaction is repaired by a full replacement and would go unnoticed."""
     assert "refused" not in "".join(path.read_text() for path in lab.directory.glob("*kube_proxy.log"))
 
 
-def test_a_removed_table_comes_back_with_the_next_change(lab: Lab) -> None:
+def test_removed_table_is_restored_on_next_change(lab: Lab) -> None:
     address = lab.api.service("survivor")["clusterIP"]
     lab.api.endpoints("survivor", PODS["one"])
     eventually(served(lab.pods["two"], address, 80), "the Service answers")
@@ -408,7 +409,7 @@ def test_a_removed_table_comes_back_with_the_next_change(lab: Lab) -> None:
     eventually(served(lab.pods["one"], address, 80), "all rules are back")
 
 
-def test_the_proxy_tells_its_health(lab: Lab) -> None:
+def test_proxy_reports_its_health(lab: Lab) -> None:
     def get() -> bytes:
         with urllib.request.urlopen("http://127.0.0.1:10256/healthz", timeout=3) as answer:
             return bytes(answer.read())
@@ -416,7 +417,7 @@ def test_the_proxy_tells_its_health(lab: Lab) -> None:
     assert b'"nodeEligible":true' in lab.node.inside(get)
 
 
-def test_rules_outlive_the_proxy_and_its_return_disturbs_nobody(lab: Lab) -> None:
+def test_rules_survive_proxy_restart_without_disruption(lab: Lab) -> None:
     address = lab.api.service("lasting")["clusterIP"]
     lab.api.endpoints("lasting", PODS["one"])
     eventually(served(lab.pods["two"], address, 80), "the Service answers")
@@ -440,7 +441,7 @@ def test_rules_outlive_the_proxy_and_its_return_disturbs_nobody(lab: Lab) -> Non
     assert all(outcomes)
 
 
-def test_cleanup_takes_the_table_away(lab: Lab) -> None:
+def test_cleanup_removes_table(lab: Lab) -> None:
     lab.stop()
     assert "table ip hanse-proxy" in lab.table()
     lab.node.run(sys.executable, "-m", "cluster.kube_proxy", "--cleanup")
@@ -450,8 +451,8 @@ def test_cleanup_takes_the_table_away(lab: Lab) -> None:
     assert "table ip hanse-proxy" in lab.table()
 
 
-def test_systemd_is_told_while_the_kernel_refuses_the_table(lab: Lab) -> None:
-    """Nobody else may change a table that a living process owns."""
+def test_systemd_is_notified_while_kernel_rejects_table(lab: Lab) -> None:
+    """Only its owner may change a table that a running process owns."""
     lab.stop()
     lab.node.run(sys.executable, "-m", "cluster.kube_proxy", "--cleanup")
     owner = lab.node.inside(LibraryNftables)

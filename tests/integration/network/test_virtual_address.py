@@ -1,5 +1,5 @@
 """
-The apiservers' common address: two masters on one switch, each with an apiserver of its own and one etcd behind.
+The API virtual IP: two masters on one switch, each with its own apiserver, sharing one etcd.
 
     client 192.0.2.9 ── switch ── m1 192.0.2.1, m2 192.0.2.2; the address is 192.0.2.100
 """
@@ -27,7 +27,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
 ADDRESS = "192.0.2.100"
-FAILOVER = 8.0  # seconds: what clients are promised
+FAILOVER = 8.0  # seconds: the promised maximum
 
 
 @dataclass
@@ -85,7 +85,7 @@ class Master:
 
 
 def answers(where: Namespace, address: str) -> bool:
-    """Whether an apiserver says on this address that it is ready."""
+    """Return whether an apiserver at this address reports ready."""
     context = ssl._create_unverified_context()
     try:
         with where.socket() as plain:
@@ -145,20 +145,20 @@ def failover(lab: Lab, away: Master) -> float:
     return time.monotonic() - started
 
 
-def test_one_master_has_the_address_and_says_so(lab: Lab) -> None:
+def test_exactly_one_master_holds_the_address(lab: Lab) -> None:
     lab.settle()
     assert [each.has_address() for each in lab.masters].count(True) == 1
 
 
 @contextlib.contextmanager
 def watched(lab: Lab) -> Iterator[list[bool]]:
-    """Fills in, again and again for the length of the block, whether some master has the address."""
+    """Repeatedly record whether any master holds the address while the context is active."""
     seen: list[bool] = []
     over = threading.Event()
 
     def watch() -> None:
         while not over.is_set():
-            # Twice: it may pass on between the looks at one and at the next.
+            # Check twice, because the address may move between checking one master and the next.
             seen.append(lab.holder() is not None or lab.holder() is not None)
             time.sleep(0.02)
 
@@ -171,23 +171,23 @@ def watched(lab: Lab) -> Iterator[list[bool]]:
         thread.join()
 
 
-def test_a_proxy_that_stops_keeps_the_address_until_another_master_has_it(lab: Lab) -> None:
+def test_stopping_proxy_keeps_address_until_takeover(lab: Lab) -> None:
     holder, other = lab.settle()
     with watched(lab) as seen:
         holder.proxy.close()
     held = holder.has_address(), other.has_address()
-    holder.start_proxy()  # before anything is judged: the next tests need it
+    holder.start_proxy()  # before asserting, because later tests need it
     assert all(seen)
     assert held == (False, True)
 
 
-def test_an_apiserver_that_stops_serves_until_another_master_has_the_address(lab: Lab) -> None:
+def test_stopping_apiserver_serves_until_takeover(lab: Lab) -> None:
     holder, other = lab.settle()
     with watched(lab) as seen:
         holder.apiserver.close()
         eventually(lambda: not holder.has_address(), "the address has passed on")
     has_passed = other.has_address()
-    holder.start_apiserver()  # before anything is judged: the next tests need it
+    holder.start_apiserver()  # before asserting, because later tests need it
     assert all(seen)
     assert has_passed
 
@@ -213,7 +213,7 @@ def test_a_master_whose_apiserver_hangs_hands_over_in_time(lab: Lab) -> None:
     eventually(lambda: holder.is_ready("127.0.0.1"), "the apiserver goes on")
 
 
-def test_a_master_whose_etcd_is_away_hands_over_in_time(lab: Lab) -> None:
+def test_master_without_etcd_hands_over_in_time(lab: Lab) -> None:
     holder, _ = lab.settle()
     holder.cut_from_etcd()
     try:
@@ -224,8 +224,8 @@ def test_a_master_whose_etcd_is_away_hands_over_in_time(lab: Lab) -> None:
     eventually(lambda: holder.is_ready("127.0.0.1"), "the apiserver finds its etcd again")
 
 
-def test_a_master_that_vanishes_is_followed_in_time(lab: Lab) -> None:
-    """Its cable is pulled and everything on it stops at the same moment, as in a power cut."""
+def test_address_fails_over_in_time_after_power_loss(lab: Lab) -> None:
+    """The master's link goes down and all its processes stop simultaneously."""
     holder, other = lab.settle()
     processes = holder.where.pids()
     holder.where.ip("link set eth0 down")

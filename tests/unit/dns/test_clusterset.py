@@ -1,4 +1,4 @@
-"""Names of imported Services, as the Multi-Cluster Services API's DNS specification has them."""
+"""Names of imported Services, per the DNS specification of the Multi-Cluster Services API."""
 
 from ipaddress import IPv4Address
 from typing import Any
@@ -50,7 +50,7 @@ def zone() -> Zone:
 
 
 def answers(zone: Zone, name: str, rtype: str = "A") -> list[str] | None:
-    """None: there is no such name."""
+    """Return the sorted answers, or None if the name does not exist."""
     query = parse_query(dns.message.make_query(name, rtype).to_wire())
     answer = zone.answer(query.name, query.type, query.key)
     assert answer is not None
@@ -69,7 +69,7 @@ def answers(zone: Zone, name: str, rtype: str = "A") -> list[str] | None:
         ("_http._tcp.web.shop.svc", "SRV", ["0 100 80 web.shop.svc.clusterset.local."]),
         ("idle.shop.svc", "A", []),
         ("_http._tcp.idle.shop.svc", "SRV", None),
-        ("a.web.shop.svc", "A", None),  # a cluster's name is for headless Services alone
+        ("a.web.shop.svc", "A", None),  # cluster names exist only for headless Services
         ("db.shop.svc", "A", ["10.1.0.1", "10.2.0.1"]),
         ("db.shop.svc", "AAAA", ["fd00::9"]),
         ("db-0.a.db.shop.svc", "A", ["10.1.0.1"]),
@@ -92,7 +92,7 @@ def test_imported_services_have_their_names(zone: Zone, name: str, rtype: str, w
     assert answers(zone, f"{name}.{DOMAIN}", rtype) == wanted
 
 
-def test_names_of_the_cluster_itself_stay_as_they_are(zone: Zone) -> None:
+def test_cluster_local_names_are_unaffected(zone: Zone) -> None:
     local = {"metadata": {"name": "web", "namespace": "shop"}, "spec": {"clusterIP": "10.96.0.80", "ports": PORTS}}
     zone.put(Key("shop", "web"), service_records(local, [], "cluster.local"))
     before = answers(zone, "web.shop.svc.cluster.local")
@@ -104,7 +104,7 @@ def test_names_of_the_cluster_itself_stay_as_they_are(zone: Zone) -> None:
     assert answers(zone, f"web.shop.svc.{DOMAIN}") is None
 
 
-def test_without_the_kind_the_zone_is_not_ours(zone: Zone) -> None:
+def test_zone_is_not_served_without_crd(zone: Zone) -> None:
     assert zone.authority_for(b"\x0aclusterset\x05local\x00") is not None
     zone.serve_clusterset(False)
     assert zone.authority_for(b"\x0aclusterset\x05local\x00") is None

@@ -37,7 +37,7 @@ def ask(zone: Zone, name: str, rtype: str) -> dns.message.Message | None:
 
 
 @pytest.mark.parametrize("case", SCENARIO["questions"], ids=lambda case: case["ask"])
-def test_names_have_the_answers_of_the_specification(zone: Zone, case: dict[str, Any]) -> None:
+def test_responses_match_specification(zone: Zone, case: dict[str, Any]) -> None:
     name, rtype = case["ask"].split()
     message = ask(zone, name, rtype)
     if case["rcode"] == "OUTSIDE":
@@ -62,7 +62,7 @@ def test_names_have_the_answers_of_the_specification(zone: Zone, case: dict[str,
         (reversename.from_address("fd00:10:96::ff").to_text(), "PTR", []),
     ],
 )
-def test_what_has_two_families_is_answered_in_both(name: str, rtype: str, answers: list[str]) -> None:
+def test_dual_stack_names_resolve_in_both_families(name: str, rtype: str, answers: list[str]) -> None:
     networks = ["10.96.0.0/16", "fd00:10:96::/112", "10.244.0.0/16", "fd00:10:244::/56"]
     made = Zone("cluster.local", IPv4Address("10.96.0.10").packed, networks)
     made.synced = True
@@ -87,7 +87,7 @@ def test_a_removed_service_leaves_no_name_behind(zone: Zone) -> None:
     assert message.rcode() == dns.rcode.NXDOMAIN
 
 
-def test_an_incomplete_zone_denies_nothing() -> None:
+def test_unsynced_zone_returns_servfail() -> None:
     empty = Zone("cluster.local", bytes(4), ["10.96.0.0/16"])
     message = ask(empty, "web.prod.svc.cluster.local", "A")
     assert message is not None
@@ -111,7 +111,7 @@ HEAD = b"\0\1\1\0\0\1\0\0\0\0\0\0"
         b"\0\1\x28\0\0\1\0\0\0\0\0\0\0\0\1\0\1",
     ],
 )
-def test_hostile_packets_are_refused_without_harm(packet: bytes) -> None:
+def test_malformed_packets_are_rejected(packet: bytes) -> None:
     with pytest.raises(BadQuery) as caught:
         parse_query(packet)
     answer = refusal(packet, caught.value)
@@ -121,7 +121,7 @@ def test_hostile_packets_are_refused_without_harm(packet: bytes) -> None:
         assert answer[3] & 15 in (Rcode.FORMERR, Rcode.NOTIMP)
 
 
-def test_an_answer_too_long_for_udp_is_cut_at_a_record(zone: Zone) -> None:
+def test_oversized_udp_response_is_truncated_at_record_boundary(zone: Zone) -> None:
     endpoints = [{"addresses": [f"10.244.7.{i}"]} for i in range(100)]
     service = {"metadata": {"name": "many", "namespace": "prod"}, "spec": {"clusterIP": "None"}}
     zone.put(

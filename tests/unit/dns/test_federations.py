@@ -38,7 +38,7 @@ def zone() -> Zone:
 
 
 def answers(zone: Zone, name: str, rtype: str = "A") -> list[str] | None:
-    """None: there is no such name."""
+    """Return the answers, or None if the name does not exist."""
     wire = dns.message.make_query(name, rtype).to_wire()
     query = parse_query(wire)
     answer = zone.answer(query.name, query.type, query.key)
@@ -51,12 +51,12 @@ def answers(zone: Zone, name: str, rtype: str = "A") -> list[str] | None:
 LOCAL = "shop.svc.cluster.local."
 
 
-def test_a_service_with_endpoints_here_is_answered_from_here(zone: Zone) -> None:
+def test_service_with_local_endpoints_resolves_locally(zone: Zone) -> None:
     assert answers(zone, "web.shop.fed.svc.cluster.local") == [f"web.{LOCAL}", "10.96.7.7"]
     assert answers(zone, "WEB.Shop.FED.svc.cluster.local", "AAAA") == [f"web.{LOCAL}"]
 
 
-def test_a_service_without_endpoints_here_or_none_at_all_is_looked_for_in_the_federation(zone: Zone) -> None:
+def test_service_without_local_endpoints_resolves_to_federation(zone: Zone) -> None:
     for name in ("idle", "elsewhere"):
         assert answers(zone, f"{name}.shop.fed.svc.cluster.local") == [f"{name}.shop.fed.svc.z1.r1.example.com."]
     zone.set_ready(Key("shop", "web"), False)
@@ -68,10 +68,10 @@ def test_a_service_without_endpoints_here_or_none_at_all_is_looked_for_in_the_fe
     assert answers(zone, "web.shop.fed.svc.cluster.local") == ["web.shop.fed.svc.example.com."]
 
 
-def test_only_whole_names_of_known_federations_are_federated(zone: Zone) -> None:
+def test_only_complete_names_of_known_federations_are_federated(zone: Zone) -> None:
     for name in ("web.shop.other.svc", "fed.svc", "shop.fed.svc", "a.web.shop.fed.svc", "web.shop.fed.pod", "fed"):
         assert answers(zone, f"{name}.cluster.local") is None
-    # names of endpoints in a namespace that is called as a federation stay what they are
+    # Endpoint names in a namespace named like a federation are unaffected.
     assert answers(zone, "fed.db.shop.svc.cluster.local") == ["10.244.0.1"]
     zone.set_federations({})
     assert answers(zone, "web.shop.fed.svc.cluster.local") is None

@@ -16,7 +16,7 @@ from cluster.ingress.routes import (
 from tests.fakes.ingress_requests import Request, find
 from tests.unit.ingress.test_ingresses import ingress, path, service, translated
 
-NOBODY: dict[str, bytes] = {}
+NO_SECRET: dict[str, bytes] = {}
 
 
 @pytest.mark.parametrize(
@@ -36,8 +36,8 @@ NOBODY: dict[str, bytes] = {}
     ],
 )
 def test_options(annotations: dict[str, str], options: Options) -> None:
-    wishes = read_annotations({f"{NGINX}{name}": value for name, value in annotations.items()}, lambda _: NOBODY)
-    assert (wishes.options, wishes.problems) == (options, ())
+    settings = read_annotations({f"{NGINX}{name}": value for name, value in annotations.items()}, lambda _: NO_SECRET)
+    assert (settings.options, settings.problems) == (options, ())
 
 
 @pytest.mark.parametrize(
@@ -54,32 +54,34 @@ def test_options(annotations: dict[str, str], options: Options) -> None:
         ("whitelist-source-range", "", True),
     ],
 )
-def test_what_is_not_honoured_is_told_and_guards_close(name: str, value: str, closed: bool) -> None:
-    wishes = read_annotations({f"{NGINX}{name}": value, "unrelated": "x"}, lambda _: NOBODY)
-    assert [problem.partition(":")[0] for problem in wishes.problems] == [name]
-    assert wishes.closed is closed
+def test_unsupported_annotations_are_reported_and_access_controls_fail_closed(
+    name: str, value: str, closed: bool
+) -> None:
+    settings = read_annotations({f"{NGINX}{name}": value, "unrelated": "x"}, lambda _: NO_SECRET)
+    assert [problem.partition(":")[0] for problem in settings.problems] == [name]
+    assert settings.closed is closed
 
 
-def test_logins() -> None:
+def test_basic_authentication() -> None:
     secrets = {"users": {"auth": b"ada:$2y$05$abc\nbob:$6$x$y\n"}}
-    wishes = read_annotations({f"{NGINX}auth-type": "basic", f"{NGINX}auth-secret": "users"}, secrets.__getitem__)
-    assert wishes.options.login is not None
-    assert wishes.options.login.users == (("ada", "$2y$05$abc"), ("bob", "$6$x$y"))
-    assert "$2y" not in repr(wishes)
+    settings = read_annotations({f"{NGINX}auth-type": "basic", f"{NGINX}auth-secret": "users"}, secrets.__getitem__)
+    assert settings.options.login is not None
+    assert settings.options.login.users == (("ada", "$2y$05$abc"), ("bob", "$6$x$y"))
+    assert "$2y" not in repr(settings)
 
 
 def test_rewrites() -> None:
     def rewritten(target: str) -> tuple[object, bool]:
-        wishes = read_annotations({f"{NGINX}rewrite-target": target}, lambda _: NOBODY)
-        return wishes.filters, wishes.is_regex
+        settings = read_annotations({f"{NGINX}rewrite-target": target}, lambda _: NO_SECRET)
+        return settings.filters, settings.is_regex
 
     assert rewritten("/") == ((Rewrite(path=NewPath(PathChange.FULL, "/")),), False)
     assert rewritten("/$2") == ((Rewrite(path=NewPath(PathChange.REGEX, r"/\2")),), True)
 
 
-def test_headers_of_ones_own() -> None:
-    wishes = read_annotations({"hanse.io/response-headers": "X-Frame-Options: DENY\nX-A: b:c"}, lambda _: NOBODY)
-    (change,) = wishes.filters
+def test_custom_headers() -> None:
+    settings = read_annotations({"hanse.io/response-headers": "X-Frame-Options: DENY\nX-A: b:c"}, lambda _: NO_SECRET)
+    (change,) = settings.filters
     assert isinstance(change, HeaderFilter)
     assert [(header.name, header.value) for header in change.set] == [("X-Frame-Options", "DENY"), ("X-A", "b:c")]
 
@@ -106,7 +108,7 @@ def shares(traffic: Traffic, **headers: str) -> dict[str, int]:
     return {share.target.service: share.weight for share in route.shares if isinstance(share.target, ServicePort)}
 
 
-def test_a_canary_takes_its_part() -> None:
+def test_canary_receives_its_share() -> None:
     canary = {"canary": "true", "canary_weight": "20", "canary_by_header": "x-new", "canary_by_cookie": "new"}
     traffic, notes = translated(annotated("example.com", "old"), annotated("example.com", "new", "canary", **canary))
     assert notes == []
@@ -116,7 +118,7 @@ def test_a_canary_takes_its_part() -> None:
     assert shares(traffic, cookie="a=b; new=always") == {"new": 1}
 
 
-def test_a_canary_alone_serves_nobody() -> None:
+def test_canary_without_primary_serves_nothing() -> None:
     traffic, notes = translated(annotated("example.com", "new", canary="true", canary_weight="20"))
     assert find(traffic, Request("example.com")) is None
     assert re.search("no Ingress serves example.com/", notes[0].message)

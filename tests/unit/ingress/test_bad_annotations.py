@@ -1,4 +1,4 @@
-"""What is wrong with the annotations of one Ingress costs no other one anything."""
+"""Invalid annotations on one Ingress do not affect others."""
 
 from pathlib import Path
 
@@ -25,7 +25,7 @@ def ingress(name: str, created: str, **annotations: str) -> Object:
 
 
 @pytest.mark.parametrize("annotations", [{"canary": "yes"}, {"canary": "true", "canary_weight": "many"}])
-def test_a_canary_that_cannot_be_read_takes_nothing(annotations: dict[str, str]) -> None:
+def test_invalid_canary_receives_no_traffic(annotations: dict[str, str]) -> None:
     older = ingress("new", "2026-01-01", **annotations)
     traffic, notes = merge_ingresses(
         map(read_ingress, (older, ingress("old", "2026-02-01"))), lambda _: "", OWN, (80, 443)
@@ -36,7 +36,7 @@ def test_a_canary_that_cannot_be_read_takes_nothing(annotations: dict[str, str])
     assert [note.owner.name for note in notes] == ["new"]
 
 
-def test_lines_that_only_the_canary_wants_are_the_canarys() -> None:
+def test_canary_directives_are_attributed_to_the_canary() -> None:
     canary = ingress("new", "2026-02-01", canary="true", canary_by_header="x", canary_by_header_pattern="(unclosed")
     traffic, _ = merge_ingresses(
         map(read_ingress, (ingress("old", "2026-01-01"), canary)), lambda _: "", OWN, (80, 443)
@@ -46,7 +46,7 @@ def test_lines_that_only_the_canary_wants_are_the_canarys() -> None:
 
 
 @pytest.mark.parametrize("text", ["nan", "-1", "soon"])
-def test_a_time_that_cannot_pass_is_told(text: str) -> None:
+def test_invalid_duration_is_reported(text: str) -> None:
     read = read_ingress(ingress("slow", "2026-01-01", proxy_read_timeout=text))
     assert [note.reason for note in read.notes] == ["NotHonoured"]
     assert read.routes[0].options.response_timeout == 0

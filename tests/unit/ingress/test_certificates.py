@@ -1,4 +1,4 @@
-"""What Secrets hold is shown as it is, or refused with a reason; whatever it is, others' certificates stay in use."""
+"""A Secret's certificate is either served unchanged or rejected with a reason, without affecting others."""
 
 import base64
 import datetime as dt
@@ -23,19 +23,19 @@ def data(certificate: bytes, key: bytes) -> dict[str, str]:
     return {"tls.crt": base64.b64encode(certificate).decode(), "tls.key": base64.b64encode(key).decode()}
 
 
-def test_words_around_a_certificate_may_have_any_encoding() -> None:
+def test_text_around_certificate_may_have_any_encoding() -> None:
     certificate, key = pair("a")
     found = read_certificate(data("# für uns\n".encode("latin-1") + certificate, key))
     assert certificate.decode().strip() in found
     assert key.decode().strip() in found
 
 
-def test_a_key_of_another_certificate_is_refused() -> None:
-    with pytest.raises(BadCertificate, match="do not belong together"):
+def test_mismatched_key_is_rejected() -> None:
+    with pytest.raises(BadCertificate, match="do not match"):
         read_certificate(data(pair("a")[0], pair("a")[1]))
 
 
-def test_a_curve_that_nobody_here_knows_is_refused(tmp_path: Path) -> None:
+def test_unsupported_curve_is_rejected(tmp_path: Path) -> None:
     def openssl(*arguments: str) -> None:
         subprocess.run(["openssl", *arguments], cwd=tmp_path, check=True, capture_output=True)
 
@@ -54,7 +54,7 @@ def test_a_key_that_openssl_finds_too_short_is_refused(tmp_path: Path) -> None:
         read_certificate(data((tmp_path / "certificate").read_bytes(), (tmp_path / "key").read_bytes()))
 
 
-def test_what_is_missing_is_named() -> None:
+def test_error_names_the_missing_key() -> None:
     assert certificate_in(None) == ""
     with pytest.raises(BadCertificate, match=r"has no tls\.key"):
         read_certificate({"tls.crt": ""})

@@ -1,4 +1,4 @@
-"""What is odd in one object ends the ingress of nobody, and endpoints wait for nothing."""
+"""One bad object does not stop ingress, and endpoint updates are never delayed."""
 
 import asyncio
 
@@ -14,8 +14,8 @@ from tests.fakes import virtual_time
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 
 
-class Keeper:
-    """Of a HAProxy that takes all."""
+class FakeManager:
+    """A fake HAProxy manager that accepts everything."""
 
     needs_reload = False
 
@@ -27,9 +27,9 @@ class Keeper:
         return Applied()
 
 
-def test_a_source_that_fails_is_asked_again() -> None:
+def test_failing_source_is_retried() -> None:
     async def play() -> None:
-        client, manager, asked = MemoryClient(MemoryApi()), Keeper(), 0
+        client, manager, asked = MemoryClient(MemoryApi()), FakeManager(), 0
 
         def source() -> Traffic:
             nonlocal asked
@@ -56,8 +56,8 @@ WEB = ServicePort("shop", "web", "http")
 PORTS = [{"name": "http", "port": 80}]
 
 
-class SlowKeeper(Keeper):
-    """Its reloads end when the test says so."""
+class SlowManager(FakeManager):
+    """A fake manager whose reloads finish when the test allows it."""
 
     def __init__(self) -> None:
         self.asked: asyncio.Queue[Traffic] = asyncio.Queue()
@@ -73,9 +73,9 @@ class SlowKeeper(Keeper):
         self.told.put_nowait(endpoints)
 
 
-def test_a_service_that_comes_during_a_reload_has_its_pods_at_once_and_its_address_afterwards() -> None:
+def test_service_created_during_reload_gets_endpoints_immediately_and_cluster_ip_later() -> None:
     async def play() -> None:
-        client, manager = MemoryClient(MemoryApi()), SlowKeeper()
+        client, manager = MemoryClient(MemoryApi()), SlowManager()
         traffic = Traffic(routes=(Route("ingress", Owner("1", "shop", "web"), ANY_HOST, shares=(Share(WEB),)),))
         services, slices = (Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES))
         controller = IngressController(manager, services, slices, [lambda: traffic], lambda _: None)
@@ -107,5 +107,5 @@ def test_a_service_that_comes_during_a_reload_has_its_pods_at_once_and_its_addre
         {"clusterIP": "192.0.2.80", "ports": [{"name": "other", "port": 80}]},
     ],
 )
-def test_no_address_leads_to_all_pods_of_these(spec) -> None:
+def test_services_without_usable_cluster_ip(spec) -> None:
     assert address_of(WEB, {"spec": spec}) is None

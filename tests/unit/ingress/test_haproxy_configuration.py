@@ -22,7 +22,7 @@ from cluster.ingress.routes import (
     Traffic,
 )
 
-PLACES = HaproxySettings(Path("/run/socket"))
+SETTINGS = HaproxySettings(Path("/run/socket"))
 WEB = ServicePort("shop", "web", "80")
 LISTENER = Listener("http", 80, Protocol.HTTP, "ingress")
 
@@ -33,7 +33,7 @@ def route(host: str, name: str = "web", path: str = "/", value: str = "") -> Rou
 
 
 def structure(*routes: Route) -> str:
-    return configure(Traffic((LISTENER,), routes), PLACES).structure
+    return configure(Traffic((LISTENER,), routes), SETTINGS).structure
 
 
 def test_hosts_and_paths_of_a_known_service_need_no_reload() -> None:
@@ -41,9 +41,9 @@ def test_hosts_and_paths_of_a_known_service_need_no_reload() -> None:
     assert structure(route("a")) != structure(route("a", value="changed"))
 
 
-def test_nobody_writes_lines_of_their_own() -> None:
+def test_user_values_cannot_inject_directives() -> None:
     bad, good = route("a", "bad", value="x\nfrontend mine"), route("b", "good", value="50% '} #$HOME")
-    made = configure(Traffic((LISTENER,), (bad, good)), PLACES)
+    made = configure(Traffic((LISTENER,), (bad, good)), SETTINGS)
     assert [refusal.owner.name for refusal in made.refusals] == ["bad"]
     text = [line.text for line in render_lines(made, {WEB: (Endpoint("192.0.2.1", 80),)}, "1")]
     assert "  http-request set-header x-shop '50%% '\\''} #$HOME'" in text
@@ -51,15 +51,15 @@ def test_nobody_writes_lines_of_their_own() -> None:
     assert not any("mine" in line for line in text)
 
 
-def test_who_cannot_be_served_as_asked_leaves_requests_to_nobody_else() -> None:
-    """The route for all paths may let in whom the one for some of them would not."""
+def test_rejected_route_does_not_fall_through() -> None:
+    """The route for all paths may allow clients that the narrower route would deny."""
     bad, broader = route("a", "bad", "/private", "x\nfrontend mine"), route("a", "good")
-    made = configure(Traffic((LISTENER,), (bad, broader)), PLACES)
+    made = configure(Traffic((LISTENER,), (bad, broader)), SETTINGS)
     private = made.pools[made.maps["prefixes.map"]["a|ingress/private/"]]
     assert private.target == FixedResponse(503)
 
 
-def test_words() -> None:
+def test_quoting() -> None:
     assert quoted("it's") == "'it'\\''s'"
     assert literal("%[env(PATH)]") == "'%%[env(PATH)]'"
     for text in ("a)b", "", "a b"):
@@ -67,7 +67,7 @@ def test_words() -> None:
             token(text)
 
 
-def test_a_time_is_never_longer_than_haproxy_takes() -> None:
+def test_timeouts_are_capped_at_haproxy_maximum() -> None:
     assert [milliseconds(seconds) for seconds in (0.0001, 5, 1e300, float("inf"))] == [
         "1ms",
         "5000ms",
@@ -78,5 +78,5 @@ def test_a_time_is_never_longer_than_haproxy_takes() -> None:
 
 def test_a_port_without_a_certificate_is_not_opened() -> None:
     secure = Listener("https", 443, Protocol.HTTPS, "ingress")
-    made = configure(Traffic((LISTENER, secure), (route("a"),)), PLACES)
+    made = configure(Traffic((LISTENER, secure), (route("a"),)), SETTINGS)
     assert [line.text for line in made.head if line.text.startswith("frontend")] == ["frontend port-80"]

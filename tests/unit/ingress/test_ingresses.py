@@ -30,7 +30,7 @@ def translated(*ingresses: dict[str, Any], secrets: tuple[str, ...] = ()) -> tup
 
 
 def service(traffic: Traffic, url: str) -> str | None:
-    """Name of the Service that `HOST/PATH` leads to."""
+    """Return the name of the Service that `HOST/PATH` is routed to."""
     host, _, path = url.partition("/")
     route = find(traffic, Request(host, f"/{path}"))
     if route is None:
@@ -83,7 +83,7 @@ def test_hosts_and_paths(url: str, expected: str | None) -> None:
     assert service(RULES, url) == expected
 
 
-def test_what_no_rule_takes_goes_to_the_default_backend() -> None:
+def test_unmatched_requests_go_to_default_backend() -> None:
     backend = {"service": {"name": "own", "port": {"name": "http"}}}
     everybodys = {"service": {"name": "everybodys", "port": {"number": 80}}}
     traffic, _ = translated(
@@ -97,7 +97,7 @@ def test_what_no_rule_takes_goes_to_the_default_backend() -> None:
     assert service(traffic, "elsewhere/y") == "everybodys"
 
 
-def test_of_equal_rules_the_oldest_wins_and_the_others_hear_of_it() -> None:
+def test_oldest_of_equal_rules_wins_and_others_are_reported() -> None:
     old = ingress({"a": [path("/x", "old")]}, "z", created="2025-01-01T00:00:00Z")
     traffic, notes = translated(ingress({"a": [path("/x/", "young")]}, "a"), old)
     assert service(traffic, "a/x") == "old"

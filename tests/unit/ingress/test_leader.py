@@ -1,4 +1,4 @@
-"""A node that has just started to lead takes nothing for gone that it has not heard of yet."""
+"""A new leader does not treat objects as deleted before its informers have synced."""
 
 import asyncio
 

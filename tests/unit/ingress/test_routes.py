@@ -45,7 +45,7 @@ def found(all_of: Traffic, request: Request) -> str | None:
         ("example.org", "any"),
     ],
 )
-def test_the_closest_host_decides(host: str, name: str) -> None:
+def test_most_specific_host_wins(host: str, name: str) -> None:
     ways = traffic(
         route("any", ANY_HOST),
         route("one", Host("example.com", Labels.ONE)),
@@ -73,7 +73,7 @@ def test_methods_headers_and_parameters_come_after_the_path() -> None:
     assert [matches.index(each.match) for each in routes] == [4, 2, 1, 3, 0]
 
 
-def test_the_older_of_two_equal_rules_wins_and_the_other_is_told() -> None:
+def test_older_of_equal_rules_wins_and_other_is_shadowed() -> None:
     host = Host("a.example.com")
     routes = in_order([route("young", host, "/x/", created="2"), route("old", host, "/x", created="1")])
     assert [(lost.owner.name, winner.owner.name) for lost, winner in shadowed(routes)] == [("young", "old")]

@@ -1,4 +1,4 @@
-"""A master that stops waits for another one to take the API's address, where there is one, and then ends."""
+"""A stopping master waits for another master, if there is one, to take over the API virtual IP."""
 
 import asyncio
 import ipaddress
@@ -15,11 +15,11 @@ WANTED = VirtualAddress(ipaddress.IPv4Interface("192.0.2.100/24"), "host0")
 
 
 class Cluster:
-    """Whose master `next` takes the Lease when it has been looked at twice."""
+    """A fake client in which the master `next` acquires the Lease after two reads."""
 
     def __init__(self, *masters: str) -> None:
         self._masters = masters
-        self.looks = 0
+        self.reads = 0
 
     async def list(self, resource: object, **_: object) -> dict:
         assert resource is resources.NODES
@@ -27,23 +27,23 @@ class Cluster:
 
     async def get(self, resource: object, name: str, **_: object) -> dict:
         assert (resource, name) == (resources.LEASES, "api-virtual-address")
-        self.looks += 1
-        return {"spec": {"holderIdentity": "next" if self.looks > 2 else ""}}
+        self.reads += 1
+        return {"spec": {"holderIdentity": "next" if self.reads > 2 else ""}}
 
 
 @pytest.mark.parametrize(("masters", "looks"), [(["lone"], 0), (["lone", "next"], 3)])
-async def test_only_a_master_with_others_waits(masters: list[str], looks: int, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_only_a_master_with_others_waits(masters: list[str], reads: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_address, "is_held", lambda _: True)
     monkeypatch.setattr(virtual_address, "PROPAGATION_DELAY", 0)
     cluster = Cluster(*masters)
 
     await virtual_address._hand_over(WANTED, cluster, "lone")
 
-    assert cluster.looks == looks
+    assert cluster.reads == reads
 
 
-async def test_it_ends_though_the_address_cannot_be_let_go(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As where `ip` is killed together with the service."""
+async def test_task_stops_even_if_address_cannot_be_released(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """This happens when `ip` is killed together with the service."""
     competing = asyncio.Event()
 
     async def is_ready(_: object) -> str:

@@ -25,18 +25,18 @@ def endpoint(node: str, ready: bool) -> dict[str, Any]:
     ("policy", "willing", "able"),
     [
         ("Cluster", {"n1", "n2", "n3"}, {"n1", "n2", "n3"}),
-        # One Pod that is not ready takes nothing from a node that has a ready one.
+        # An unready Pod does not disqualify a node that also has a ready one.
         ("Local", {"n1", "n2", "n3"}, {"n1", "n2"}),
         ("Local", {"n2", "n3"}, {"n2"}),
-        ("Local", {"n3"}, {"n1", "n2"}),  # better a drained node than none
+        ("Local", {"n3"}, {"n1", "n2"}),  # a drained node is better than none
     ],
 )
-def test_nodes_that_may_have_an_address(policy: str, willing: set[str], able: set[str]) -> None:
+def test_candidate_nodes_for_an_address(policy: str, willing: set[str], able: set[str]) -> None:
     slices = [{"endpoints": [endpoint("n1", False), endpoint("n1", True), endpoint("n2", True), endpoint("n3", False)]}]
     assert candidates({"spec": {"externalTrafficPolicy": policy}}, slices, frozenset(willing)) == able
 
 
-def test_a_drained_node_is_not_willing() -> None:
+def test_drained_node_is_not_eligible() -> None:
     nodes = [{"metadata": {"name": "n1"}}, {"metadata": {"name": "n2"}, "spec": {"unschedulable": True}}]
     assert eligible_nodes(nodes) == {"n1"}
 
@@ -48,7 +48,7 @@ def test_addresses_are_spread_over_the_nodes() -> None:
     assert set(first) == set(nodes)
 
 
-def test_a_holder_lives_as_long_as_its_lease_changes_by_our_own_clock() -> None:
+def test_holder_is_alive_while_its_lease_changes_by_local_clock() -> None:
     heartbeats = Heartbeats()
     assert heartbeats.is_alive("n1", "long ago", 100.0)
     assert heartbeats.is_alive("n1", "long ago", 100.0 + LEASE_DURATION - 0.1)
@@ -56,7 +56,7 @@ def test_a_holder_lives_as_long_as_its_lease_changes_by_our_own_clock() -> None:
     assert heartbeats.is_alive("n1", "a bit later", 100.0 + LEASE_DURATION)
 
 
-def test_an_announcement_is_read_as_it_is_written() -> None:
+def test_announcement_round_trips() -> None:
     assert sender_of(arp_announcement(b"\x02\0\0\0\0\x07", bytes([192, 0, 2, 50]))) == (
         "192.0.2.50",
         "02:00:00:00:00:07",
@@ -74,5 +74,5 @@ def test_every_address_has_a_lease(address: str) -> None:
     assert address_in(name) == address
 
 
-def test_other_leases_are_of_no_address() -> None:
+def test_other_leases_have_no_address() -> None:
     assert address_in("balancer-n1") == ""

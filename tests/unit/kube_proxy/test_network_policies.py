@@ -23,7 +23,7 @@ def reached(rules: PolicyRules) -> set[tuple[str, str, str]]:
 
 @pytest.mark.parametrize("family", FAMILIES, ids=lambda family: family.name)
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario["name"])
-def test_policies_let_through_what_they_say(scenario: dict[str, Any], family: Family) -> None:
+def test_policies_allow_the_specified_traffic(scenario: dict[str, Any], family: Family) -> None:
     rules, before = PolicyRules("n1", RANGES[family]), None
     for step in steps(scenario, family):
         put_step(rules, before, step)
@@ -48,7 +48,7 @@ def change(rules: PolicyRules) -> str:
     return text
 
 
-def test_one_pod_more_is_a_few_elements(rules: PolicyRules) -> None:
+def test_adding_a_pod_changes_only_a_few_elements(rules: PolicyRules) -> None:
     rules.put_policy(Key("x", "own"), policy("x/own", OWN_NAMESPACE))
     change(rules)
     elsewhere = pod("x/a", {"pod": "d"})
@@ -66,7 +66,7 @@ def test_pods_with_the_same_rules_share_a_chain(rules: PolicyRules) -> None:
     assert change(rules).count("chain ingress-") == 1
 
 
-def test_a_finished_pod_is_nobodys_peer_and_its_address_another_pods(rules: PolicyRules) -> None:
+def test_finished_pod_is_not_a_peer_and_its_address_can_be_reused(rules: PolicyRules) -> None:
     rules.put_policy(Key("x", "own"), policy("x/own", OWN_NAMESPACE))
     rules.compile()
     assert rules.permits(PODS["x/b"], PODS["x/a"], "tcp", 80)
@@ -90,7 +90,7 @@ def test_an_address_belongs_to_the_pod_that_got_it_last(rules: PolicyRules) -> N
     assert not rules.permits(PODS["x/b"], PODS["x/a"], "tcp", 80)
 
 
-def test_pods_of_the_hosts_network_are_found_by_no_selector(rules: PolicyRules) -> None:
+def test_host_network_pods_match_no_selector(rules: PolicyRules) -> None:
     everybody = {"podSelector": {}, "ingress": [{"from": [{"namespaceSelector": {}}]}]}
     rules.put_policy(Key("x", "all"), policy("x/all", everybody))
     on_host = pod("x/b", {"pod": "b"})
@@ -101,7 +101,7 @@ def test_pods_of_the_hosts_network_are_found_by_no_selector(rules: PolicyRules) 
     assert "192.0.2.1" not in rules.table.transaction()
 
 
-def test_only_what_forbids_something_has_open_connections_looked_at(rules: PolicyRules) -> None:
+def test_only_tightened_rules_recheck_open_connections(rules: PolicyRules) -> None:
     rules.compile()
     rules.tightened = False
     rules.put_pod(Key("x", "c"), None)

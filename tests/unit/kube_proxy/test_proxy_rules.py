@@ -70,7 +70,7 @@ def table() -> Table:
     return proxy_table(ProxySettings(PODS, "10.96.0.0/16", ("10.0.0.1/32",), True))
 
 
-def test_one_changed_endpoint_is_a_few_elements_and_a_second_look_nothing() -> None:
+def test_endpoint_change_is_incremental_and_resync_is_empty() -> None:
     made = table()
     case = {"spec": {"clusterIP": "10.96.0.20"}, "endpoints": [{"addresses": ["10.244.0.2"]}]}
     made.put(WEB, rules_of(case))
@@ -85,7 +85,7 @@ def test_one_changed_endpoint_is_a_few_elements_and_a_second_look_nothing() -> N
     assert made.transaction() == ""
 
 
-def test_an_address_claimed_twice_goes_to_the_other_when_the_first_leaves() -> None:
+def test_address_claimed_twice_passes_to_second_owner() -> None:
     made = table()
     first, second = Rules(), Rules()
     first.put("service-ips", "192.0.2.1 . tcp . 80", "goto a")
@@ -98,10 +98,10 @@ def test_an_address_claimed_twice_goes_to_the_other_when_the_first_leaves() -> N
     assert "80 : goto b" in made.transaction()
 
 
-def test_what_changes_while_a_transaction_is_under_way_comes_with_the_next() -> None:
+def test_changes_during_a_transaction_are_in_the_next() -> None:
     made = table()
     made.claim(WEB, ("cluster-ips", "10.96.0.20"))
-    for address in ("10.96.0.21", "10.96.0.22"):  # the first replaces the whole table
+    for address in ("10.96.0.21", "10.96.0.22"):  # the first replaces the entire table
         made.transaction()
         made.claim(WEB, ("cluster-ips", address))
         made.applied()
@@ -114,7 +114,7 @@ def test_what_changes_while_a_transaction_is_under_way_comes_with_the_next() -> 
     assert "add element ip hanse-proxy cluster-ips { 10.96.0.20 }" in made.transaction()
 
 
-def test_chains_that_nobody_uses_are_emptied_first_and_removed_next_time() -> None:
+def test_unused_chains_are_emptied_then_deleted() -> None:
     made = table()
     case = {
         "spec": {"clusterIP": "10.96.0.20", "sessionAffinity": "ClientIP"},
@@ -137,7 +137,7 @@ def test_chains_that_nobody_uses_are_emptied_first_and_removed_next_time() -> No
     assert made.transaction() == ""
 
 
-def test_udp_flows_to_a_lost_backend_are_forgotten() -> None:
+def test_udp_flows_to_removed_backend_are_stale() -> None:
     case: dict[str, Any] = {
         "spec": {"clusterIP": "10.96.0.20", "protocol": "UDP"},
         "endpoints": [{"addresses": ["10.244.0.2"]}],
@@ -151,7 +151,7 @@ def test_udp_flows_to_a_lost_backend_are_forgotten() -> None:
     assert choose_stale([gone, kept, other], stale_flows(old, new)) == [gone]
 
 
-def test_host_ports_lead_to_the_pods_of_this_node() -> None:
+def test_host_ports_map_to_local_pods() -> None:
     ports = [
         {"hostPort": 80, "containerPort": 8080},
         {"hostPort": 53, "protocol": "UDP", "containerPort": 5353, "hostIP": "10.0.0.1"},
@@ -180,11 +180,11 @@ def test_the_pod_network_is_changed_only_where_it_differs(mode: Mode) -> None:
     assert fewer.ip[0] == "route del 10.244.2.0/24 proto 142"
 
 
-def test_a_device_has_an_address_that_follows_from_its_node() -> None:
+def test_device_mac_is_derived_from_node_address() -> None:
     assert device_mac("10.0.0.5") == "0e:48:0a:00:00:05"
 
 
-def test_an_announcement_is_an_arp_request_for_oneself() -> None:
+def test_announcement_is_a_gratuitous_arp() -> None:
     frame = arp_announcement(b"\2" * 6, b"\n\0\0\x64")
     assert len(frame) == 42
     assert frame[28:32] == frame[38:42] == b"\n\0\0\x64"
@@ -193,7 +193,7 @@ def test_an_announcement_is_an_arp_request_for_oneself() -> None:
 @pytest.mark.parametrize(
     ("cores", "allowed", "most"), [(2, "65536", 131072), (8, "65536", 262144), (2, "999999", 999999)]
 )
-def test_the_kernel_follows_enough_connections_long_enough(tmp_path: Path, cores: int, allowed: str, most: int) -> None:
+def test_conntrack_limits_and_timeouts_are_set(tmp_path: Path, cores: int, allowed: str, most: int) -> None:
     for name in (*TIMEOUTS, BE_LIBERAL):
         (tmp_path / name).write_text("60\n")
     (tmp_path / "nf_conntrack_max").write_text(allowed)
@@ -204,13 +204,13 @@ def test_the_kernel_follows_enough_connections_long_enough(tmp_path: Path, cores
     assert found == {**TIMEOUTS, BE_LIBERAL: 1, "nf_conntrack_max": most}
 
 
-def test_settings_that_a_container_may_not_change_are_told(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_unwritable_sysctls_are_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     set_up(tmp_path)
 
     assert "nf_conntrack_max cannot be set to" in caplog.text
 
 
-async def test_the_mode_can_be_asked_for() -> None:
+async def test_proxy_mode_endpoint() -> None:
     server = HealthServer({}, allow=open_to_all, pages={"/proxyMode": "nftables"})
 
     found = [await server.handle(make_mocked_request("GET", path)) for path in ("/proxyMode", "/other")]

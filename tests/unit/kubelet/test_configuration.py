@@ -1,4 +1,4 @@
-"""Files that set up one kubelet."""
+"""Kubelet configuration files and drop-ins."""
 
 from pathlib import Path
 
@@ -17,7 +17,7 @@ def settings(folder: Path, **files: str) -> KubeletSettings:
     return build_settings(parser().parse_args([f"--config={folder}/main.yaml", f"--config-dir={folder}/conf.d"]))
 
 
-def test_what_the_last_file_says_counts_and_the_rest_stays(tmp_path: Path) -> None:
+def test_last_drop_in_overrides_and_other_fields_are_kept(tmp_path: Path) -> None:
     found = settings(
         tmp_path,
         main_yaml=KIND + "maxPods: 50\nclusterDomain: a.example\nsystemReserved: {cpu: 100m, memory: 1Gi}",
@@ -31,6 +31,6 @@ def test_what_the_last_file_says_counts_and_the_rest_stays(tmp_path: Path) -> No
     assert found.system_reserved == {"cpu": "200m", "memory": "1Gi"}
 
 
-def test_a_part_without_its_kind_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(SettingsError, match=r"10\.conf says no kind"):
+def test_drop_in_without_kind_is_rejected(tmp_path: Path) -> None:
+    with pytest.raises(SettingsError, match=r"10\.conf in --config-dir must have kind"):
         settings(tmp_path, main_yaml=KIND, conf_d__10_conf="maxPods: 60")

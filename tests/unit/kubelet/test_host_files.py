@@ -16,7 +16,7 @@ from cluster.machinery.objects import Object
 POD: Object = {"metadata": {"name": "p", "namespace": "ns", "uid": "u"}, "spec": {"containers": []}}
 
 
-def test_files_are_swapped_as_a_whole(tmp_path: Path) -> None:
+def test_files_are_swapped_atomically(tmp_path: Path) -> None:
     assert write_files(tmp_path, {"a": FileContent(b"1", 0o644), "d/b": FileContent(b"2", 0o600)})
     first = (tmp_path / "..data").readlink()
     assert not write_files(tmp_path, {"a": FileContent(b"1", 0o644), "d/b": FileContent(b"2", 0o600)})
@@ -27,11 +27,11 @@ def test_files_are_swapped_as_a_whole(tmp_path: Path) -> None:
 
 
 def test_a_file_cannot_leave_its_volume(tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match="leaves its volume"):
+    with pytest.raises(ValueError, match="is outside its volume"):
         write_files(tmp_path, {"../x": FileContent(b"", 0o644)})
 
 
-def test_log_lines_are_read_and_others_left_out() -> None:
+def test_log_lines_are_parsed_and_malformed_ones_skipped() -> None:
     line = parse_line(b"2026-01-01T00:00:00.1Z stderr P half")
     assert line is not None
     assert (line.stream, line.text) == ("stderr", b"half")
@@ -50,7 +50,7 @@ async def test_the_tail_of_a_log(tmp_path: Path, lines: int, text: bytes) -> Non
     assert b"".join(found) == text
 
 
-async def test_a_log_that_grows_while_it_is_read_has_no_more_lines_than_asked_for(tmp_path: Path) -> None:
+async def test_growing_log_returns_no_more_lines_than_requested(tmp_path: Path) -> None:
     path, line = tmp_path / "0.log", f"2026-01-01T00:00:00.1Z stdout F {'x' * 100}\n"
     await asyncio.to_thread(path.write_text, 3000 * line)
     found = b""
@@ -61,13 +61,13 @@ async def test_a_log_that_grows_while_it_is_read_has_no_more_lines_than_asked_fo
     assert found.count(b"\n") == 2000
 
 
-def test_cgroups_are_where_upstream_has_them() -> None:
+def test_cgroup_paths_match_upstream() -> None:
     assert cgroup_parent(POD, "", "cgroupfs") == "/kubepods/besteffort/podu"
     assert cgroup_parent(POD, "", "systemd") == "kubepods-besteffort-podu.slice"
     assert (weight_of_shares(2), weight_of_shares(1024), weight_of_shares(262144)) == (1, 39, 10000)
 
 
-def test_cluster_first_asks_the_clusters_dns() -> None:
+def test_cluster_first_uses_cluster_dns() -> None:
     node = parse_resolv_conf("nameserver 192.0.2.1\nsearch example.com.\noptions rotate\n")
     dns = pod_dns(POD, node, ["10.96.0.10"], "cluster.local")
     assert dns.servers == ("10.96.0.10",)
@@ -80,7 +80,7 @@ def test_the_hosts_file_names_the_pod() -> None:
     assert "10.0.0.9\tp\n" in hosts_file(POD, ["10.0.0.9"], "cluster.local")
 
 
-def test_the_spdy_dictionary_is_the_protocols() -> None:
+def test_spdy_dictionary_matches_protocol() -> None:
     assert (len(DICTIONARY), zlib.adler32(DICTIONARY)) == (1423, 0xE3C6A7C2)
 
 
@@ -89,7 +89,7 @@ async def test_a_log_that_is_being_rotated_is_waited_for(tmp_path: Path) -> None
 
     async def appear() -> None:
         await asyncio.sleep(0.1)
-        # Whole at once, as a rename shows it: a reader between open and write would rightly find nothing.
+        # Create the file atomically, because a reader between open and write would find it empty.
         fresh = tmp_path / "fresh"
         await asyncio.to_thread(fresh.write_text, "2026-01-01T00:00:00.1Z stdout F here\n")
         await asyncio.to_thread(fresh.rename, path)

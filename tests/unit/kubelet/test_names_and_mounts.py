@@ -1,4 +1,4 @@
-"""What a pod is called inside, and which of its mounts cannot be written."""
+"""Pod hostnames, recursive read-only mounts and token file ownership."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from cluster.kubelet.containers.environment import PodFacts
 from cluster.kubelet.network.name_resolution import HostnameTooLong, sandbox_hostname
 from cluster.kubelet.volumes.container_mounts import is_recursive
 from cluster.kubelet.volumes.projections import FileSources, volume_files
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 
 
 @pytest.mark.parametrize(
@@ -22,7 +22,7 @@ def test_the_hostname(spec, name):
     assert sandbox_hostname({"metadata": {"name": "web-0", "namespace": "ns"}, "spec": spec}, "cluster.local") == name
 
 
-def test_a_hostname_that_the_kernel_does_not_take_is_refused():
+def test_too_long_hostname_is_rejected():
     pod = {"metadata": {"name": "w" * 40, "namespace": "ns"}, "spec": {"subdomain": "shop", "setHostnameAsFQDN": True}}
     with pytest.raises(HostnameTooLong, match="64 characters is the max, 66 characters requested"):
         sandbox_hostname(pod, "cluster.local")
@@ -38,11 +38,11 @@ def test_a_hostname_that_the_kernel_does_not_take_is_refused():
         ({"recursiveReadOnly": "Enabled"}, True, "it is not read-only"),
     ],
 )
-def test_read_only_to_the_ground(mount, supported, found):
+def test_recursive_read_only(mount, supported, found):
     if isinstance(found, bool):
         assert is_recursive({"name": "data", **mount}, supported) is found
     else:
-        with pytest.raises(VolumeFault, match=found):
+        with pytest.raises(VolumeError, match=found):
             is_recursive({"name": "data", **mount}, supported)
 
 
@@ -56,8 +56,8 @@ def test_read_only_to_the_ground(mount, supported, found):
         ({"runAsUser": 1000}, [{}, {"securityContext": {"runAsUser": 2}}], -1, 0o644),
     ],
 )
-def test_whose_a_projected_token_is(context, containers, owner, mode):
-    """Where a group shares it, write_files adds what the group may."""
+def test_projected_token_owner_and_mode(context, containers, owner, mode):
+    """With an fsGroup, write_files adds the group permission later."""
     volume = {"name": "t", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}
     spec = {"securityContext": context, "containers": [{"name": f"c{i}", **c} for i, c in enumerate(containers)]}
     sources = FileSources({}.get, {}.get, lambda _: "abc", PodFacts((), (), "n", {}))

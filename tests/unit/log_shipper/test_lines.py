@@ -1,4 +1,4 @@
-"""From the runtime's lines to what an application said."""
+"""Reassembling application messages from CRI log lines."""
 
 import re
 
@@ -12,7 +12,7 @@ def feed(joiner: Joiner, *lines: bytes, now: float = 0.0) -> list[tuple[str, byt
     return [(message.stream, message.text, message.start.offset) for message in found]
 
 
-def test_parts_of_a_long_line_are_joined_each_stream_for_itself() -> None:
+def test_partial_lines_are_joined_per_stream() -> None:
     joiner = Joiner()
     assert feed(joiner, b"stdout P one ", b"stderr F other", b"stdout F:tag two", b"stdout F ") == [
         ("stderr", b"other", 1),
@@ -22,7 +22,7 @@ def test_parts_of_a_long_line_are_joined_each_stream_for_itself() -> None:
     assert joiner.start() is None
 
 
-def test_what_is_held_back_is_where_a_restart_begins() -> None:
+def test_restart_resumes_at_pending_message() -> None:
     joiner = Joiner()
     feed(joiner, b"stdout P one ", b"stderr F other")
     assert joiner.start() == Point(0, 0)
@@ -30,20 +30,20 @@ def test_what_is_held_back_is_where_a_restart_begins() -> None:
     assert [message.text for message in joiner.flush(MAX_WAIT)] == [b"one "]
 
 
-def test_lines_belong_together_until_the_next_begins() -> None:
+def test_multiline_message_ends_at_next_match() -> None:
     joiner = Joiner(re.compile(r"^\d{4}-"))
     lines = (b"stdout F 2026-1 failed", b"stdout F   at a", b"stdout P   at ", b"stdout F b", b"stdout F 2026-2 ok")
     assert feed(joiner, *lines) == [("stdout", b"2026-1 failed\n  at a\n  at b", 0)]
     assert [message.text for message in joiner.flush(MAX_WAIT)] == [b"2026-2 ok"]
 
 
-def test_a_message_without_an_end_is_cut_and_nothing_of_it_lost() -> None:
+def test_oversized_message_is_split_without_loss() -> None:
     joiner, part = Joiner(), b"x" * 16384
     found = [text for _, text, _ in feed(joiner, *[b"stdout P " + part] * 65, b"stdout F end")]
     assert [len(text) for text in found] == [MAX_BYTES, 16384 + 3]
 
 
-def test_other_lines_are_counted() -> None:
+def test_malformed_lines_are_counted() -> None:
     joiner = Joiner()
     assert not list(joiner.feed(b"{}", Point(0, 0), 0.0))
     assert not feed(joiner, b"stdin F x")

@@ -1,4 +1,4 @@
-"""What each kind of receiver is sent, what its answers mean, and that nothing is skipped when it fails."""
+"""The requests sent to each kind of receiver, the handling of its responses, and retries without loss."""
 
 import collections
 import gzip
@@ -35,7 +35,7 @@ def record(text: str, number: int = 0, source: Source = POD) -> Record:
 
 
 class Server(ThreadingHTTPServer):
-    """Answers what `answers` says, then 200; remembers what came."""
+    """Returns the queued `answers`, then 200, and records all requests."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -58,8 +58,8 @@ class _Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(text)
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - as it is called there
-        """Quiet."""
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's name
+        """Disable the access log."""
 
 
 @pytest.fixture
@@ -77,7 +77,7 @@ def output(server: Server, address: str, **files: Path) -> HttpOutput:
     return HttpOutput(read_receiver(address.replace("SERVER", f"127.0.0.1:{server.server_port}"), **files))
 
 
-def test_loki_gets_few_labels_and_nanoseconds_as_text(server: Server) -> None:
+def test_loki_gets_few_labels_and_nanosecond_strings(server: Server) -> None:
     to = output(server, "loki://SERVER")
     to.send([record("one", 1), record("two", 2)])
     to.close()
@@ -95,7 +95,7 @@ def test_loki_gets_few_labels_and_nanoseconds_as_text(server: Server) -> None:
     assert orjson.loads(body) == {"streams": [{"stream": labels, "values": values}]}
 
 
-def test_opensearch_has_each_record_once_and_judges_them_one_by_one(server: Server) -> None:
+def test_opensearch_deduplicates_and_checks_each_record(server: Server) -> None:
     to = output(server, "opensearch://SERVER/logs")
     records = [record("a", 1), record("b", 2), record("c", 3)]
     results = [{"create": {"status": status}} for status in (201, 409, 429)]
@@ -123,7 +123,7 @@ def test_credentials_are_read_from_their_file_each_time(server: Server, tmp_path
 
 
 @pytest.mark.parametrize(("status", "error"), [(400, RefusedError), (401, RetryableError), (503, RetryableError)])
-def test_what_an_answer_means(server: Server, status: int, error: type[Exception]) -> None:
+def test_response_status_determines_error_type(server: Server, status: int, error: type[Exception]) -> None:
     server.answers = [(status, b"no")]
     to = output(server, "http://SERVER/x")
     with pytest.raises(error, match=str(status)):
@@ -131,7 +131,7 @@ def test_what_an_answer_means(server: Server, status: int, error: type[Exception
     to.close()
 
 
-def test_a_dead_receiver_gets_all_in_order_later_and_a_refused_line_holds_up_nobody(
+def test_records_are_retried_in_order_and_rejected_line_is_skipped(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sending, "FIRST_PAUSE", 0.01)
@@ -155,7 +155,7 @@ def test_a_dead_receiver_gets_all_in_order_later_and_a_refused_line_holds_up_nob
 
 
 class Odd:
-    """Fails at first in a way that nobody has thought of."""
+    """An output whose first send raises an unexpected exception."""
 
     def __init__(self) -> None:
         self.calls = 0
@@ -168,7 +168,7 @@ class Odd:
     def close(self) -> None: ...
 
 
-def test_nothing_ends_the_sender(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unexpected_error_does_not_stop_sender(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sending, "FIRST_PAUSE", 0.01)
     wake, odd = threading.Event(), Odd()
     sender = Sender(odd, wake, lambda *_: None)
@@ -180,7 +180,7 @@ def test_nothing_ends_the_sender(monkeypatch: pytest.MonkeyPatch) -> None:
     assert odd.calls == 2
 
 
-def test_a_login_of_two_lines_is_told_without_its_text(server: Server, tmp_path: Path) -> None:
+def test_multiline_credentials_are_reported_without_content(server: Server, tmp_path: Path) -> None:
     (tmp_path / "login").write_text("secret\nsecret\n")
     receiver = read_receiver(f"http://127.0.0.1:{server.server_port}", credentials_file=tmp_path / "login")
     with pytest.raises(RetryableError, match="is not one line of text") as told:
@@ -196,7 +196,7 @@ def test_graylog_gets_no_empty_message() -> None:
     assert several["_label_app.kubernetes.io_name"] == "web"
 
 
-def test_gelf_by_udp_comes_in_chunks() -> None:
+def test_gelf_over_udp_is_chunked() -> None:
     text = bytes(range(256)) * 20
     pieces = list(chunks(text, 7))
     assert all(len(piece) <= 1420 and piece[:10] == b"\x1e\x0f" + (7).to_bytes(8, "big") for piece in pieces)
@@ -206,7 +206,7 @@ def test_gelf_by_udp_comes_in_chunks() -> None:
         list(chunks(b"x" * 200_000, 7))
 
 
-def test_gelf_by_tcp_notices_a_server_that_has_gone() -> None:
+def test_gelf_over_tcp_detects_closed_connection() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listening:
         to = GelfOutput(read_receiver(f"gelf://127.0.0.1:{listening.getsockname()[1]}"))
         to.send([record("one")])
@@ -214,7 +214,7 @@ def test_gelf_by_tcp_notices_a_server_that_has_gone() -> None:
         with connection, connection.makefile("rb") as file:
             assert orjson.loads(file.read(len(orjson.dumps(gelf(record("one")))))) == gelf(record("one"))
             assert file.read(1) == b"\0"
-        with pytest.raises(RetryableError):  # the news may take a moment
+        with pytest.raises(RetryableError):  # detecting the close may take a moment
             collections.deque(map(to.send, itertools.repeat([record("two")])), maxlen=0)
 
 

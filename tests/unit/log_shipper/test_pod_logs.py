@@ -14,7 +14,7 @@ from tests.fakes.log_writer import LogWriter
 
 
 class Reader:
-    """One process of the shipper, and a receiver that remembers all."""
+    """Simulates one shipper process and a receiver that stores everything."""
 
     running: ClassVar[list["Reader"]] = []
 
@@ -26,7 +26,7 @@ class Reader:
         self.running.append(self)
 
     def kill(self) -> None:
-        """What its process had open is closed by its end."""
+        """Close the open files, as the end of the process would."""
         self.running.remove(self)
         for known in self.logs.logs.values():
             for file in known.files:
@@ -47,7 +47,7 @@ class Reader:
         self.in_flight = []
 
     def all(self, now: float) -> float:
-        """Until nothing comes any more; returns the time."""
+        """Read until nothing new arrives, and return the simulated time."""
         quiet = 0
         while quiet < 4:
             before = len(self.got), {name: known.at for name, known in self.logs.logs.items()}
@@ -78,7 +78,7 @@ def held(root: Path) -> list[Path]:
     return [path for path in (root / HELD).rglob("*") if path.is_file()]
 
 
-def test_lines_come_in_their_order_over_rotations(tmp_path: Path) -> None:
+def test_lines_stay_in_order_across_rotations(tmp_path: Path) -> None:
     writer = LogWriter(tmp_path)
     for _ in range(3):
         writer.write(10)
@@ -89,7 +89,7 @@ def test_lines_come_in_their_order_over_rotations(tmp_path: Path) -> None:
     assert reader.got == lines(0, 31)
 
 
-def test_what_the_writer_deletes_unread_is_still_sent_and_then_let_go(tmp_path: Path) -> None:
+def test_unread_deleted_file_is_sent_then_released(tmp_path: Path) -> None:
     writer, reader = LogWriter(tmp_path, kept=1), Reader(tmp_path)
     for number in range(6):
         writer.write(10)
@@ -103,7 +103,7 @@ def test_what_the_writer_deletes_unread_is_still_sent_and_then_let_go(tmp_path: 
     assert not held(tmp_path)
 
 
-def test_half_a_line_waits_for_its_end(tmp_path: Path) -> None:
+def test_incomplete_line_waits_for_newline(tmp_path: Path) -> None:
     writer, reader = LogWriter(tmp_path), Reader(tmp_path)
     with writer.log.open("a") as file:
         file.write("2026-12-22T06:00:00.0Z stdout F ha")
@@ -115,7 +115,7 @@ def test_half_a_line_waits_for_its_end(tmp_path: Path) -> None:
     assert reader.got == ["half"]
 
 
-def test_beyond_the_limit_the_oldest_lines_go_and_are_counted(tmp_path: Path) -> None:
+def test_oldest_lines_beyond_limit_are_dropped_and_counted(tmp_path: Path) -> None:
     writer, reader = LogWriter(tmp_path, kept=1), Reader(tmp_path, limit=2000, min_free=0.0)
     for number in range(20):
         writer.write(10)
@@ -126,7 +126,7 @@ def test_beyond_the_limit_the_oldest_lines_go_and_are_counted(tmp_path: Path) ->
     assert reader.got == lines(150, 200)
 
 
-def test_a_disk_that_fills_up_is_not_filled_by_what_is_held(tmp_path: Path) -> None:
+def test_retained_files_are_dropped_when_disk_is_full(tmp_path: Path) -> None:
     writer, reader = LogWriter(tmp_path, kept=1), Reader(tmp_path, min_free=1.1)
     for number in range(5):
         writer.write(10)
@@ -138,8 +138,8 @@ def test_a_disk_that_fills_up_is_not_filled_by_what_is_held(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("seed", range(15))
-def test_killed_at_any_point_it_loses_nothing(tmp_path: Path, seed: int) -> None:
-    """Positions are those of some moment before the kill; whatever was on its way may have arrived or not."""
+def test_kill_at_any_point_loses_nothing(tmp_path: Path, seed: int) -> None:
+    """The saved positions are from some time before the kill, and lines in flight may or may not have arrived."""
     chance, now = random.Random(seed), 1.0
     writer, reader = LogWriter(tmp_path, kept=2), Reader(tmp_path)
     saved: dict[str, Point] = {}
@@ -152,7 +152,7 @@ def test_killed_at_any_point_it_loses_nothing(tmp_path: Path, seed: int) -> None
                 writer.write(chance.randrange(20), chance.choice(["stdout", "stderr"]))
             case 2:
                 writer.rotate()
-                reader.logs.scan(now)  # it looks ten times as often as the writer does
+                reader.logs.scan(now)  # the shipper scans ten times as often as the writer rotates
             case 3:
                 reader.logs.scan(now)
             case 4 | 5:
@@ -173,7 +173,7 @@ def test_killed_at_any_point_it_loses_nothing(tmp_path: Path, seed: int) -> None
     assert not held(tmp_path)
 
 
-def test_a_restart_repeats_only_what_had_not_arrived(tmp_path: Path) -> None:
+def test_restart_resends_only_undelivered_lines(tmp_path: Path) -> None:
     writer, reader = LogWriter(tmp_path), Reader(tmp_path)
     writer.write(10)
     now = reader.all(1.0)
@@ -185,7 +185,7 @@ def test_a_restart_repeats_only_what_had_not_arrived(tmp_path: Path) -> None:
     assert again.got == lines(10, 15)
 
 
-def test_other_folders_are_left_alone(tmp_path: Path) -> None:
+def test_other_directories_are_ignored(tmp_path: Path) -> None:
     (tmp_path / "lost+found").mkdir()
     (tmp_path / "a_b_c" / "main").mkdir(parents=True)
     (tmp_path / "a_b_c" / "main" / "notes.txt").write_text("x")

@@ -1,4 +1,4 @@
-"""What people are told of a connection that came to nothing."""
+"""The messages for connection errors."""
 
 import errno
 import os
@@ -19,10 +19,10 @@ from cluster.net.connection_errors import dial, why
         (OSError("no agent is connected"), "no agent is connected"),
     ],
 )
-def test_a_fault_is_told_in_gos_words(fault: BaseException, told: str) -> None:
+def test_errors_use_go_messages(fault: BaseException, told: str) -> None:
     assert why(fault, "192.0.2.1:80") == told
 
 
-def test_who_was_dialled_is_told() -> None:
+def test_dial_error_includes_address() -> None:
     refused = ConnectionRefusedError(errno.ECONNREFUSED, "whatever the event loop says")
     assert dial("2001:db8::1", 443, refused) == "dial tcp [2001:db8::1]:443: connect: connection refused"

@@ -1,4 +1,4 @@
-"""Connections of our clients, on the Pythons that hosts have."""
+"""Client connections on the Python versions that hosts have."""
 
 import asyncio
 import ssl

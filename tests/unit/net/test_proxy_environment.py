@@ -1,4 +1,4 @@
-"""Proxies of the environment, as Go's programs take them."""
+"""Proxy environment variables, interpreted as in Go."""
 
 import pytest
 
@@ -41,11 +41,11 @@ def test_no_proxy_is_read_as_go_reads_it(no_proxy: str, url: str, spared: bool) 
 
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1", "127.8.8.8", "[::1]"])
-def test_loopback_is_always_asked_directly(host: str) -> None:
+def test_loopback_always_bypasses_proxy(host: str) -> None:
     assert proxy_for(f"https://{host}:6443", PROXY) == ""
 
 
-def test_each_scheme_has_its_own_and_http_is_meant_where_none_is_written() -> None:
+def test_proxy_is_per_scheme_and_defaults_to_http() -> None:
     both = {"https_proxy": "secure:1", "HTTP_PROXY": "https://plain:2", "ALL_PROXY": "http://all:3"}
     assert proxy_for("https://example.com", both) == "http://secure:1"
     assert proxy_for("http://example.com", both) == "https://plain:2"

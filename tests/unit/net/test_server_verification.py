@@ -1,4 +1,4 @@
-"""Servers that kubectl trusts are trusted here, too, whatever the Python."""
+"""Hanse trusts the servers that kubectl trusts, on every Python version."""
 
 import datetime as dt
 import pathlib
@@ -20,7 +20,7 @@ Key = ec.EllipticCurvePrivateKey
 
 
 def certificate(name: str, key: Key, issuer: str, signer: Key, *, ca: bool) -> x509.Certificate:
-    """As EKS and many tools make them: no key identifiers, and of a CA no key usage."""
+    """Create a certificate as EKS and many tools do: without key identifiers or CA key usage."""
     subject, by = (x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, one)]) for one in (name, issuer))
     made = x509.CertificateBuilder(by, subject, key.public_key(), x509.random_serial_number())
     made = made.not_valid_before(NOW - dt.timedelta(hours=1)).not_valid_after(NOW + dt.timedelta(hours=1))
@@ -36,7 +36,7 @@ def pem(one: x509.Certificate) -> str:
 
 @pytest.fixture(scope="module")
 def chain() -> tuple[ssl.SSLContext, str, str, str]:
-    """A server's context; PEM of the root, of the CA between, and of the server."""
+    """Return a server context and the PEMs of the root, the intermediate CA and the server."""
     root, between, own = (ec.generate_private_key(ec.SECP256R1()) for _ in range(3))
     top = certificate("root", root, "root", root, ca=True)
     middle = certificate("between", between, "root", root, ca=True)
@@ -53,7 +53,7 @@ def chain() -> tuple[ssl.SSLContext, str, str, str]:
 
 
 def shake_hands(server: ssl.SSLContext, context: ssl.SSLContext, name: str = "api") -> None:
-    """Raises SSLCertVerificationError."""
+    """Run a TLS handshake in memory. Raises SSLCertVerificationError."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     client = context.wrap_bio(to_client, to_server, server_hostname=name)
     served = server.wrap_bio(to_server, to_client, server_side=True)
@@ -66,7 +66,7 @@ def shake_hands(server: ssl.SSLContext, context: ssl.SSLContext, name: str = "ap
 
 @pytest.fixture(autouse=True)
 def _as_new_pythons_have_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Python 3.13's defaults, also where an older one runs this."""
+    """Use Python 3.13's defaults on older versions too."""
     original = ssl.create_default_context
 
     def strict(*args: object, **more: object) -> ssl.SSLContext:
@@ -84,13 +84,13 @@ def test_a_ca_may_lack_what_is_only_recommended(chain: tuple[ssl.SSLContext, str
     shake_hands(server, verifying_context(cadata=root))
 
 
-def test_whatever_is_trusted_needs_nothing_above_it(chain: tuple[ssl.SSLContext, str, str, str]) -> None:
+def test_trusted_certificate_need_not_be_a_root(chain: tuple[ssl.SSLContext, str, str, str]) -> None:
     server, _, between, leaf = chain
     shake_hands(server, verifying_context(cadata=between))
     shake_hands(server, verifying_context(cadata=leaf))
 
 
-def test_it_still_verifies(chain: tuple[ssl.SSLContext, str, str, str]) -> None:
+def test_untrusted_or_mismatched_certificates_are_rejected(chain: tuple[ssl.SSLContext, str, str, str]) -> None:
     server, root, _, _ = chain
     own = ec.generate_private_key(ec.SECP256R1())
     other = certificate("root", own, "root", own, ca=True)
@@ -99,7 +99,7 @@ def test_it_still_verifies(chain: tuple[ssl.SSLContext, str, str, str]) -> None:
             shake_hands(server, context, name)
 
 
-def test_words_between_certificates_are_passed_over(chain: tuple[ssl.SSLContext, str, str, str]) -> None:
+def test_text_between_certificates_is_ignored(chain: tuple[ssl.SSLContext, str, str, str]) -> None:
     server, root, _, _ = chain
     bundle = f"# Autorité de Zürich\n{root}"
     for given in (bundle, bundle.encode(), bundle.encode("latin-1")):
@@ -108,8 +108,8 @@ def test_words_between_certificates_are_passed_over(chain: tuple[ssl.SSLContext,
         verifying_context(cadata="no certificate")
 
 
-def test_no_client_of_ours_has_its_own_way() -> None:
-    """What verifies is made by `verifying_context`; some do not verify, and scripts on hosts know our own CA."""
+def test_all_clients_use_verifying_context() -> None:
+    """All verifying contexts come from `verifying_context`, except in host scripts that use only Hanse's CA."""
     on_hosts = {"provisioner/operations/federation_probe.py", "provisioner/operations/etcd_members.py"}
     found = set()
     for room in ("cluster", "federation", "provisioner", "inventory"):

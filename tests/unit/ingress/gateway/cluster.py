@@ -1,4 +1,4 @@
-"""A cluster in memory: objects from YAML, with the defaults and checks of the published definitions, and requests."""
+"""An in-memory cluster for Gateway tests. Objects are defaulted and validated by the published CRDs."""
 
 import base64
 import datetime
@@ -24,12 +24,12 @@ from tests.gateway_api import definitions
 
 NOW = "2026-08-01T12:00:00Z"
 SHOP = "shop"
-"""The namespace of whatever names none."""
+"""The default namespace for objects."""
 
 
 @functools.cache
 def custom_resources() -> dict[str, CustomResource]:
-    """By kind."""
+    """Return the v1 resources, keyed by kind."""
     found = [resource for one in definitions() for resource in served(established(one))]
     return {one.kind: one for one in found if one.version == "v1"}
 
@@ -47,7 +47,7 @@ def certificate_data(name: str) -> dict[str, str]:
 
 
 class Cluster:
-    """With a GatewayClass of ours, the Services `v1` to `v3` of port 8080, and whatever is applied."""
+    """Contains Hanse's GatewayClass, the Services `v1` to `v3` on port 8080, and the applied objects."""
 
     def __init__(self, text: str = "") -> None:
         self.objects: dict[tuple[str, Key], Object] = {}
@@ -61,7 +61,7 @@ class Cluster:
         self.apply(text)
 
     def apply(self, text: str) -> None:
-        """Refuses what the apiserver would."""
+        """Apply YAML, rejecting what the apiserver would reject."""
         for obj in filter(None, yaml.safe_load_all(text)):
             obj.setdefault("apiVersion", f"{GROUP}/v1")
             metadata = obj["metadata"]
@@ -114,7 +114,7 @@ class Cluster:
     # --- as a client sees it ---------------------------------------------------------------------------------
 
     def route(self, url: str, method: str = "GET", gateway: str = "", **headers: str) -> Route | None:
-        """What `http://HOST/PATH` takes at a Gateway; the first one where none is named."""
+        """Return the route that a URL matches at a Gateway, by default the first."""
         scheme, _, rest = url.partition("://")
         host, _, path = rest.partition("/")
         path, _, query = path.partition("?")
@@ -132,7 +132,7 @@ class Cluster:
         return find(self.translated().traffic, request)
 
     def get(self, url: str, **more: str) -> str | int:
-        """The Service that answers a request, the first of several; or the status code that HAProxy gives."""
+        """Return the first Service that serves a request, or the status code that HAProxy would return."""
         route = self.route(url, **more)
         if route is None:
             return 404
@@ -148,7 +148,7 @@ class Cluster:
     # --- as an operator sees it ------------------------------------------------------------------------------
 
     def gateway(self, name: str = "web") -> Object:
-        """Its status, which it keeps."""
+        """Compute, store and return a Gateway's status."""
         translated = next(one for one in self.translated().gateways if one.gateway["metadata"]["name"] == name)
         translated.gateway["status"] = status = gateway_status(translated, NOW)
         return status
@@ -158,7 +158,7 @@ class Cluster:
         return found
 
     def parents(self, name: str) -> list[Object]:
-        """Of a route's status, which it keeps."""
+        """Compute and store a route's status, and return its parents."""
         for translated in self.translated().routes:
             if translated.route["metadata"]["name"] == name:
                 translated.route["status"] = route_status(translated, NOW)
@@ -166,6 +166,6 @@ class Cluster:
         return []
 
 
-def says(holder: Object) -> dict[str, str]:
-    """Conditions by type: `True Accepted`."""
+def conditions_of(holder: Object) -> dict[str, str]:
+    """Return the conditions by type, as strings such as `True Accepted`."""
     return {one["type"]: f"{one['status']} {one['reason']}" for one in holder["conditions"]}

@@ -1,13 +1,13 @@
 """
-The cases about Gateways of the profile GATEWAY-HTTP, core, each under the name that upstream has for it.
+The core Gateway cases of the GATEWAY-HTTP conformance profile, under their upstream names.
 
-What they ask of a running proxy is in tests/integration/ingress.
+Cases that need a running proxy are in tests/integration/ingress.
 """
 
 import pytest
 
 from cluster.ingress.gateway.statuses import class_status
-from tests.unit.ingress.gateway.cluster import NOW, Cluster, certificate_data, says
+from tests.unit.ingress.gateway.cluster import NOW, Cluster, certificate_data, conditions_of
 
 ROUTE = """
 kind: HTTPRoute
@@ -31,7 +31,7 @@ def https(reference: str) -> str:
 def test_gatewayclass_observed_generation_bump() -> None:
     gateway_class = {"metadata": {"name": "hanse", "generation": 1}, "spec": {"controllerName": "hanse.io/x"}}
     first = class_status(gateway_class, NOW)
-    assert says(first) == {"Accepted": "True Accepted"}
+    assert conditions_of(first) == {"Accepted": "True Accepted"}
     gateway_class |= {"metadata": {"name": "hanse", "generation": 2}, "status": first}
     (condition,) = class_status(gateway_class, "2026-08-02T00:00:00Z")["conditions"]
     assert (condition["observedGeneration"], condition["lastTransitionTime"]) == (2, NOW)
@@ -44,24 +44,24 @@ def test_gateway_observed_generation_bump() -> None:
     status = cluster.gateway()
     every = [*status["conditions"], *(one for each in status["listeners"] for one in each["conditions"])]
     assert {one["observedGeneration"] for one in every} == {2}
-    assert says(status) == {"Accepted": "True Accepted", "Programmed": "True Programmed"}
+    assert conditions_of(status) == {"Accepted": "True Accepted", "Programmed": "True Programmed"}
 
 
 def test_gateway_invalid_parameters_ref() -> None:
     cluster = Cluster(gateway(HTTP, more="infrastructure: {parametersRef: {group: x.io, kind: Thing, name: thing}}"))
-    assert says(cluster.gateway()) == {"Accepted": "False InvalidParameters", "Programmed": "False Invalid"}
+    assert conditions_of(cluster.gateway()) == {"Accepted": "False InvalidParameters", "Programmed": "False Invalid"}
     assert cluster.translated().traffic.listeners == ()
 
 
 def test_gateway_invalid_route_kind() -> None:
     cluster = Cluster(gateway("{name: http, port: 80, protocol: HTTP, allowedRoutes: {kinds: [{kind: Odd}]}}"))
     status = cluster.listener("http")
-    assert says(status)["ResolvedRefs"] == "False InvalidRouteKinds"
+    assert conditions_of(status)["ResolvedRefs"] == "False InvalidRouteKinds"
     assert status["supportedKinds"] == []
     both = "{name: http, port: 80, protocol: HTTP, allowedRoutes: {kinds: [{kind: Odd}, {kind: HTTPRoute}]}}"
     cluster.apply(gateway(both) + "\n---" + ROUTE)
     status = cluster.listener("http")
-    assert says(status)["ResolvedRefs"] == "False InvalidRouteKinds"
+    assert conditions_of(status)["ResolvedRefs"] == "False InvalidRouteKinds"
     assert [one["kind"] for one in status["supportedKinds"]] == ["HTTPRoute"]
     assert cluster.get("http://www.example.com/") == "v1"
 
@@ -74,27 +74,27 @@ def test_gateway_invalid_tls_configuration(reference: str) -> None:
     cluster.secret("good")
     cluster.secret("bad", data={"tls.crt": "SGVsbG8K", "tls.key": "SGVsbG8K"})
     status = cluster.listener("https")
-    assert says(status)["ResolvedRefs"] == "False InvalidCertificateRef"
-    assert says(status)["Programmed"] == "False Invalid"
+    assert conditions_of(status)["ResolvedRefs"] == "False InvalidCertificateRef"
+    assert conditions_of(status)["Programmed"] == "False Invalid"
     assert "HTTPRoute" in [one["kind"] for one in status["supportedKinds"]]
 
 
-def test_a_certificate_with_another_key_is_refused() -> None:
+def test_certificate_with_mismatched_key_is_rejected() -> None:
     cluster = Cluster(gateway(https("{name: mixed}")))
     keys = certificate_data("other.example.com")
     cluster.secret("mixed", data={**certificate_data("www.example.com"), "tls.key": keys["tls.key"]})
-    assert says(cluster.listener("https"))["ResolvedRefs"] == "False InvalidCertificateRef"
+    assert conditions_of(cluster.listener("https"))["ResolvedRefs"] == "False InvalidCertificateRef"
 
 
 def test_gateway_listener_unsupported_protocol() -> None:
     odd = "{name: odd, port: 1111, protocol: example.com/odd}"
     cluster = Cluster(gateway(odd))
-    assert says(cluster.gateway())["Accepted"] == "False ListenersNotValid"
+    assert conditions_of(cluster.gateway())["Accepted"] == "False ListenersNotValid"
     status = cluster.listener("odd")
-    assert (says(status)["Accepted"], status["supportedKinds"]) == ("False UnsupportedProtocol", [])
+    assert (conditions_of(status)["Accepted"], status["supportedKinds"]) == ("False UnsupportedProtocol", [])
     cluster.apply(gateway(HTTP, odd))
-    assert says(cluster.gateway()) == {"Accepted": "True ListenersNotValid", "Programmed": "True Programmed"}
-    assert says(cluster.listener("http"))["Accepted"] == "True Accepted"
+    assert conditions_of(cluster.gateway()) == {"Accepted": "True ListenersNotValid", "Programmed": "True Programmed"}
+    assert conditions_of(cluster.listener("http"))["Accepted"] == "True Accepted"
 
 
 def test_gateway_modify_listeners() -> None:
@@ -124,7 +124,7 @@ def grant(namespace: str = "vault", source: str = "", target: str = "") -> str:
 def test_gateway_secret_missing_reference_grant() -> None:
     cluster = Cluster(gateway(FOREIGN))
     cluster.secret("cert", "vault")
-    assert says(cluster.listener("https"))["ResolvedRefs"] == "False RefNotPermitted"
+    assert conditions_of(cluster.listener("https"))["ResolvedRefs"] == "False RefNotPermitted"
 
 
 @pytest.mark.parametrize(
@@ -142,7 +142,7 @@ def test_gateway_secret_missing_reference_grant() -> None:
 def test_gateway_secret_invalid_reference_grant(wrong: str) -> None:
     cluster = Cluster(f"{gateway(FOREIGN)}\n---\n{wrong}")
     cluster.secret("cert", "vault")
-    assert says(cluster.listener("https"))["ResolvedRefs"] == "False RefNotPermitted"
+    assert conditions_of(cluster.listener("https"))["ResolvedRefs"] == "False RefNotPermitted"
 
 
 @pytest.mark.parametrize(
@@ -155,7 +155,7 @@ def test_gateway_secret_invalid_reference_grant(wrong: str) -> None:
 def test_gateway_secret_reference_grant(right: str) -> None:
     cluster = Cluster(f"{gateway(FOREIGN)}\n---\n{right}")
     cluster.secret("cert", "vault")
-    found = says(cluster.listener("https"))
+    found = conditions_of(cluster.listener("https"))
     assert (found["ResolvedRefs"], found["Programmed"]) == ("True ResolvedRefs", "True Programmed")
 
 
@@ -170,37 +170,37 @@ def test_gateway_with_attached_routes() -> None:
     cluster.labels["shop"] = {"tier": "front"}
     assert cluster.listener("http")["attachedRoutes"] == 2
     (parent,) = cluster.parents("stranger")
-    assert says(parent)["Accepted"] == "False NoMatchingListenerHostname"
+    assert conditions_of(parent)["Accepted"] == "False NoMatchingListenerHostname"
 
 
-def test_routes_count_at_a_listener_that_has_no_certificate() -> None:
+def test_routes_attach_to_listener_without_certificate() -> None:
     cluster = Cluster(gateway(https("{name: none}")) + "\n---" + ROUTE.replace("name: v1", "name: none"))
     status = cluster.listener("https")
-    assert (status["attachedRoutes"], says(status)["Programmed"]) == (1, "False Invalid")
+    assert (status["attachedRoutes"], conditions_of(status)["Programmed"]) == (1, "False Invalid")
     (parent,) = cluster.parents("all")
-    assert says(parent) == {"Accepted": "True Accepted", "ResolvedRefs": "False BackendNotFound"}
+    assert conditions_of(parent) == {"Accepted": "True Accepted", "ResolvedRefs": "False BackendNotFound"}
 
 
-def test_listeners_in_conflict_are_all_refused_and_others_stay() -> None:
+def test_only_conflicting_listeners_are_rejected() -> None:
     cluster = Cluster(gateway(HTTP, https("{name: cert}").replace("443", "80"), "{name: b, port: 81, protocol: HTTP}"))
     cluster.secret("cert")
     for name in ("http", "https"):
-        found = says(cluster.listener(name))
+        found = conditions_of(cluster.listener(name))
         assert (found["Conflicted"], found["Accepted"]) == ("True ProtocolConflict", "False ProtocolConflict")
-    assert says(cluster.listener("b"))["Conflicted"] == "False NoConflicts"
+    assert conditions_of(cluster.listener("b"))["Conflicted"] == "False NoConflicts"
     assert [one.name for one in cluster.translated().traffic.listeners] == ["shop/web/b"]
 
 
-def test_a_listener_that_wants_clients_certificates_is_refused() -> None:
+def test_listener_requiring_client_certificates_is_rejected() -> None:
     authority = "{group: '', kind: ConfigMap, name: ca}"
     wanted = f"tls: {{frontend: {{default: {{validation: {{caCertificateRefs: [{authority}]}}}}}}}}"
     cluster = Cluster(gateway(https("{name: cert}"), HTTP, more=wanted))
     cluster.secret("cert")
-    assert says(cluster.listener("https"))["Accepted"] == "False UnsupportedValue"
-    assert says(cluster.listener("http"))["Accepted"] == "True Accepted"
+    assert conditions_of(cluster.listener("https"))["Accepted"] == "False UnsupportedValue"
+    assert conditions_of(cluster.listener("http"))["Accepted"] == "True Accepted"
 
 
-def test_gateways_of_other_classes_are_left_alone() -> None:
+def test_gateways_of_other_classes_are_ignored() -> None:
     cluster = Cluster(gateway(HTTP).replace("hanse", "other") + "\n---" + ROUTE)
     assert cluster.translated().gateways == ()
     assert cluster.parents("all") == []

@@ -1,10 +1,10 @@
-"""The cases about HTTPRoutes of the profile GATEWAY-HTTP, core, each under the name that upstream has for it."""
+"""The core HTTPRoute cases of the GATEWAY-HTTP conformance profile, under their upstream names."""
 
 import pytest
 
 from cluster.ingress.gateway.statuses import route_status
 from cluster.ingress.routes import FixedResponse, Header, HeaderFilter, Mirror, Redirect, ServicePort
-from tests.unit.ingress.gateway.cluster import NOW, Cluster, says
+from tests.unit.ingress.gateway.cluster import NOW, Cluster, conditions_of
 
 WEB = """
 kind: Gateway
@@ -38,12 +38,12 @@ def answers(cluster: Cluster, expected: dict[str, str | int]) -> None:
 
 def accepted(cluster: Cluster, name: str = "route") -> str:
     (parent,) = cluster.parents(name)
-    return says(parent)["Accepted"]
+    return conditions_of(parent)["Accepted"]
 
 
 def resolved(cluster: Cluster, name: str = "route") -> str:
     (parent,) = cluster.parents(name)
-    return says(parent)["ResolvedRefs"]
+    return conditions_of(parent)["ResolvedRefs"]
 
 
 def test_httproute_simple_same_namespace() -> None:
@@ -372,7 +372,7 @@ def test_httproute_weight() -> None:
     ]
 
 
-def test_a_backend_that_is_missing_fails_for_its_share_alone() -> None:
+def test_missing_backend_fails_only_its_share() -> None:
     cluster = Cluster(WEB + route("backendRefs: [{name: v1, port: 8080, weight: 9}, {name: none, port: 1}]"))
     found = cluster.route("http://a/")
     assert found is not None
@@ -391,25 +391,25 @@ def test_httproute_observed_generation_bump() -> None:
 
 
 def test_httproute_service_types() -> None:
-    """Headless Services, and those whose EndpointSlices people write, are as good as others."""
+    """Headless Services and those with manual EndpointSlices work like any other."""
     cluster = Cluster(WEB + route(V1))
     cluster.objects[("Service", ("shop", "v1"))]["spec"]["clusterIP"] = "None"  # type: ignore[index]
     answers(cluster, {"a/": "v1"})
 
 
-def test_a_rule_with_a_filter_that_is_not_served_fails_and_says_so() -> None:
+def test_rule_with_unsupported_filter_fails_and_is_reported() -> None:
     unknown = "filters: [{type: ExtensionRef, extensionRef: {group: example.com, kind: Copy, name: all}}]"
     strict = f"matches: [{path('PathPrefix', '/copied')}], {unknown}, {V1}"
     cluster = Cluster(WEB + route(strict, V1))
     answers(cluster, {"a/": "v1", "a/copied": 500})
     (parent,) = cluster.parents("route")
-    assert says(parent)["PartiallyInvalid"] == "True UnsupportedValue"
+    assert conditions_of(parent)["PartiallyInvalid"] == "True UnsupportedValue"
     cluster.apply(route(strict))
     assert accepted(cluster) == "False UnsupportedValue"
     assert cluster.listener("http")["attachedRoutes"] == 0
 
 
-def test_a_service_that_wants_tls_gets_no_plain_text() -> None:
+def test_service_requiring_tls_gets_no_plaintext() -> None:
     policy = """
 kind: BackendTLSPolicy
 metadata: {name: safe}
@@ -422,10 +422,10 @@ spec:
     cluster.apply(policy.replace("SECTION", "http"))
     answers(cluster, {"a/": 500})
     (parent,) = cluster.parents("route")
-    assert says(parent)["ResolvedRefs"] == "False UnsupportedProtocol"
+    assert conditions_of(parent)["ResolvedRefs"] == "False UnsupportedProtocol"
 
 
-def test_copies_go_to_services_that_are_there() -> None:
+def test_requests_are_mirrored_only_to_existing_services() -> None:
     def copying(name: str) -> str:
         wanted = f"{{backendRef: {{name: {name}, port: 8080}}, percent: 20}}"
         return route(f"filters: [{{type: RequestMirror, requestMirror: {wanted}}}], {V1}")
@@ -436,13 +436,13 @@ def test_copies_go_to_services_that_are_there() -> None:
     cluster.apply(copying("nobody"))
     answers(cluster, {"a/": "v1"})
     (parent,) = cluster.parents("route")
-    assert says(parent)["ResolvedRefs"] == "False BackendNotFound"
+    assert conditions_of(parent)["ResolvedRefs"] == "False BackendNotFound"
 
 
-def test_a_route_that_haproxy_does_not_take_says_so() -> None:
+def test_route_rejected_by_haproxy_reports_it_in_status() -> None:
     (translated,) = Cluster(WEB + route(V1)).translated().routes
     (parent,) = route_status(translated, NOW, "it has a control character")["parents"]
-    assert says(parent)["Accepted"] == "False UnsupportedValue"
+    assert conditions_of(parent)["Accepted"] == "False UnsupportedValue"
 
 
 def test_entries_of_other_controllers_stay_in_the_status() -> None:

@@ -1,4 +1,4 @@
-"""What the leading node writes for Gateways."""
+"""The leader's API writes for Gateways."""
 
 import asyncio
 from typing import Any
@@ -17,7 +17,7 @@ from tests.fakes.memory_api import MemoryApi, MemoryClient
 
 
 class Client(MemoryClient):
-    """Gateway API is served, and the namespace `full` takes no Service."""
+    """Serves Gateway API and rejects Services in the namespace `full`."""
 
     async def request(self, method: str, path: str, **_: Any) -> bytes:
         return orjson.dumps({"resources": [{"name": kind.plural} for kind in kinds.ALL]})
@@ -28,7 +28,7 @@ class Client(MemoryClient):
         return await super().create(resource, obj, **more)
 
 
-def test_a_gateway_whose_service_is_refused_holds_up_no_other() -> None:
+def test_rejected_gateway_service_does_not_block_others() -> None:
     async def play() -> None:
         api = MemoryApi()
         client = Client(api)

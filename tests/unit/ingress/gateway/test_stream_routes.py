@@ -1,9 +1,9 @@
-"""TLSRoutes and TCPRoutes: upstream's cases of them, as far as no connection is needed."""
+"""Upstream's TLSRoute and TCPRoute cases that need no connection."""
 
 import pytest
 
 from cluster.ingress.routes import Host, Labels, Protocol, ServicePort, Share
-from tests.unit.ingress.gateway.cluster import SHOP, Cluster, says
+from tests.unit.ingress.gateway.cluster import SHOP, Cluster, conditions_of
 
 GATEWAY = """
 kind: Gateway
@@ -25,7 +25,7 @@ def route(kind: str, parent: str = "{name: web}", hosts: str = "", to: str = "{n
 
 def conditions(cluster: Cluster) -> dict[str, str]:
     (parent,) = cluster.parents("route")
-    return says(parent)
+    return conditions_of(parent)
 
 
 def test_a_tls_route_serves_the_names_that_it_shares_with_the_listener() -> None:
@@ -37,7 +37,7 @@ def test_a_tls_route_serves_the_names_that_it_shares_with_the_listener() -> None
     assert [one.protocol for one in cluster.translated().traffic.listeners] == [Protocol.TLS, Protocol.TCP]
 
 
-def test_a_tcp_route_attaches_to_listeners_of_its_kind_alone() -> None:
+def test_tcp_route_attaches_only_to_tcp_listeners() -> None:
     cluster = Cluster(GATEWAY + route("TCPRoute"))
     (found,) = cluster.translated().traffic.routes
     assert (found.table, found.host) == ("shop/web/tcp", Host("", Labels.MANY))
@@ -53,7 +53,7 @@ def test_a_tcp_route_attaches_to_listeners_of_its_kind_alone() -> None:
         ("TCPRoute", {"parent": "{name: web, sectionName: tls}"}, "NotAllowedByListeners"),
     ],
 )
-def test_routes_that_find_no_listener_say_why(kind: str, more: dict[str, str], reason: str) -> None:
+def test_unattached_routes_report_the_reason(kind: str, more: dict[str, str], reason: str) -> None:
     assert conditions(Cluster(GATEWAY + route(kind, **more)))["Accepted"] == f"False {reason}"
 
 
@@ -65,11 +65,11 @@ def test_routes_that_find_no_listener_say_why(kind: str, more: dict[str, str], r
         ("{kind: Odd, name: v1, port: 8080}", "InvalidKind"),
     ],
 )
-def test_services_that_cannot_be_reached_are_told(to: str, reason: str) -> None:
+def test_unresolvable_services_are_reported(to: str, reason: str) -> None:
     found = conditions(Cluster(GATEWAY + route("TCPRoute", to=to)))
     assert found == {"Accepted": "True Accepted", "ResolvedRefs": f"False {reason}"}
 
 
-def test_tls_that_shall_end_at_a_tls_listener_is_refused() -> None:
+def test_tls_listener_in_terminate_mode_is_rejected() -> None:
     ended = GATEWAY.replace("{mode: Passthrough}", "{mode: Terminate, certificateRefs: [{name: cert}]}")
-    assert says(Cluster(ended).listener("tls"))["Accepted"] == "False UnsupportedValue"
+    assert conditions_of(Cluster(ended).listener("tls"))["Accepted"] == "False UnsupportedValue"

@@ -8,13 +8,13 @@ from cluster.kubelet.containers.env_files import parse, read_files
 from cluster.kubelet.containers.environment import MissingReference
 
 
-def test_values_stand_in_single_quotes_and_may_have_lines() -> None:
+def test_values_are_single_quoted_and_may_span_lines() -> None:
     text = "# made by init\n\nA='1'\n  B='two\nlines' # both\nC= 'x'\nA='later'\n"
     assert parse(text) == {"A": "1", "B": "two\nlines", "C": ""}
 
 
 @pytest.mark.parametrize("text", ["A=1", "A = '1'", "='1'", "just words", "A='1' more", "A='open"])
-def test_what_is_no_variable_is_refused(text: str) -> None:
+def test_invalid_lines_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="line 1"):
         parse(text)
 

@@ -38,7 +38,7 @@ def test_references_are_expanded_as_upstream_does(text: str, result: str) -> Non
     assert expand(text, {"A": "1"}) == result
 
 
-def test_the_downward_api_tells_about_the_pod() -> None:
+def test_downward_api_field_values() -> None:
     assert field_value(POD, "metadata.labels['a']", FACTS) == 'x"y'
     assert field_value(POD, "metadata.labels", FACTS) == 'a="x\\"y"\nb="2"'
     assert field_value(POD, "status.podIP", FACTS) == "10.0.0.9"
@@ -54,7 +54,7 @@ def test_resources_are_divided_and_rounded_up() -> None:
     assert resource_value(POD, {"resource": "limits.memory", "divisor": "1Mi"}, container, FACTS) == "100"
 
 
-def test_a_limit_that_is_not_set_is_the_whole_node() -> None:
+def test_missing_limit_defaults_to_node_allocatable() -> None:
     assert resource_value(POD, {"resource": "limits.cpu"}, {"name": "c"}, FACTS) == "2"
 
 
@@ -87,7 +87,7 @@ def test_a_secret_is_decoded() -> None:
     assert environment(container, secret=secret)["P"] == "word"
 
 
-def test_what_is_missing_is_named_unless_it_is_optional() -> None:
+def test_missing_reference_is_an_error_unless_optional() -> None:
     reference: Object = {"name": "s", "key": "k"}
     container: Object = {"name": "c", "env": [{"name": "P", "valueFrom": {"secretKeyRef": reference}}]}
     with pytest.raises(MissingReference, match='secret "s" not found'):
@@ -103,7 +103,7 @@ def service(name: str, namespace: str = "ns", address: str = "10.96.0.7") -> Obj
     return {"metadata": {"name": name, "namespace": namespace}, "spec": {"clusterIP": address, "ports": ports}}
 
 
-def test_services_are_told_in_dockers_form() -> None:
+def test_service_variables_use_docker_link_format() -> None:
     found = service_variables([service("my-redis")], "ns", links=True)
     assert found["MY_REDIS_SERVICE_HOST"] == "10.96.0.7"
     assert found["MY_REDIS_SERVICE_PORT_DNS_UDP"] == "53"
@@ -111,7 +111,7 @@ def test_services_are_told_in_dockers_form() -> None:
     assert found["MY_REDIS_PORT"] == "tcp://10.96.0.7:80"
 
 
-def test_without_links_only_the_api_is_told() -> None:
+def test_only_kubernetes_service_is_set_without_service_links() -> None:
     services = [service("a"), service("kubernetes", "default", "10.96.0.1"), service("h", address="None")]
     found = service_variables(services, "ns", links=False)
     assert found["KUBERNETES_SERVICE_HOST"] == "10.96.0.1"

@@ -1,4 +1,4 @@
-"""Whose log `kubectl logs` shows, and what it says when there is none."""
+"""The container instance that `kubectl logs` shows, and the errors when there is none."""
 
 from typing import Any
 
@@ -31,7 +31,7 @@ RUNNING = status({"running": {}}, over("second"), containerID="containerd://thir
         (status({"terminated": {"exitCode": 137}}, over("before")), False, "before"),
     ],
 )
-def test_the_run_is_the_one_that_the_status_names(seen: Object, previous: bool, run: str) -> None:
+def test_instance_is_selected_from_status(seen: Object, previous: bool, run: str) -> None:
     assert logged_run(seen, "web", "main", previous=previous) == run
 
 
@@ -50,6 +50,6 @@ def waits(reason: str) -> Object:
         (status({"terminated": {"exitCode": 137}}), False, "is terminated"),
     ],
 )
-def test_why_there_is_no_log(seen: Object, previous: bool, text: str) -> None:
+def test_missing_log_errors(seen: Object, previous: bool, text: str) -> None:
     with pytest.raises(NoLog, match=text):
         logged_run(seen, "web", "main", previous=previous)

@@ -1,4 +1,4 @@
-"""What an HTTP server may answer to a probe, and to a hook."""
+"""Handling of HTTP responses by probes and hooks."""
 
 from collections.abc import AsyncIterator
 
@@ -14,7 +14,7 @@ CONTAINER: Object = {"name": "main", "ports": [{"name": "web", "containerPort": 
 
 @pytest.fixture
 async def port() -> AsyncIterator[int]:
-    """A server that answers /CODE, and at /to/HOST/PATH sends to another host's or its own path."""
+    """A server that returns status CODE at /CODE and redirects /to/HOST/PATH to that host and path."""
 
     async def answer(request: web.BaseRequest) -> web.StreamResponse:
         first, _, rest = request.path.strip("/").partition("/")
@@ -47,12 +47,12 @@ async def port() -> AsyncIterator[int]:
         ("/agent", "", ""),
     ],
 )
-async def test_a_probe_stays_with_its_host(port: int, path: str, warning: str, failure: str) -> None:
+async def test_probe_does_not_follow_redirects_to_other_hosts(port: int, path: str, warning: str, failure: str) -> None:
     assert await probed(path, port) == (warning, failure)
 
 
 async def probed(path: str, port: int) -> tuple[str, str]:
-    """Warning and failure."""
+    """Run an HTTP probe and return (warning, failure message)."""
     handlers = Handlers(FakeRuntime())
     try:
         return await handlers.probe({"httpGet": {"path": path, "port": port}}, CONTAINER, "id", "127.0.0.1", 1), ""
@@ -62,7 +62,7 @@ async def probed(path: str, port: int) -> tuple[str, str]:
         await handlers.close()
 
 
-async def test_a_hook_takes_any_answer_and_falls_back_to_plain_http(port: int) -> None:
+async def test_hook_accepts_any_status_and_falls_back_to_http(port: int) -> None:
     handlers, warnings = Handlers(FakeRuntime()), []
     hook = {"httpGet": {"path": "/500", "port": port, "scheme": "HTTPS"}}
     try:

@@ -1,4 +1,4 @@
-"""When a kubelet may mount a volume that somebody attaches."""
+"""The kubelet mounts an attachable volume only after it is attached."""
 
 import time
 from typing import Any
@@ -11,22 +11,22 @@ from tests.unit.kubelet.csi.test_killed_kubelet import HANDLE, Api
 
 
 class ApiWithController(Api):
-    """Its controller is slower than the kubelet: at first there is no attachment, and nodes may not read that."""
+    """Simulates a slow controller: at first the attachment does not exist, and reading it is forbidden."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.looks = 0
+        self.reads = 0
 
     async def get(self, resource: Any, name: str, **how: object) -> Object:
         if resource.plural == "volumeattachments":
-            self.looks += 1
-            if self.looks < 3:
+            self.reads += 1
+            if self.reads < 3:
                 raise Forbidden("no relationship found between node 'n1' and this object")
         return await super().get(resource, name, **how)
 
 
-async def test_a_kubelet_waits_for_an_attachment_that_is_not_there_yet() -> None:
+async def test_kubelet_waits_for_missing_attachment() -> None:
     api, began = ApiWithController(), time.monotonic()
     assert await Attachments(api, "n1").ready(NAME, HANDLE) == {}  # type: ignore[arg-type]
-    assert api.looks == 3
+    assert api.reads == 3
     assert time.monotonic() - began >= 0.1

@@ -1,4 +1,4 @@
-"""Volumes that have grown: whose turn it is to do something, and what a claim hears when its driver cannot."""
+"""Volume expansion: when the node must act, and the claim's status when the driver fails."""
 
 import tempfile
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ from tests.unit.kubelet.csi.test_killed_kubelet import Api, claim, kubelet, pod
 
 
 class ApiWithClaim(Api):
-    """Notes what a claim's status is to be."""
+    """Records the patches to a claim's status."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -31,13 +31,13 @@ class ApiWithClaim(Api):
 
 @pytest.fixture
 def directory() -> Iterator[Path]:
-    """Not pytest's own: a socket's path has room for 107 letters."""
+    """A short temporary path, because socket paths are limited to 107 characters."""
     with tempfile.TemporaryDirectory(prefix="hanse-") as made:
         yield Path(made)
 
 
 def grown(turn: str) -> BoundVolume:
-    """`turn`: what an external-resizer that can take a size back has written; empty for an older one."""
+    """Return an expanded volume. `turn` is the claim's resize status, empty for an older external-resizer."""
     bound = claim("Filesystem")
     states = {"allocatedResourceStatuses": {"storage": turn}} if turn else {}
     return bound._replace(claim={**bound.claim, "status": {**bound.claim["status"], **states}})
@@ -50,7 +50,7 @@ def grown(turn: str) -> BoundVolume:
         ("ControllerResizeInProgress", False), ("ControllerResizeInfeasible", False), ("NodeResizeInfeasible", False),
     ],
 )  # fmt: skip
-def test_whose_turn_it_is(turn: str, is_due: bool) -> None:
+def test_node_expansion_depends_on_resize_status(turn: str, is_due: bool) -> None:
     assert bytes_to_reach(grown(turn)) == (2**30 if is_due else 0)
 
 
@@ -62,10 +62,10 @@ def test_whose_turn_it_is(turn: str, is_due: bool) -> None:
         ("", grpc.StatusCode.OUT_OF_RANGE, False),
     ],
 )
-async def test_a_size_that_cannot_be_reached_may_be_taken_back(
+async def test_infeasible_expansion_is_reported_in_claim(
     directory: Path, turn: str, status: grpc.StatusCode, given_back: bool
 ) -> None:
-    """The resizer sets out anew, with what the claim asks for by then, once the kubelet has given up."""
+    """Once the kubelet gives up, the resizer starts over with the claim's current request."""
     api = ApiWithClaim()
     async with DirectoryDriver(directory, mounts=False).running() as driver, kubelet(directory, api, driver) as service:
         driver.failures["NodeExpandVolume"] = status

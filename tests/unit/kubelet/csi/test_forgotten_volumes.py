@@ -1,4 +1,4 @@
-"""Volumes that a driver has forgotten, as those that Pods describe themselves once they are unpublished."""
+"""Volumes that the driver no longer knows, such as inline volumes after they were unpublished."""
 
 import tempfile
 from pathlib import Path
@@ -6,25 +6,25 @@ from pathlib import Path
 import grpc
 import pytest
 
-from cluster.kubelet.volumes.volume import MountFault
+from cluster.kubelet.volumes.volume import MountError
 from tests.csi_driver import DirectoryDriver
 from tests.unit.kubelet.csi.test_killed_kubelet import Api, claim, kubelet, pod
 
 
 def left(root: Path) -> list[Path]:
-    """What the kubelet would have to undo."""
+    """Return the records that the kubelet would still have to clean up."""
     return list(root.rglob("vol_data.json"))
 
 
 @pytest.mark.parametrize("method", ["NodeUnpublishVolume", "NodeUnstageVolume"])
-async def test_a_pod_goes_though_its_driver_knows_its_volume_no_more(method: str) -> None:
+async def test_teardown_succeeds_when_driver_returns_not_found(method: str) -> None:
     api = Api()
     with tempfile.TemporaryDirectory(prefix="hanse-") as made:
         root = Path(made)
         async with DirectoryDriver(root, mounts=False).running() as driver, kubelet(root, api, driver) as service:
             await service.volumes.claimed(pod("p1"), claim("Filesystem"))
             driver.failures[method] = grpc.StatusCode.INTERNAL
-            with pytest.raises(MountFault, match="not today"):
+            with pytest.raises(MountError, match="not today"):
                 await service.volumes.tear_down("p1")
             driver.failures[method] = grpc.StatusCode.NOT_FOUND
             driver.published.clear()

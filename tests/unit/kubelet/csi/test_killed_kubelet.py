@@ -1,7 +1,7 @@
 """
-A kubelet that is killed at any call to a CSI driver, or at any write of its own, and what the next one makes of it.
+Recovery after the kubelet is killed at any CSI call or record write.
 
-The driver is a real one over gRPC that notes what it would mount, and outlives every kubelet.
+The driver is a real gRPC server that records its mounts and outlives every kubelet.
 """
 
 import asyncio
@@ -31,11 +31,11 @@ MOST_STEPS = 90
 
 
 class Killed(BaseException):
-    """The kubelet got so far and no further."""
+    """Simulates the kubelet being killed at this step."""
 
 
 class Api:
-    """The apiserver, with a volume that is attached as soon as the Node says that it is in use."""
+    """A fake apiserver whose volume is attached as soon as the Node reports it in use."""
 
     def __init__(self) -> None:
         self.in_use: list[str] = []
@@ -64,14 +64,14 @@ class Api:
 
 
 class Steps:
-    """Counts what a kubelet does, and ends it at one of the steps."""
+    """Counts the kubelet's steps and kills it at a chosen one."""
 
     def __init__(self) -> None:
         self.left = -1
         self.killed = asyncio.Event()
 
     def take(self) -> None:
-        """Raises Killed."""
+        """Count a step. Raises Killed at the chosen one."""
         if self.left == 0:
             self.killed.set()
             raise Killed
@@ -80,7 +80,7 @@ class Steps:
 
 @pytest.fixture
 def directory() -> Iterator[Path]:
-    """Not pytest's own: a socket's path has room for 107 letters."""
+    """A short temporary path, because socket paths are limited to 107 characters."""
     with tempfile.TemporaryDirectory(prefix="hanse-") as made:
         yield Path(made)
 
@@ -90,7 +90,7 @@ def pod(uid: str) -> Object:
 
 
 def claim(mode: str) -> BoundVolume:
-    """It has grown since the claim heard of its size."""
+    """Return a bound volume that is larger than its claim's status shows."""
     csi = {"driver": NAME, "volumeHandle": HANDLE}
     volume = {"metadata": {"name": "pv-1"}, "spec": {"csi": csi, "volumeMode": mode, "capacity": {"storage": "1Gi"}}}
     return BoundVolume(volume, {"metadata": {"name": "c", "namespace": "lab"}, "status": SMALLER}, False)
@@ -107,7 +107,7 @@ async def kubelet(root: Path, api: Api, driver: DirectoryDriver) -> AsyncIterato
 
 
 async def _until_killed(work: asyncio.Task[None], steps: Steps) -> bool:
-    """Whether it came to the step at which the kubelet is killed."""
+    """Return whether the work reached the step at which the kubelet is killed."""
     killed = asyncio.create_task(steps.killed.wait())
     await asyncio.wait({work, killed}, return_when=asyncio.FIRST_COMPLETED)
     found = steps.killed.is_set()
@@ -128,7 +128,7 @@ async def _until_killed(work: asyncio.Task[None], steps: Steps) -> bool:
 async def test_nothing_is_mounted_twice_or_left_behind(
     directory: Path, monkeypatch: pytest.MonkeyPatch, mode: str, stays: bool
 ) -> None:
-    monkeypatch.setattr(channel, "CLOSE_TIMEOUT", 0.001)  # killed ones say no goodbye
+    monkeypatch.setattr(channel, "CLOSE_TIMEOUT", 0.001)  # a killed kubelet does not close gracefully
     monkeypatch.setattr(os, "fsync", lambda _: None)  # the machine stays up
     steps, api, root = Steps(), Api(), directory / "kubelet"
     for name in ("write", "remove"):
@@ -144,7 +144,7 @@ async def test_nothing_is_mounted_twice_or_left_behind(
     async def hook(_: str) -> None:
         if steps.left == 0:
             steps.killed.set()
-            await asyncio.sleep(0)  # the driver goes on all the same
+            await asyncio.sleep(0)  # the driver continues its call
         else:
             steps.left -= 1
 

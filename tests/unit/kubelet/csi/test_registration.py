@@ -1,4 +1,4 @@
-"""CSI drivers that start anew: they are asked again who they are, however soon they are back."""
+"""A restarted CSI driver is registered again, however quickly it returns."""
 
 import tempfile
 from pathlib import Path
@@ -14,7 +14,7 @@ from tests.csi_driver import NAME, DirectoryDriver
 
 
 class Api:
-    """Keeps a Node and its CSINode, whose entries may change in their limit alone."""
+    """Stores a Node and its CSINode, whose entries are immutable except for the limit."""
 
     def __init__(self) -> None:
         self.node: Object = {"metadata": {"name": "n1", "uid": "u1"}}
@@ -37,7 +37,7 @@ class Api:
         return {}
 
 
-async def test_a_driver_that_is_another_by_now_takes_the_place_of_the_first() -> None:
+async def test_changed_driver_replaces_previous_entry() -> None:
     api = Api()
     with tempfile.TemporaryDirectory(prefix="hanse-") as made:
         drivers = CsiDrivers(api, "n1")  # type: ignore[arg-type]

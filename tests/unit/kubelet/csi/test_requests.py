@@ -1,4 +1,4 @@
-"""What CSI drivers are told, and who gives files to the fsGroup."""
+"""CSI request fields, and whether the kubelet or the driver applies fsGroup."""
 
 import pytest
 
@@ -28,11 +28,11 @@ def test_access_modes(mode, coarse, fine):
         ("File", {"is_block": True}, False),
     ],
 )
-def test_who_gives_files_to_the_group(policy, source, given):
+def test_when_kubelet_applies_fs_group(policy, source, given):
     assert kubelet_applies_fs_group(CsiSource("d", "h", "n", **source), policy) is given
 
 
-def test_a_claims_volume_and_a_pods_own():
+def test_sources_of_claims_and_inline_volumes():
     csi = {
         "driver": "ebs.csi.aws.com", "volumeHandle": "vol-1", "fsType": "xfs", "volumeAttributes": {"a": "b"},
         "nodeStageSecretRef": {"name": "s", "namespace": "kube-system"},

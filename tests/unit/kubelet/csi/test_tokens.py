@@ -1,4 +1,4 @@
-"""What a CSI driver is told of its pod's service account, and how often it hears of a volume that is mounted."""
+"""Service account tokens for CSI drivers, and republishing of mounted volumes."""
 
 import tempfile
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ TOKENS = "csi.storage.k8s.io/serviceAccount.tokens"
 
 
 class ApiWithTokens(Api):
-    """Gives tokens that count up, and tells of a driver that wants them."""
+    """Issues numbered tokens and serves a CSIDriver that requests them."""
 
     def __init__(self, **rules: Any) -> None:
         super().__init__()
@@ -38,27 +38,27 @@ class ApiWithTokens(Api):
 
 @pytest.fixture
 def directory() -> Iterator[Path]:
-    """Not pytest's own: a socket's path has room for 107 letters."""
+    """A short temporary path, because socket paths are limited to 107 characters."""
     with tempfile.TemporaryDirectory(prefix="hanse-") as made:
         yield Path(made)
 
 
-def told(driver: DirectoryDriver) -> list[dict[str, str]]:
-    """Tokens by audience, of each time that the volume was published."""
+def published_tokens(driver: DirectoryDriver) -> list[dict[str, str]]:
+    """Return the tokens, by audience, of each publish request."""
     published = [request for request in driver.requests if type(request).__name__ == "PublishRequest"]
     contexts = [{**request.volume_context, **request.secrets} for request in published]
     return [{name: one["token"] for name, one in orjson.loads(found[TOKENS]).items()} for found in contexts]
 
 
-async def test_a_driver_hears_again_of_a_volume_while_it_is_used(directory: Path) -> None:
+async def test_mounted_volume_is_republished(directory: Path) -> None:
     api = ApiWithTokens(requiresRepublish=True)
-    api.life = timedelta(0)  # each is out of date at once
+    api.life = timedelta(0)  # every token expires immediately
     async with DirectoryDriver(directory, mounts=False).running() as driver, kubelet(directory, api, driver) as service:
         await service.volumes.claimed(pod("p1"), claim("Filesystem"))
         await service.volumes.claimed(pod("p1"), claim("Filesystem"))
         await service.volumes.claimed(pod("p1"), claim("Filesystem"), again=True)
         await service.volumes.tear_down("p1")
-    assert told(driver) == [{"vault": "token-1", "": "token-2"}, {"vault": "token-3", "": "token-4"}]
+    assert published_tokens(driver) == [{"vault": "token-1", "": "token-2"}, {"vault": "token-3", "": "token-4"}]
     assert [spec["audiences"] for spec in api.asked[:2]] == [["vault"], []]
     assert api.asked[0]["boundObjectRef"]["uid"] == "p1"
     calls = [call for call in driver.calls if call != "Expand"]
@@ -66,11 +66,13 @@ async def test_a_driver_hears_again_of_a_volume_while_it_is_used(directory: Path
 
 
 @pytest.mark.parametrize("in_secrets", [False, True])
-async def test_tokens_are_where_the_driver_wants_them(directory: Path, *, in_secrets: bool) -> None:
+async def test_tokens_are_sent_in_secrets_or_volume_context(directory: Path, *, in_secrets: bool) -> None:
     api = ApiWithTokens(serviceAccountTokenInSecrets=in_secrets)
     async with DirectoryDriver(directory, mounts=False).running() as driver, kubelet(directory, api, driver) as service:
         for again in (False, True):
             await service.volumes.claimed(pod("p1"), claim("Filesystem"), again=again)
-    assert told(driver) == [{"vault": "token-1", "": "token-2"}], "once: it does not ask to hear of it again"
+    assert published_tokens(driver) == [{"vault": "token-1", "": "token-2"}], (
+        "once: it does not ask to hear of it again"
+    )
     published = next(request for request in driver.requests if type(request).__name__ == "PublishRequest")
     assert (TOKENS in published.secrets, TOKENS in published.volume_context) == (in_secrets, not in_secrets)

@@ -1,4 +1,4 @@
-"""How many volumes a node takes may change while its driver runs. A pod that comes too late fails, and says why."""
+"""A node's volume limit can change while its driver runs. A pod over the limit fails with a reason."""
 
 import asyncio
 import tempfile
@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cluster.client.rest import WatchEvent
-from cluster.kubelet.csi.attachments import AttachFault
+from cluster.kubelet.csi.attachments import AttachError
 from cluster.kubelet.csi.volume_limits import VolumeLimits
 from cluster.kubelet.volumes.volume import NodeFull
 from cluster.machinery.objects import Object
@@ -18,11 +18,11 @@ from tests.unit.kubelet.csi.test_killed_kubelet import Api, claim, kubelet, pod
 from tests.waiting import TIMEOUT
 
 EXHAUSTED, INTERNAL = 8, 13
-SOON = 0.01  # seconds; clusters take ten and more
+SOON = 0.01  # seconds; real clusters use at least 10
 
 
 class ApiWithLimits(Api):
-    """Keeps the CSINode and the driver's object, and an attachment that failed."""
+    """Stores the CSINode, the CSIDriver and a failed attachment."""
 
     def __init__(self, period: float | None, code: int = EXHAUSTED) -> None:
         super().__init__()
@@ -75,12 +75,12 @@ class ApiWithLimits(Api):
 
 @pytest.fixture
 def directory() -> Iterator[Path]:
-    """Not pytest's own: a socket's path has room for 107 letters."""
+    """A short temporary path, because socket paths are limited to 107 characters."""
     with tempfile.TemporaryDirectory(prefix="hanse-") as made:
         yield Path(made)
 
 
-async def test_a_driver_is_asked_as_often_as_its_object_says(directory: Path) -> None:
+async def test_limit_is_refreshed_at_the_configured_period(directory: Path) -> None:
     api = ApiWithLimits(SOON)
     async with DirectoryDriver(directory, mounts=False).running() as driver, kubelet(directory, api, driver) as service:
         before = dict(api.drivers[0])
@@ -104,10 +104,10 @@ async def test_a_driver_is_asked_as_often_as_its_object_says(directory: Path) ->
 
 @pytest.mark.parametrize(
     ("period", "code", "fault", "limit"),
-    [(60, EXHAUSTED, NodeFull, 2), (None, EXHAUSTED, AttachFault, 7), (60, INTERNAL, AttachFault, 7)],
+    [(60, EXHAUSTED, NodeFull, 2), (None, EXHAUSTED, AttachError, 7), (60, INTERNAL, AttachError, 7)],
     ids=["follows its limit", "does not", "another error"],
 )
-async def test_a_driver_without_room_is_asked_at_once(
+async def test_limit_is_refreshed_immediately_when_exhausted(
     directory: Path, period: float | None, code: int, fault: type[Exception], limit: int
 ) -> None:
     api = ApiWithLimits(period, code)

@@ -1,4 +1,4 @@
-"""Plugins that log in to registries: for which images they are asked, and how long an answer is good."""
+"""Credential provider plugins: image matching and response caching."""
 
 import json
 import sys
@@ -36,7 +36,7 @@ print(open(folder + "/answer").read())
 
 
 class Accounts:
-    """The apiserver, as far as plugins need it."""
+    """The part of the apiserver that plugins need."""
 
     def __init__(self, **annotations: str) -> None:
         self.annotations = annotations
@@ -82,7 +82,7 @@ def asked(folder: Path) -> list[Any]:
     return [json.loads(line) for line in log.read_text().splitlines()] if log.exists() else []
 
 
-async def test_a_plugin_is_asked_once_for_a_registry(folder: Path) -> None:
+async def test_plugin_runs_once_per_registry(folder: Path) -> None:
     known = providers(folder)
 
     first = await known.logins(POD, "r.example.com/team/web:1")
@@ -96,13 +96,13 @@ async def test_a_plugin_is_asked_once_for_a_registry(folder: Path) -> None:
 @pytest.mark.parametrize(
     "image", ["nginx", "r.example.com/others/web", "example.com/team/web", "r.example.com:5000/team"]
 )
-async def test_a_plugin_is_not_asked_for_the_images_of_others(folder: Path, image: str) -> None:
+async def test_plugin_does_not_run_for_unmatched_images(folder: Path, image: str) -> None:
     assert await providers(folder).logins(POD, image) == []
     assert asked(folder) == []
 
 
 @pytest.mark.parametrize("change", [{"cacheDuration": "0s"}, {"cacheKeyType": "Image"}])
-async def test_an_answer_is_good_for_as_long_and_for_what_it_says(folder: Path, change: dict[str, str]) -> None:
+async def test_response_is_cached_per_its_duration_and_key_type(folder: Path, change: dict[str, str]) -> None:
     (folder / "answer").write_text(json.dumps({**ANSWER, **change}))
     known = providers(folder)
 
@@ -144,7 +144,7 @@ async def test_a_plugin_may_act_for_the_service_account(folder: Path) -> None:
         (json.dumps({**ANSWER, "auth": ["secret"]}), "no CredentialProviderResponse"),
     ],
 )
-def test_an_answer_that_is_none_is_told_without_what_is_in_it(folder: Path, text: str, said: str) -> None:
+def test_invalid_response_is_reported_without_its_content(folder: Path, text: str, said: str) -> None:
     [provider] = load_providers(str(configured(folder)), str(folder))
 
     with pytest.raises(PluginFailed, match=said) as fault:
@@ -153,7 +153,7 @@ def test_an_answer_that_is_none_is_told_without_what_is_in_it(folder: Path, text
     assert "secret" not in str(fault.value)
 
 
-async def test_a_plugin_that_fails_is_quoted_and_the_image_pulled_without_it(folder: Path) -> None:
+async def test_failing_plugin_is_reported_and_skipped(folder: Path) -> None:
     (folder / "cloud-login").write_text("#!/bin/sh\necho 'no role' >&2\nexit 3\n")
     [provider] = load_providers(str(configured(folder)), str(folder))
 

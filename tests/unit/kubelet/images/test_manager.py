@@ -1,4 +1,4 @@
-"""Names of images, and where they come from."""
+"""Image name validation, pull policy defaults and registries."""
 
 import pytest
 
@@ -18,7 +18,7 @@ from cluster.kubelet.images.manager import name_error, pull_policy, registry_of
         "[::1]:5000/x",
     ],
 )
-def test_good_names_are_taken(name: str) -> None:
+def test_valid_names_are_accepted(name: str) -> None:
     assert name_error(name) == ""
 
 
@@ -30,11 +30,11 @@ def test_bad_names_are_refused(name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "shown"), [("Web:1", "library/Web"), ("me/Web", "me/Web"), ("r.io/me/Web:1", "me/Web")]
 )
-def test_capitals_are_named(name: str, shown: str) -> None:
+def test_uppercase_names_have_a_specific_error(name: str, shown: str) -> None:
     assert name_error(name) == f"invalid reference format: repository name ({shown}) must be lowercase"
 
 
-def test_policy_follows_the_tag_where_none_is_given() -> None:
+def test_default_pull_policy_depends_on_tag() -> None:
     assert pull_policy({"image": "a"}) == pull_policy({"image": "a:latest"}) == "Always"
     assert pull_policy({"image": "r:5000/a"}) == "Always"
     assert pull_policy({"image": "a:1"}) == pull_policy({"image": "a@sha256:x"}) == "IfNotPresent"

@@ -1,4 +1,4 @@
-"""Which logins of pull secrets fit which image: as docker and upstream's kubelet read them."""
+"""Matching pull secret credentials to images, as Docker and the upstream kubelet do."""
 
 import base64
 import json
@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet.images.manager import ImageFault, ImagePuller
+from cluster.kubelet.images.manager import ImageError, ImagePuller
 from cluster.kubelet.images.pull_secrets import PullSecretError, credentials_for
 from cluster.kubelet.runtime.cri import CriRuntime
 from cluster.kubelet.runtime.interface import RegistryCredentials
@@ -30,7 +30,7 @@ ECR = "123456789012.dkr.ecr.eu-west-1.amazonaws.com"
     [
         ("*.dkr.ecr.eu-west-1.amazonaws.com", f"{ECR}/shop:1", True),
         ("*.dkr.ecr.*.amazonaws.com", f"{ECR}/shop:1", True),
-        ("*.amazonaws.com", f"{ECR}/shop:1", False),  # a star is one label
+        ("*.amazonaws.com", f"{ECR}/shop:1", False),  # a wildcard matches one label
         ("r.example.com", "r.example.com/shop", True),
         ("https://r.example.com/v2/", "r.example.com/shop", True),
         ("http://r.example.com/v1", "r.example.com/shop", True),
@@ -47,12 +47,12 @@ ECR = "123456789012.dkr.ecr.eu-west-1.amazonaws.com"
         ("[::1]:5000", "[::1]:5000/shop", True),
     ],
 )
-def test_a_login_fits_as_upstream_has_it(server: str, image: str, fits: bool) -> None:
+def test_credentials_match_as_upstream(server: str, image: str, fits: bool) -> None:
     for key in (".dockerconfigjson", ".dockercfg"):
         assert users(image, secret({server: {"username": "me", "password": "x"}}, key)) == (["me"] if fits else [])
 
 
-def test_the_most_specific_login_is_tried_first() -> None:
+def test_most_specific_credentials_are_tried_first() -> None:
     general, special = {"r.io": {"username": "all"}}, {"r.io/team": {"username": "team"}}
     assert users("r.io/team/web", secret(general), secret(special)) == ["team", "all"]
     assert users("r.io/other/web", secret({**general, **special})) == ["all"]
@@ -66,24 +66,24 @@ def test_auth_may_lack_its_padding(pair: str) -> None:
         assert f"{login.username}:{login.password}" == pair
 
 
-def test_an_entry_without_a_login_is_passed_over() -> None:
+def test_entry_without_credentials_is_skipped() -> None:
     assert users("r.io/x", secret({"r.io": None, "*.io": {"username": "me"}})) == ["me"]
 
 
 @pytest.mark.parametrize("entry", [{"auth": "a"}, {"auth": "dXNlcg"}, {"auth": "§§"}, "text", 3])
-async def test_what_cannot_be_read_is_told_where_the_container_waits(entry: Any) -> None:
+async def test_invalid_pull_secret_is_reported_as_waiting_reason(entry: Any) -> None:
     bad = secret({"r.io": entry})
     with pytest.raises(PullSecretError, match=r"pull secret login: .*r\.io"):
         credentials_for("r.io/x", [bad])
     events: list[tuple[str, str, str]] = []
     puller = ImagePuller(FakeRuntime())
-    with pytest.raises(ImageFault, match="pull secret login") as fault:
+    with pytest.raises(ImageError, match="pull secret login") as fault:
         await puller.ensure({"image": "r.io/x"}, "pod", [bad], lambda *event: events.append(event))
     assert fault.value.reason == "ErrImagePull"
     assert any("pull secret login" in message for _, _, message in events)
 
 
-async def test_the_runtime_is_not_told_a_server_by_which_it_would_drop_the_login(
+async def test_server_address_is_omitted_from_pull_credentials(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     asked: list[Any] = []

@@ -1,4 +1,4 @@
-"""The labels by which boards select, and the kernel's counters of both versions of cgroups."""
+"""The metric labels that dashboards use, and the kernel counters of cgroup v1 and v2."""
 
 from pathlib import Path
 
@@ -61,7 +61,7 @@ def test_containers_have_the_labels_that_rules_select_by(tmp_path: Path) -> None
     assert text.count("# HELP") == text.count("# TYPE")
 
 
-def test_the_network_is_the_sandboxs(tmp_path: Path) -> None:
+def test_network_metrics_belong_to_sandbox(tmp_path: Path) -> None:
     pod = version_2(tmp_path / "cgroup")
     files(tmp_path / "proc/77/net", dev=INTERFACES)
     found = read_network(container_directories({"unified": pod}, "s1"), tmp_path / "proc")
@@ -75,7 +75,7 @@ def test_the_network_is_the_sandboxs(tmp_path: Path) -> None:
     }  # fmt: skip
 
 
-def test_version_1_of_cgroups_has_a_directory_a_controller(tmp_path: Path) -> None:
+def test_cgroup_v1_has_one_directory_per_controller(tmp_path: Path) -> None:
     place = "kubepods/besteffort/podu1/c1"
     files(tmp_path / "cpu" / place, cpu__stat="nr_periods 8\nnr_throttled 3\nthrottled_time 2000000000\n")
     files(tmp_path / "memory" / place, memory__stat="rss 1\ntotal_rss 100\ntotal_cache 200\ntotal_swap 40\n")
@@ -92,7 +92,7 @@ def test_version_1_of_cgroups_has_a_directory_a_controller(tmp_path: Path) -> No
     }  # fmt: skip
 
 
-def test_bytes_on_disks_are_known_where_version_1_counts_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disk_io_falls_back_to_process_counters_on_cgroup_v1(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cgroup_usage, "_LAYERS", tmp_path)
     place = "kubepods/besteffort/podu1/c1"
     files(tmp_path / "blkio" / place, blkio__throttle__io_serviced="Total 0\n")
@@ -104,7 +104,7 @@ def test_bytes_on_disks_are_known_where_version_1_counts_none(tmp_path: Path, mo
     assert counts == {"fs_reads_bytes_total": 20, "fs_writes_bytes_total": 10}
 
 
-def test_what_a_shell_wrote_does_not_go_with_it() -> None:
+def test_disk_counters_do_not_drop_when_a_process_exits() -> None:
     highest = HighWaterMarks()
     for written, told in ((500, 500), (20, 500), (600, 600)):
         counted = Counters(disks={"/dev/vda": {"fs_writes_bytes_total": written}})
@@ -113,6 +113,6 @@ def test_what_a_shell_wrote_does_not_go_with_it() -> None:
     assert highest.of("c1", Counters(disks={"a": {"b": 1}})).disks == {"a": {"b": 1}}
 
 
-def test_a_container_that_has_just_gone_is_no_fault(tmp_path: Path) -> None:
+def test_exited_container_is_not_an_error(tmp_path: Path) -> None:
     assert read_counters({}).values["memory_rss"] == 0
     assert read_network(container_directories({"unified": tmp_path / "gone"}, "c1")) == {}

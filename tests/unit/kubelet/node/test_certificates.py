@@ -1,4 +1,4 @@
-"""Which certificates a kubelet renews, and whom it tells when one was not renewed."""
+"""The certificates that a kubelet renews, and its warnings about those not renewed."""
 
 import datetime as dt
 import pathlib
@@ -17,8 +17,8 @@ from cluster.pki.issue import CertificateContent, issue_key_pair
 NOW = dt.datetime(2026, 11, 1, tzinfo=dt.UTC)
 
 
-class Told:
-    """Keeps what is recorded."""
+class EventLog:
+    """An Event recorder that stores its Events."""
 
     def __init__(self) -> None:
         self.events: list[tuple[str, str, str]] = []
@@ -42,13 +42,13 @@ def client(tmp_path: pathlib.Path) -> ApiClient:
     return ApiClient(ClientConfig(servers=("https://192.0.2.1:6443",), **files))  # type: ignore[arg-type]
 
 
-def test_neighbours_are_what_nodes_renew_beside_the_kubelets_own() -> None:
+def test_node_services_match_certificates_renewed_by_request() -> None:
     asked_for = {entry.path for entry in CERTIFICATES if entry.renewal is Renewal.REQUEST}
 
     assert asked_for == {"kubelet-client", "kubelet-server", *NODE_SERVICES}
 
 
-def test_the_configuration_says_what_is_renewed(client: ApiClient) -> None:
+def test_configuration_selects_certificates_to_renew(client: ApiClient) -> None:
     served = {"tlsCertFile": "/pki/kubelet-server.crt", "tlsPrivateKeyFile": "/pki/kubelet-server.key"}
 
     def names(**configuration: bool) -> list[str]:
@@ -60,19 +60,19 @@ def test_the_configuration_says_what_is_renewed(client: ApiClient) -> None:
     assert names(serverTLSBootstrap=True) == ["kubelet-server"]
 
 
-def test_what_nobody_renewed_is_told_once_an_hour_and_measured(client: ApiClient) -> None:
-    told, clock = Told(), [NOW + dt.timedelta(days=59)]
-    keeper = CertificateManager(KubeletSettings(node_name="n1"), client, told, (), now=lambda: clock[0])
-    keeper.warn()
+def test_unrenewed_certificates_are_reported_hourly_and_exported(client: ApiClient) -> None:
+    told, clock = EventLog(), [NOW + dt.timedelta(days=59)]
+    manager = CertificateManager(KubeletSettings(node_name="n1"), client, told, (), now=lambda: clock[0])
+    manager.warn()
     assert told.events == []
     assert EXPIRY.value("etcd/server") == (NOW + dt.timedelta(days=90)).timestamp()
 
     clock[0] = NOW + dt.timedelta(days=78)
-    keeper.warn()
-    keeper.warn()
+    manager.warn()
+    manager.warn()
 
     assert [(name, reason) for name, reason, _ in told.events] == [("n1", "CertificateExpiring")] * 2
     assert "Certificate etcd/server was not renewed and ends at 2027-01-30 00:00Z, in less than 14" in told.events[0][2]
     clock[0] += dt.timedelta(hours=1)
-    keeper.warn()
+    manager.warn()
     assert len(told.events) == 4

@@ -1,4 +1,4 @@
-"""Who has to go when the node is short of something, and what is said of it."""
+"""Eviction order and messages under node pressure."""
 
 from typing import Any
 
@@ -21,7 +21,7 @@ def candidate(name: str, used: int, request: str = "", priority: int = 0) -> Can
     return Candidate(pod(name, request, priority), used * MI, {"main": used * MI})
 
 
-def test_those_above_their_request_go_first_then_the_unimportant_then_the_greedy() -> None:
+def test_pods_are_ranked_by_request_excess_then_priority_then_usage() -> None:
     order = victims(
         [
             candidate("within", 100, "200Mi"),
@@ -35,7 +35,7 @@ def test_those_above_their_request_go_first_then_the_unimportant_then_the_greedy
     assert [c.pod["metadata"]["name"] for c in order] == ["greedy", "small", "important", "within"]
 
 
-def test_the_message_says_who_took_how_much() -> None:
+def test_message_reports_container_usage() -> None:
     text = eviction_message(Shortage("memory", 52 * MI, 100 * MI), candidate("p", 30, "10Mi"))
     assert text == (
         "The node was low on resource: memory. Threshold quantity: 100Mi, available: 52Mi. "
@@ -43,7 +43,7 @@ def test_the_message_says_who_took_how_much() -> None:
     )
 
 
-def test_nobody_requests_processes_so_there_the_priority_counts_first() -> None:
+def test_pid_pressure_ranks_by_priority_first() -> None:
     order = victims([candidate("important", 900, priority=10), candidate("small", 1), candidate("big", 2)], "pids")
     assert [c.pod["metadata"]["name"] for c in order] == ["big", "small", "important"]
 
@@ -55,12 +55,12 @@ def test_nobody_requests_processes_so_there_the_priority_counts_first() -> None:
         (Shortage("pids", 7, 1000), "pids. Threshold quantity: 1k, available: 7. "),
     ],
 )
-def test_what_is_counted_is_no_amount_of_memory(shortage: Shortage, text: str) -> None:
+def test_counts_are_not_formatted_as_bytes(shortage: Shortage, text: str) -> None:
     assert eviction_message(shortage, candidate("p", 30)) == f"The node was low on resource: {text}"
 
 
 @pytest.mark.parametrize(("soft", "own", "longest", "given"), [(0, 30, 60, 0), (90, 30, 60, 30), (90, 120, 60, 60)])
-def test_a_soft_threshold_leaves_time_to_end(soft: float, own: int, longest: int, given: int) -> None:
+def test_soft_threshold_allows_grace_period(soft: float, own: int, longest: int, given: int) -> None:
     shortage = Shortage("memory", 1, 2, grace=soft)
     assert grace_of(pod("p", terminationGracePeriodSeconds=own), shortage, longest) == given
 
@@ -85,6 +85,6 @@ TOLERATION = {"key": "node.kubernetes.io/memory-pressure", "operator": "Exists"}
         (pod("p"), [], ""),
     ],
 )
-def test_a_node_under_pressure_takes_only_some_pods(made: Any, conditions: list[str], refused: str) -> None:
+def test_node_under_pressure_admits_only_some_pods(made: Any, conditions: list[str], refused: str) -> None:
     fault = pressure_refusal(made, conditions)
     assert (fault[1] if fault else "") == refused

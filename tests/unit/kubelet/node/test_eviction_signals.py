@@ -1,4 +1,4 @@
-"""What a node is short of, from when on, and until when."""
+"""When eviction thresholds and pressure conditions start and stop being met."""
 
 from collections.abc import Mapping
 
@@ -20,7 +20,7 @@ GI = 1 << 30
 
 
 def seen(**left: int) -> Mapping[Signal, Observation]:
-    """By the names of signals, of a thousand each."""
+    """Return observations by signal name, each with a capacity of 1000."""
     return {Signal[name]: Observation(amount, 1000) for name, amount in left.items()}
 
 
@@ -36,7 +36,7 @@ def test_by_default_memory_disk_and_inodes_are_kept_free() -> None:
     }
 
 
-def test_memory_is_mended_before_a_disk() -> None:
+def test_memory_is_reclaimed_before_disk() -> None:
     pressures = Pressures(thresholds_of({"nodefs.available": "10%", "memory.available": "100"}, {}, {}, {}))
 
     found = pressures.evaluate(seen(NODEFS=99, MEMORY=99), 0)
@@ -46,7 +46,7 @@ def test_memory_is_mended_before_a_disk() -> None:
 
 
 @pytest.mark.parametrize("signal", ["NODEFS_INODES", "IMAGEFS", "IMAGEFS_INODES", "NODEFS"])
-def test_whatever_a_disk_lacks_is_disk_pressure(signal: str) -> None:
+def test_all_disk_signals_cause_disk_pressure(signal: str) -> None:
     pressures = Pressures(thresholds_of({Signal[signal].value: "5%"}, {}, {}, {}))
 
     assert pressures.evaluate(seen(**{signal: 50}), 0) == []
@@ -54,7 +54,7 @@ def test_whatever_a_disk_lacks_is_disk_pressure(signal: str) -> None:
     assert pressures.conditions == ("DiskPressure",)
 
 
-def test_a_soft_threshold_tells_at_once_and_waits_before_a_pod_goes() -> None:
+def test_soft_threshold_sets_condition_immediately_but_delays_eviction() -> None:
     pressures = Pressures(thresholds_of({}, {"memory.available": "20%"}, {"memory.available": 90}, {}))
 
     assert pressures.evaluate(seen(MEMORY=100), 0) == []
@@ -63,7 +63,7 @@ def test_a_soft_threshold_tells_at_once_and_waits_before_a_pod_goes() -> None:
     assert [s.grace for s in pressures.evaluate(seen(MEMORY=100), 90)] == [90]
 
 
-def test_a_moment_of_relief_begins_the_grace_anew() -> None:
+def test_recovery_restarts_the_grace_period() -> None:
     pressures = Pressures(thresholds_of({}, {"memory.available": "20%"}, {"memory.available": 90}, {}))
     pressures.evaluate(seen(MEMORY=100), 0)
     pressures.evaluate(seen(MEMORY=300), 80)
@@ -71,7 +71,7 @@ def test_a_moment_of_relief_begins_the_grace_anew() -> None:
     assert pressures.evaluate(seen(MEMORY=100), 100) == []
 
 
-def test_pods_go_until_more_than_the_threshold_is_free() -> None:
+def test_eviction_continues_until_minimum_reclaim() -> None:
     pressures = Pressures(thresholds_of({"nodefs.available": "100"}, {}, {}, {"nodefs.available": "50"}))
 
     assert pressures.evaluate(seen(NODEFS=120), 0) == [], "nothing was short yet"
@@ -91,7 +91,7 @@ def test_a_condition_lasts_for_its_transition_period() -> None:
     assert pressures.conditions == ()
 
 
-def test_images_on_the_disk_of_the_node_are_judged_by_it() -> None:
+def test_imagefs_defaults_to_nodefs() -> None:
     pressure = Pressure(GI, 5 * GI, 10 * GI, 100, 1000, inodes_free=7, inodes=70)
 
     shared = observations(pressure, 4 * GI, None)
@@ -113,7 +113,7 @@ def test_images_on_the_disk_of_the_node_are_judged_by_it() -> None:
         (Signal.MEMORY, False, False, {"layers", "logs", "volumes"}),
     ],
 )
-def test_only_what_lies_on_the_full_disk_counts(signal: Signal, apart: bool, images_go: bool, parts: set[str]) -> None:
+def test_only_data_on_the_full_disk_counts(signal: Signal, apart: bool, images_go: bool, parts: set[str]) -> None:
     assert reclaims_images(signal, separate_image_fs=apart) == images_go
     assert set(parts_of(signal, separate_image_fs=apart)) == parts
 
@@ -151,6 +151,6 @@ def test_a_configuration_adds_to_the_defaults() -> None:
         ({"evictionHard": {"memory.available": "lots"}}, "memory.available must be .*: lots"),
     ],
 )
-def test_thresholds_that_mean_nothing_are_refused(document: dict[str, object], said: str) -> None:
+def test_invalid_thresholds_are_rejected(document: dict[str, object], said: str) -> None:
     with pytest.raises(SettingsError, match=said):
         from_configuration(document)

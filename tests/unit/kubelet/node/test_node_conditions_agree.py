@@ -1,4 +1,4 @@
-"""A kubelet that comes back finds its conditions set to Unknown and sets them right, and is quiet otherwise."""
+"""A kubelet rewrites its conditions after they were set to Unknown, and otherwise does not write."""
 
 from typing import Any
 

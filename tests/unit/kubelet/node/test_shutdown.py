@@ -1,4 +1,4 @@
-"""Pods when the machine goes down: the system's own last, none for longer than its part of the time."""
+"""Graceful node shutdown: critical pods stop last, and no pod exceeds its grace period."""
 
 from typing import Any, cast
 
@@ -10,7 +10,7 @@ from cluster.kubelet.pods.worker import PodWorker
 
 
 class Worker:
-    """Ends at once when it is told to."""
+    """A fake worker that terminates immediately when evicted."""
 
     def __init__(self, told: list[tuple[str, int]], name: str, priority: int, grace: int) -> None:
         self.pod = {"metadata": {"name": name}, "spec": {"priority": priority, "terminationGracePeriodSeconds": grace}}
@@ -26,7 +26,7 @@ def periods(**given: Any) -> tuple[tuple[int, int], ...]:
     return cast("tuple[tuple[int, int], ...]", from_configuration(given).get("shutdown_periods", ()))
 
 
-async def test_the_systems_own_pods_go_last() -> None:
+async def test_critical_pods_stop_last() -> None:
     told: list[tuple[str, int]] = []
     workers = {n: Worker(told, n, p, g) for n, p, g in (("dns", 2_000_000_000, 30), ("web", 0, 30), ("quick", 5, 1))}
     found = periods(shutdownGracePeriod="30s", shutdownGracePeriodCriticalPods="10s")
@@ -37,7 +37,7 @@ async def test_the_systems_own_pods_go_last() -> None:
     assert shutdown.refusal() is not None
 
 
-def test_periods_may_be_given_by_priority_and_none_leaves_pods_alone() -> None:
+def test_periods_can_be_set_by_priority_and_default_to_none() -> None:
     rows = [{"priority": 100, "shutdownGracePeriodSeconds": 5}, {"priority": 0, "shutdownGracePeriodSeconds": 60}]
     assert periods(shutdownGracePeriodByPodPriority=rows) == ((0, 60), (100, 5))
     assert periods() == ()

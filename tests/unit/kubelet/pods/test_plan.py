@@ -1,4 +1,4 @@
-"""What one pass over a pod decides."""
+"""The plan for one pod sync."""
 
 from typing import Any
 
@@ -65,7 +65,7 @@ def test_the_next_init_container_starts_when_the_one_before_succeeded() -> None:
     assert started(plan(p, run("i1", EXITED), run("i2", EXITED))) == [("main", 0)]
 
 
-def test_a_failed_init_container_ends_a_pod_that_never_restarts() -> None:
+def test_failed_init_container_finishes_pod_that_never_restarts() -> None:
     p = pod(init=({"name": "i1", "image": "i"},), restartPolicy="Never")
     assert plan(p, run("i1", EXITED, 1)).finished
 
@@ -76,11 +76,11 @@ def test_a_sidecar_must_have_started_before_the_rest() -> None:
     assert started(plan(p, run("side"), probes=ProbeResults(started=frozenset({"side-id"})))) == [("main", 0)]
 
 
-def test_a_sidecar_that_ends_is_started_again_beside_running_containers() -> None:
+def test_exited_sidecar_restarts_while_app_containers_run() -> None:
     assert started(plan(pod(init=(SIDECAR,)), run("side", EXITED), run("main"))) == [("side", 1)]
 
 
-def test_a_pod_is_finished_when_its_app_containers_are_though_a_sidecar_runs() -> None:
+def test_pod_finishes_with_its_app_containers_despite_running_sidecar() -> None:
     assert plan(pod(init=(SIDECAR,), restartPolicy="Never"), run("side"), run("main", EXITED)).finished
 
 
@@ -93,18 +93,18 @@ def test_the_first_restart_is_immediate_and_the_second_waits() -> None:
     assert result.waiting["main"].reason == "CrashLoopBackOff"
     assert result.waiting["main"].message == "back-off 10s restarting failed container=main pod=p_ns(u)"
     assert result.retry_at == NOW + 10
-    mended = pod()
-    mended["spec"]["containers"][0]["image"] = "better"
-    assert started(plan(mended, run("main", EXITED, 1, attempt=1), backoff=backoff)) == [("main", 2)]
+    fixed = pod()
+    fixed["spec"]["containers"][0]["image"] = "better"
+    assert started(plan(fixed, run("main", EXITED, 1, attempt=1), backoff=backoff)) == [("main", 2)]
 
 
-def test_restart_on_failure_leaves_a_success_alone() -> None:
+def test_on_failure_policy_does_not_restart_successful_container() -> None:
     p = pod("a", "b", restartPolicy="OnFailure")
     assert started(plan(p, run("a", EXITED, 0), run("b", EXITED, 2))) == [("b", 1)]
     assert plan(p, run("a", EXITED, 0), run("b", EXITED, 0)).finished
 
 
-def test_a_failed_liveness_probe_ends_the_container() -> None:
+def test_failed_liveness_probe_kills_container() -> None:
     result = plan(pod(), run("main"), probes=ProbeResults(failed={"main-id": "liveness"}))
     assert [k.message for k in result.kill] == ["Container main failed liveness probe, will be restarted"]
 
@@ -138,6 +138,6 @@ def test_an_ephemeral_container_starts_once() -> None:
     assert started(plan(p, run("main"), run("debug", EXITED, 1))) == []
 
 
-def test_nothing_is_done_when_all_is_as_it_should_be() -> None:
+def test_plan_is_empty_for_healthy_pod() -> None:
     assert plan(pod(), run("main")) == PodPlan()
     assert Observation().sandbox is None

@@ -1,4 +1,4 @@
-"""Which pods a node refuses."""
+"""The kubelet's pod admission checks."""
 
 from pathlib import Path
 from typing import Any
@@ -36,25 +36,25 @@ def affinity(operator: str, *values: str, key: str = "disk") -> Object:
     return {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
 
 
-def test_a_pod_that_fits_is_taken() -> None:
+def test_pod_that_fits_is_admitted() -> None:
     assert reason(pod()) == ""
 
 
-def test_what_is_used_counts() -> None:
+def test_requests_of_other_pods_count() -> None:
     assert reason(pod("1500m"), (pod("600m"),)) == "OutOfcpu"
     assert reason(pod(), (pod(), pod())) == "OutOfpods"
 
 
-def asks_for(name: str, amount: str) -> Object:
+def requesting(name: str, amount: str) -> Object:
     asking = pod()
     asking["spec"]["containers"][0]["resources"]["requests"][name] = amount
     return asking
 
 
-def test_extended_resources_are_those_of_the_node_object() -> None:
-    assert reason(asks_for("example.com/gpu", "1")) == ""
-    assert reason(asks_for("example.com/gpu", "1"), (asks_for("example.com/gpu", "1"),)) == "OutOfexample.com/gpu"
-    assert reason(asks_for("example.com/of-the-cluster", "1")) == ""
+def test_extended_resources_come_from_node_object() -> None:
+    assert reason(requesting("example.com/gpu", "1")) == ""
+    assert reason(requesting("example.com/gpu", "1"), (requesting("example.com/gpu", "1"),)) == "OutOfexample.com/gpu"
+    assert reason(requesting("example.com/of-the-cluster", "1")) == ""
 
 
 @pytest.mark.parametrize(
@@ -72,12 +72,12 @@ def test_extended_resources_are_those_of_the_node_object() -> None:
         ({"os": {"name": "windows"}}, "PodOSNotSupported"),
     ],
 )
-def test_what_the_node_cannot_do_is_refused(spec: Object, wanted: str) -> None:
+def test_unsupported_features_are_rejected(spec: Object, wanted: str) -> None:
     found = capability_refusal(pod(**spec), NodeCapabilities(unsafe_sysctls=("net.core.*",)))
     assert (found.reason if found else "") == wanted
 
 
-async def judge(asking: Object, known: Object, current: Object, others: tuple[Object, ...] = ()) -> Refusal | None:
+async def admit(asking: Object, known: Object, current: Object, others: tuple[Object, ...] = ()) -> Refusal | None:
     async def ask() -> Object:
         return current
 
@@ -93,18 +93,18 @@ async def judge(asking: Object, known: Object, current: Object, others: tuple[Ob
     return await admission.judge(asking)
 
 
-async def test_the_api_is_asked_anew_before_a_pod_is_refused() -> None:
+async def test_node_is_refetched_before_rejecting_pod() -> None:
     labelled = {**NODE, "metadata": {"name": "n1", "labels": {"fresh": "yes"}}}
     follows = pod(nodeSelector={"fresh": "yes"})
-    assert await judge(follows, NODE, labelled) is None
-    refused = await judge(follows, NODE, NODE)
+    assert await admit(follows, NODE, labelled) is None
+    refused = await admit(follows, NODE, NODE)
     assert refused is not None
     assert refused.reason == "NodeAffinity"
 
 
-async def test_a_critical_pod_is_taken_beyond_what_is_free() -> None:
-    assert await judge(pod("3", priority=2_000_000_000), NODE, NODE) is None
-    assert await judge(pod("3"), NODE, NODE) is not None
+async def test_critical_pod_is_admitted_beyond_capacity() -> None:
+    assert await admit(pod("3", priority=2_000_000_000), NODE, NODE) is None
+    assert await admit(pod("3"), NODE, NODE) is not None
 
 
 def test_two_pods_cannot_have_one_host_port() -> None:

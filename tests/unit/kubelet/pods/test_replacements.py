@@ -1,4 +1,4 @@
-"""Nothing is told between a container's end and its new run, unless that takes long or was not meant."""
+"""No status is reported between a planned container stop and its restart, unless the restart is slow."""
 
 from dataclasses import replace
 
@@ -29,7 +29,7 @@ NEW = replace(MADE, state=ContainerState.RUNNING, started_at=100 * SECOND)
         pytest.param({"readinessProbe": {"exec": {}}}, [ENDED], 100.5, 0, id="it has a probe"),
     ],
 )
-def test_silence(spec, runs, now, seconds) -> None:
+def test_status_delay(spec, runs, now, seconds) -> None:
     replacements = Replacements()
     replacements.begin(spec, RUNS)
     assert replacements.status_delay(Observation(containers=tuple(runs)), now) == seconds

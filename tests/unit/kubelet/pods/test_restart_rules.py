@@ -36,15 +36,15 @@ def ruled(*rules: Object, policy: str = "", of_pod: str = "Never", init: bool = 
         (ruled(rule(0), policy="Never", init=True), 0, False),
     ],
 )
-def test_a_rule_goes_before_the_container_and_that_before_the_pod(given: Object, code: int, again: bool) -> None:
+def test_rule_overrides_container_policy_which_overrides_pod_policy(given: Object, code: int, again: bool) -> None:
     (container, *_) = [*init_containers(given), *app_containers(given)]
     assert restarts(given, container, code) is again
 
 
-def test_one_exit_may_begin_the_whole_pod_anew() -> None:
+def test_one_exit_can_restart_all_containers() -> None:
     source = {"name": "a", "image": "i", "restartPolicy": "Never"}
     source["restartPolicyRules"] = [rule(42, action="RestartAllContainers")]
-    whole = pod("b", restartPolicy="Never")
-    whole["spec"]["containers"].insert(0, source)
-    assert {r.name for r in plan(whole, run("a", EXITED, 42), run("b")).reset} == {"a", "b"}
-    assert plan(whole, run("a", EXITED, 1), run("b")).reset == []
+    restartable = pod("b", restartPolicy="Never")
+    restartable["spec"]["containers"].insert(0, source)
+    assert {r.name for r in plan(restartable, run("a", EXITED, 42), run("b")).reset} == {"a", "b"}
+    assert plan(restartable, run("a", EXITED, 1), run("b")).reset == []

@@ -1,4 +1,4 @@
-"""The status that people see."""
+"""Building a pod's status."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -81,7 +81,7 @@ def test_while_an_init_container_runs_the_others_wait_for_it() -> None:
     assert condition(built, "Initialized")["message"] == "containers with incomplete status: [first]"
 
 
-def test_a_pod_that_failed_while_it_was_made_ready_names_the_init_container() -> None:
+def test_pod_that_failed_during_initialization_names_init_container() -> None:
     built = status(pod("Never", init=True), seen(run("first", state=EXITED, code=1)))
     initialized = condition(built, "Initialized")
     assert built["phase"] == "Failed"
@@ -123,12 +123,12 @@ def test_a_stopped_pod_that_always_restarts_is_failed_or_succeeded() -> None:
     assert status(pod(), seen(run(state=EXITED)), ended=True)["phase"] == "Succeeded"
 
 
-def test_a_container_without_an_end_of_its_own_is_lost() -> None:
+def test_container_without_recorded_exit_has_unknown_status() -> None:
     (entry,) = status(pod(), Observation(), ended=True)["containerStatuses"]
     assert entry["state"]["terminated"]["reason"] == "ContainerStatusUnknown"
 
 
-def test_what_an_init_container_held_back_never_started() -> None:
+def test_containers_blocked_by_init_container_stay_waiting() -> None:
     built = status(pod("Never", init=True), seen(run("first", EXITED, code=1)), ended=True)
     assert built["phase"] == "Failed"
     assert built["containerStatuses"][0]["state"] == {"waiting": {"reason": "PodInitializing"}}
@@ -139,7 +139,7 @@ def test_a_verdict_fails_the_pod() -> None:
     assert (built["phase"], built["reason"], built["message"]) == ("Failed", "DeadlineExceeded", "too long")
 
 
-def test_a_terminal_phase_is_never_left() -> None:
+def test_terminal_phase_never_changes() -> None:
     over = {**pod(), "status": {"phase": "Succeeded"}}
     assert status(over, seen(run()))["phase"] == "Succeeded"
 
@@ -153,7 +153,7 @@ def test_a_condition_keeps_its_transition_time_while_its_status_stays() -> None:
     assert condition(again, "Ready")["lastTransitionTime"] == "2026-01-02T03:04:05Z"
 
 
-def test_a_readiness_gate_holds_the_pod_back() -> None:
+def test_readiness_gate_keeps_pod_unready() -> None:
     gated = pod()
     gated["spec"]["readinessGates"] = [{"conditionType": "example.com/x"}]
     built = status(gated, seen(run()), probes=READY)
@@ -163,7 +163,7 @@ def test_a_readiness_gate_holds_the_pod_back() -> None:
     assert condition(status(gated, seen(run()), probes=READY), "Ready")["status"] == "True"
 
 
-def test_a_run_that_only_the_api_remembers_counts() -> None:
+def test_instance_known_only_from_status_counts() -> None:
     over = pod("Never")
     over["status"] = {
         "containerStatuses": [

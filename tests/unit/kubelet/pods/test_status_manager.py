@@ -1,4 +1,4 @@
-"""What a kubelet writes to make the API's status of a Pod its own."""
+"""The kubelet's Pod status patches and their retries."""
 
 import asyncio
 from typing import Any
@@ -14,7 +14,7 @@ from cluster.machinery.status_errors import Forbidden
 from tests.waiting import TIMEOUT
 
 
-def test_a_condition_that_is_true_again_keeps_no_reason_of_before() -> None:
+def test_condition_that_becomes_true_clears_its_reason() -> None:
     unready = {"type": "Ready", "status": "False", "reason": "ContainersNotReady", "message": "containers [web]"}
     gone = {"type": "DisruptionTarget", "status": "True", "reason": "Eviction", "message": "m"}
     pod = {"metadata": {"name": "p", "uid": "1"}, "status": {"conditions": [unready, gone]}}
@@ -34,10 +34,10 @@ def test_a_condition_that_is_new_gets_no_nulls() -> None:
     assert merged["status"]["conditions"] == [{"type": "Ready", "status": "True"}]
 
 
-async def test_a_status_that_is_refused_is_written_again_until_the_pod_is_forgotten(
+async def test_rejected_status_is_retried_until_pod_is_forgotten(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Its successor of the same name may be on another node: then it is refused for ever."""
+    """A replacement pod with the same name may be on another node, so the write would be rejected forever."""
     tries: asyncio.Queue[str] = asyncio.Queue()
 
     class Api:
@@ -59,16 +59,16 @@ async def test_a_status_that_is_refused_is_written_again_until_the_pod_is_forgot
 
 
 class SlowApi:
-    """Its first write arrives last, if nobody waits for it."""
+    """A fake client whose first write completes last unless writes are serialized."""
 
     def __init__(self) -> None:
         self.phases: list[str] = []
-        self.asked, self.goes_on, self.has_both = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self.asked, self.resume, self.has_both = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     async def patch(self, _: Any, __: str, patch: Object, **___: Any) -> Object:
         if not self.asked.is_set():
             self.asked.set()
-            await self.goes_on.wait()
+            await self.resume.wait()
         self.phases.append(patch["status"]["phase"])
         if len(self.phases) == 2:
             self.has_both.set()
@@ -76,7 +76,7 @@ class SlowApi:
 
 
 @pytest.mark.parametrize("is_last", [False, True])
-async def test_an_older_status_never_takes_the_place_of_a_newer_one(is_last: bool) -> None:
+async def test_older_status_never_overwrites_newer_one(is_last: bool) -> None:
     api, pod = SlowApi(), {"metadata": {"name": "p", "namespace": "ns", "uid": "1"}}
     writer = StatusWriter(api, lambda pod: pod)  # type: ignore[arg-type]
     writing = asyncio.create_task(writer.run())
@@ -87,7 +87,7 @@ async def test_an_older_status_never_takes_the_place_of_a_newer_one(is_last: boo
     else:
         writer.put(pod, {"phase": "Running"})
     await asyncio.sleep(0.05)
-    api.goes_on.set()
+    api.resume.set()
     async with asyncio.timeout(TIMEOUT):
         await api.has_both.wait()
         if is_last:

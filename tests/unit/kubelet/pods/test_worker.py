@@ -1,4 +1,4 @@
-"""A pod's worker over the runtime in memory: what it does when something goes wrong."""
+"""Error handling of the pod worker, with the in-memory runtime."""
 
 from pathlib import Path
 from typing import Any, cast
@@ -26,20 +26,20 @@ def worker(directory: Path, status: Object | None = None) -> PodWorker:
     return PodWorker(Kubelet(settings, FakeRuntime(), None).node, {**pod(), "status": status or {}})
 
 
-async def test_an_unforeseen_error_is_told_and_tried_again_later(
+async def test_unexpected_error_is_logged_and_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def fail(*_: Any) -> None:
-        raise TypeError("nobody thought of this")
+        raise TypeError("unexpected failure")
 
     monkeypatch.setattr(PodWorker, "_pass", fail)
     tried = worker(tmp_path)
     waits = [await tried._turn() for _ in range(6)]
     assert waits == [RETRY_SECONDS, 4.0, 8.0, 16.0, MAX_RETRY_SECONDS, MAX_RETRY_SECONDS]
-    assert "nobody thought of this" in caplog.text
+    assert "unexpected failure" in caplog.text
 
 
-async def test_a_pod_may_name_objects_of_several_kinds() -> None:
+async def test_pod_can_reference_objects_of_several_kinds() -> None:
     class Nothing:
         async def get(self, resource: Any, name: str, namespace: str = "") -> Object:
             raise NotFound(f"{resource.plural} {name}")
@@ -56,7 +56,7 @@ async def test_a_pod_may_name_objects_of_several_kinds() -> None:
     }
 
 
-async def test_an_eviction_fails_the_pod_and_says_why(tmp_path: Path) -> None:
+async def test_eviction_fails_pod_with_reason(tmp_path: Path) -> None:
     evicted = worker(tmp_path)
     evicted.evict("Evicted", "The node was low on resource: memory. ", disruption="memory")
     assert evicted.is_ending
@@ -65,7 +65,7 @@ async def test_an_eviction_fails_the_pod_and_says_why(tmp_path: Path) -> None:
     assert (condition["type"], condition["reason"]) == ("DisruptionTarget", "TerminationByKubelet")
 
 
-async def test_a_pod_whose_volumes_do_not_fit_here_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pod_over_volume_limit_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: Any) -> None:
         raise NodeFull("Node has reached its volume attachment limit, rejecting pod. It has seven.")
 
@@ -80,8 +80,8 @@ async def test_a_pod_whose_volumes_do_not_fit_here_fails(tmp_path: Path, monkeyp
     assert not refused.holds_resources
 
 
-async def test_a_kubelet_that_starts_leaves_alone_what_was_over(tmp_path: Path) -> None:
-    """A refused pod never ran: its status names no container, and must not get lost ones."""
+async def test_restarted_kubelet_keeps_status_of_terminal_pod(tmp_path: Path) -> None:
+    """A rejected pod never ran, so its status lists no containers and must not gain any."""
     refused = {"phase": "Failed", "reason": "SysctlForbidden", "startTime": "2026-01-01T00:00:00Z"}
     found = worker(tmp_path, status=refused)
     assert await found._end_pod() is None

@@ -1,4 +1,4 @@
-"""Which CPUs containers get for themselves, and on which NUMA nodes."""
+"""Selection of exclusive CPUs and NUMA nodes."""
 
 from pathlib import Path
 
@@ -25,17 +25,19 @@ ONE_SOCKET: Topology = {n: Cpu(n, n % 4, 0, 0) for n in range(8)}
         (ONE_SOCKET, "0-3", 2, "0-1"),
         (TWO_SOCKETS, "0-7", 4, "0-1,4-5"),
         (TWO_SOCKETS, "0-7", 6, "0-2,4-6"),
-        # The socket that is in use already is filled up before the other is begun.
+        # A partly used socket is filled before a free one is used.
         (TWO_SOCKETS, "0-2,4-6", 2, "2,6"),
         (TWO_SOCKETS, "0-2,4-6", 4, "0-1,4-5"),
         (TWO_SOCKETS, "1-7", 1, "4"),
     ],
 )
-def test_whole_sockets_and_cores_are_taken_and_kept(topology: Topology, free: str, count: int, taken: str) -> None:
+def test_full_sockets_and_cores_are_preferred_and_preserved(
+    topology: Topology, free: str, count: int, taken: str
+) -> None:
     assert cpu_list(take(topology, parse_cpus(free), count)) == taken
 
 
-def test_too_few_are_refused() -> None:
+def test_insufficient_cpus_are_rejected() -> None:
     with pytest.raises(NotEnoughCpus, match="requested=3, available=2"):
         take(ONE_SOCKET, parse_cpus("1-2"), 3)
 
@@ -60,7 +62,7 @@ A, B, BOTH = frozenset({0}), frozenset({1}), frozenset({0, 1})
         ("best-effort", [[Hint(BOTH, False)], [Hint(A, True), Hint(BOTH, False)]], BOTH, True),
     ],
 )
-def test_resources_meet_on_the_fewest_nodes(
+def test_resources_are_aligned_on_fewest_nodes(
     policy: str, hints: list[list[Hint] | None], where: frozenset[int] | None, allowed: bool
 ) -> None:
     assert merge(policy, hints, BOTH) == (where, allowed)
@@ -72,7 +74,7 @@ def test_a_set_is_preferred_when_no_smaller_one_would_do_on_an_empty_machine() -
     assert found == [Hint(B, True), Hint(BOTH, False)]
 
 
-def test_a_machine_is_read_as_the_kernel_shows_it(tmp_path: Path) -> None:
+def test_topology_is_read_from_sysfs(tmp_path: Path) -> None:
     for node, cpus in enumerate(["0,2", "1,3"]):
         folder = tmp_path / f"node/node{node}"
         folder.mkdir(parents=True)

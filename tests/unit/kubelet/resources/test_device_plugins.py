@@ -1,4 +1,4 @@
-"""A plugin as its authors write it, with grpc's own library, beside the kubelet's half."""
+"""The kubelet's device plugin support, tested with a plugin built on the standard gRPC library."""
 
 import asyncio
 import contextlib
@@ -49,7 +49,7 @@ def test_which_devices_a_container_gets(healthy, in_use, reusable, preferred, ch
         (2, {"a": {0}, "b": {1}}, "b", "", []),
     ],
 )
-def test_where_devices_could_serve(count, places, free, reusable, found):
+def test_device_topology_hints(count, places, free, reusable, found):
     hints = device_hints(
         count, {name: frozenset(at) for name, at in places.items()}, frozenset(free), frozenset(reusable)
     )
@@ -57,7 +57,7 @@ def test_where_devices_could_serve(count, places, free, reusable, found):
 
 
 class Plugin:
-    """Offers gpu0, which is ill, gpu1 and gpu2."""
+    """Offers gpu0 (unhealthy), gpu1 and gpu2."""
 
     def __init__(self, directory):
         self.directory = directory
@@ -122,7 +122,7 @@ async def running(directory, active):
         await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_a_plugins_devices_reach_containers_and_stay_theirs(tmp_path):
+async def test_plugin_devices_are_allocated_and_survive_restart(tmp_path):
     active = {"p1", "p2"}
     async with running(tmp_path, active) as plugins:
         await until((tmp_path / "kubelet.sock").exists)  # as plugins do
@@ -145,7 +145,7 @@ async def test_a_plugins_devices_reach_containers_and_stay_theirs(tmp_path):
         assert (await plugins.given(pod("p3"), "train")).env == {"GPUS": "gpu1"}
         await plugin.server.stop(0)
         await until(lambda: plugins.capacity() == {GPU: (3, 0)})
-    async with running(tmp_path, active) as plugins:  # the kubelet was started anew, the plugin not yet
+    async with running(tmp_path, active) as plugins:  # the kubelet has restarted, the plugin not yet
         await until(plugins.capacity)
         assert plugins.capacity() == {GPU: (0, 0)}
         assert plugins.holds(pod("p3")) == {GPU}

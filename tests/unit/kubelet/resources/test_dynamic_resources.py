@@ -1,4 +1,4 @@
-"""A driver as its authors write it, with grpc's own library, registers and is asked for the devices of claims."""
+"""DRA driver registration and claim preparation, tested with a driver built on the standard gRPC library."""
 
 import asyncio
 import contextlib
@@ -21,7 +21,7 @@ DRIVER = "gpu.example.com"
 
 @pytest.fixture
 def directory() -> Iterator[Path]:
-    """Not pytest's own: a socket's path has room for 107 letters."""
+    """A short temporary path, because socket paths are limited to 107 characters."""
     with tempfile.TemporaryDirectory(prefix="hanse-") as made:
         yield Path(made)
 
@@ -53,7 +53,7 @@ class Driver:
         self.told: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self.server = grpc.aio.server()
         unary = grpc.unary_unary_rpc_method_handler
-        registration = {"GetInfo": unary(self.info), "NotifyRegistrationStatus": unary(self.hear)}
+        registration = {"GetInfo": unary(self.info), "NotifyRegistrationStatus": unary(self.notify_status)}
         service = {"NodePrepareResources": unary(self.prepare), "NodeUnprepareResources": unary(self.unprepare)}
         self.server.add_generic_rpc_handlers(
             [
@@ -68,7 +68,7 @@ class Driver:
     async def info(self, *_: object) -> bytes:
         return api.PluginInfo(type="DRAPlugin", name=DRIVER, supported_versions=[self.version]).SerializeToString()
 
-    async def hear(self, request: bytes, _: object) -> bytes:
+    async def notify_status(self, request: bytes, _: object) -> bytes:
         self.told.set_result(api.RegistrationStatus.FromString(request))
         return b""
 
@@ -97,7 +97,7 @@ async def kubelet(directory: Path, client: Api) -> AsyncIterator[DynamicResource
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def test_a_claim_is_prepared_once_and_taken_back_after_its_last_pod(directory: Path) -> None:
+async def test_claim_is_prepared_once_and_unprepared_after_last_pod(directory: Path) -> None:
     driver, client = Driver(directory), Api()
     async with kubelet(directory, client) as claims:
         with pytest.raises(DevicesMissing, match=f"DRA driver {DRIVER} is not registered"):
@@ -115,7 +115,7 @@ async def test_a_claim_is_prepared_once_and_taken_back_after_its_last_pod(direct
     assert client.withdrawn == ["spec.nodeName=n1"], "nobody is sent here before a driver is back"
 
     driver.told = asyncio.get_running_loop().create_future()
-    async with kubelet(directory, client) as claims:  # the kubelet starts anew
+    async with kubelet(directory, client) as claims:  # the kubelet restarts
         async with asyncio.timeout(60):
             await driver.told
         assert claims.given(pod("p2"), pod("p2")["spec"]["containers"][0]) == (f"{DRIVER}/gpu=0",)
@@ -125,7 +125,7 @@ async def test_a_claim_is_prepared_once_and_taken_back_after_its_last_pod(direct
     await driver.server.stop(None)
 
 
-async def test_a_driver_of_another_time_is_told_why_it_is_refused(directory: Path) -> None:
+async def test_driver_with_unsupported_version_receives_the_reason(directory: Path) -> None:
     driver = Driver(directory, "v1alpha3.DRAPlugin")
     await driver.server.start()
     async with kubelet(directory, Api()):

@@ -1,4 +1,4 @@
-"""CPUs and memory for one container alone: who gets them, on which NUMA nodes, and what others keep."""
+"""Allocation of exclusive CPUs and memory, their NUMA alignment, and the shared pool."""
 
 from pathlib import Path
 from typing import Any
@@ -44,7 +44,7 @@ def admit(given: ExclusiveResources, wanted: Object) -> None:
         pass
 
 
-def test_whole_cpus_of_guaranteed_pods_are_theirs_alone(tmp_path: Path) -> None:
+def test_guaranteed_pods_with_integer_cpus_get_exclusive_cpus(tmp_path: Path) -> None:
     given = exclusive(tmp_path)
     admit(given, pod("alone", container("a", "2"), container("half", "500m")))
     admit(given, pod("burst", container("a", "2"), quality="Burstable"))
@@ -53,7 +53,7 @@ def test_whole_cpus_of_guaranteed_pods_are_theirs_alone(tmp_path: Path) -> None:
     assert given.placement("alone", "half")[0] == given.placement("burst", "a")[0] == "0,2-4,6-7"
 
 
-def test_init_containers_leave_theirs_to_those_after_them(tmp_path: Path) -> None:
+def test_init_container_cpus_are_reused(tmp_path: Path) -> None:
     given = exclusive(tmp_path)
     init = (container("sidecar", "1", restartPolicy="Always"), container("first", "4"))
 
@@ -65,7 +65,7 @@ def test_init_containers_leave_theirs_to_those_after_them(tmp_path: Path) -> Non
     assert given.placement("q", "a")[0] == "1,5"
 
 
-def test_a_node_without_free_cpus_refuses_the_pod_and_has_them_again_after_their_pod(tmp_path: Path) -> None:
+def test_pod_is_rejected_without_free_cpus_until_they_are_released(tmp_path: Path) -> None:
     active = {"first"}
     given = exclusive(tmp_path, active=active)
     admit(given, pod("first", container("a", "5")))
@@ -79,7 +79,7 @@ def test_a_node_without_free_cpus_refuses_the_pod_and_has_them_again_after_their
 
 
 @pytest.mark.parametrize(("count", "why"), [("3", "not multiple cpus per core = 2"), ("8", "CPUs = 6, requested CPUs")])
-def test_nobody_shares_a_core_where_whole_ones_are_asked_for(tmp_path: Path, count: str, why: str) -> None:
+def test_full_pcpus_only_rejects_partial_cores(tmp_path: Path, count: str, why: str) -> None:
     with pytest.raises(ResourcesRefused, match=why) as refused:
         admit(exclusive(tmp_path, full_cores=True), pod("p", container("a", count)))
 
@@ -98,7 +98,7 @@ def test_nobody_shares_a_core_where_whole_ones_are_asked_for(tmp_path: Path, cou
         ("best-effort", "5", "1Gi", ("2-4,6-7", "0-1")),
     ],
 )
-def test_cpus_and_memory_lie_together(
+def test_cpus_and_memory_are_aligned(
     tmp_path: Path, policy: str, cpu: str, memory: str, placed: tuple[str, str] | None
 ) -> None:
     given = exclusive(tmp_path, policy)
@@ -112,7 +112,7 @@ def test_cpus_and_memory_lie_together(
 
 
 @pytest.mark.parametrize("policy", ["none", "best-effort", "restricted", "single-numa-node"])
-def test_cpus_lie_near_the_devices(tmp_path: Path, policy: str) -> None:
+def test_cpus_are_aligned_with_devices(tmp_path: Path, policy: str) -> None:
     hints = [Hint(frozenset({1}), True), Hint(frozenset({0, 1}), False)]
     managers = (CpuManager(TOPOLOGY, frozenset({0}), tmp_path / "cpus"), None)
     given = ExclusiveResources(managers, policy, "container", lambda: None, lambda _pod, _item: [hints])
@@ -123,13 +123,15 @@ def test_cpus_lie_near_the_devices(tmp_path: Path, policy: str) -> None:
 
 
 @pytest.mark.parametrize(("hints", "nodes"), [([], None), ([None], None), ([[Hint(frozenset({1}), True)]], {1})])
-def test_devices_alone_have_a_place_too(hints: list[list[Hint] | None], nodes: set[int] | None) -> None:
+def test_devices_are_aligned_without_cpu_or_memory_manager(
+    hints: list[list[Hint] | None], nodes: set[int] | None
+) -> None:
     given = ExclusiveResources((None, None), "restricted", "container", lambda: None, lambda _pod, _item: hints)
 
     assert [found for _, found in given.place(pod("p", container("a", "2")))] == [nodes]
 
 
-def test_a_pod_lies_together_as_a_whole(tmp_path: Path) -> None:
+def test_pod_scope_aligns_all_containers(tmp_path: Path) -> None:
     both = container("a", "2", "1Gi"), container("b", "2", "1Gi")
     apart, together = exclusive(tmp_path, "single-numa-node"), exclusive(tmp_path, "single-numa-node", "pod")
 
@@ -140,7 +142,7 @@ def test_a_pod_lies_together_as_a_whole(tmp_path: Path) -> None:
     assert [together.placement("p", name)[1] for name in "ab"] == ["1", "1"]
 
 
-def test_who_has_what_is_known_after_a_restart(tmp_path: Path) -> None:
+def test_assignments_survive_restart(tmp_path: Path) -> None:
     admit(exclusive(tmp_path), pod("p", container("a", "2")))
     after = cpus(tmp_path)
     after.load()
@@ -155,7 +157,7 @@ def test_who_has_what_is_known_after_a_restart(tmp_path: Path) -> None:
         fewer.load()
 
 
-def test_reserved_cpus_and_memory_have_to_be_said(tmp_path: Path) -> None:
+def test_reserved_cpus_and_memory_are_required(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="greater than zero"):
         cpu_manager(KubeletSettings(node_name="n", cpu_policy="static"), TOPOLOGY, tmp_path)
     asked = KubeletSettings(node_name="n", system_reserved={"cpu": "1500m"})
@@ -166,7 +168,7 @@ def test_reserved_cpus_and_memory_have_to_be_said(tmp_path: Path) -> None:
     assert memory_manager(exact, {0: GI}, tmp_path).capacity == {0: GI - (100 << 20)}
 
 
-def test_the_configuration_is_upstreams() -> None:
+def test_upstream_configuration_is_accepted() -> None:
     document = {
         "cpuManagerPolicy": "static",
         "cpuManagerPolicyOptions": {"full-pcpus-only": "true", "strict-cpu-reservation": "false"},
@@ -195,6 +197,6 @@ def test_the_configuration_is_upstreams() -> None:
         {"reservedSystemCPUs": "one"},
     ],
 )
-def test_what_is_not_there_is_refused(document: dict[str, Any]) -> None:
+def test_unsupported_configuration_is_rejected(document: dict[str, Any]) -> None:
     with pytest.raises(SettingsError):
         from_configuration(document)

@@ -1,7 +1,7 @@
 """
-Resources of a pod as a whole: what the API fills in, its class, its cgroup.
+Pod-level resources: API defaults, QoS class and cgroup limits.
 
-The rows are upstream's, test/e2e/common/node/pod_level_resources.go.
+The cases are from upstream's test/e2e/common/node/pod_level_resources.go.
 """
 
 import pytest
@@ -52,10 +52,10 @@ def amounts(text):
         (NONE, (NONE, NONE), "BestEffort", NONE, NONE),
     ],
 )
-def test_resources_of_a_pod_as_a_whole(whole, containers, quality, together, filled):
+def test_pod_level_resources(pod_level, containers, quality, together, filled):
     spec = {"containers": [{"name": f"c{i}", "resources": resources(c)} for i, c in enumerate(containers)]}
-    if whole:
-        spec["resources"] = resources(whole)
+    if pod_level:
+        spec["resources"] = resources(pod_level)
     pod = {"spec": spec}
     default_pod(pod)
     assert spec.get("resources", {}) == resources(together if filled is None else filled)

@@ -1,4 +1,4 @@
-"""In-place resize: what is granted, what has to happen to containers, and what people are told."""
+"""In-place resize: allocation, container actions, conditions and Events."""
 
 from pathlib import Path
 from typing import Any
@@ -35,11 +35,11 @@ def pod(cpu: str = "1", memory: str = "100Mi", restart_for: str = "", generation
         (pod(resources={"limits": {"cpu": "3"}}), Resize.IN_PLACE),
     ],
 )
-def test_a_container_restarts_only_where_its_policy_says_so(wanted: Object, action: Resize) -> None:
+def test_container_restarts_only_if_resize_policy_requires(wanted: Object, action: Resize) -> None:
     assert resize_of(wanted, wanted["spec"]["containers"][0], resources_of(pod())) is action
 
 
-def test_what_was_granted_outlives_the_kubelet(tmp_path: Path) -> None:
+def test_allocation_survives_kubelet_restart(tmp_path: Path) -> None:
     first = PodResources(tmp_path, pod("1"))
     first.mark_actuated("main")
     second = PodResources(tmp_path, pod("4"))
@@ -49,7 +49,7 @@ def test_what_was_granted_outlives_the_kubelet(tmp_path: Path) -> None:
     assert (again.allocated, again.actuated) == (resources_of(pod("4")), resources_of(pod("1")))
 
 
-def test_who_gives_back_is_served_before_the_important_and_those_before_the_patient() -> None:
+def test_resizes_are_ordered_by_shrinking_then_priority_then_age() -> None:
     had = pod("2")
     waiting = {
         "smaller": order(pod("1"), had, "2026-01-03"),
@@ -60,7 +60,7 @@ def test_who_gives_back_is_served_before_the_important_and_those_before_the_pati
     assert sorted(waiting, key=lambda name: waiting[name]) == ["smaller", "important", "patient", "late"]
 
 
-def test_conditions_and_events_tell_of_a_resize() -> None:
+def test_conditions_and_events_report_resize() -> None:
     events: list[str] = []
     status = ResizeStatus(pod(), lambda: "now", lambda _, reason, message: events.append(f"{reason} {message[:20]}"))
     assert status.deferred(pod("9", generation=2), "no room")
@@ -78,18 +78,18 @@ def test_conditions_and_events_tell_of_a_resize() -> None:
     ]
 
 
-def test_a_condition_of_a_resize_that_is_over_is_taken_away() -> None:
+def test_condition_is_removed_after_resize() -> None:
     shown = {"metadata": {"name": "p", "uid": "1"}, "status": {"conditions": [{"type": "PodResizeInProgress"}]}}
     patch = status_patch(shown, {"conditions": [{"type": "Ready", "status": "True"}]})
     merged = strategic_merge.apply(resources.PODS, shown, patch)
-    # The apiserver leaves nulls away when it takes the object in.
+    # The apiserver drops nulls when it stores the object.
     shown = [{key: value for key, value in one.items() if value is not None} for one in merged["status"]["conditions"]]
     assert shown == [{"type": "Ready", "status": "True"}]
 
 
-def test_limits_of_the_pod_as_a_whole_hold_for_its_cgroup_and_its_containers() -> None:
-    whole = {"limits": {"cpu": "2", "memory": "1Gi"}, "requests": {"cpu": "1", "memory": "1Gi"}}
-    bare: Object = {"metadata": pod()["metadata"], "spec": {"resources": whole, "containers": [{"name": "main"}]}}
+def test_pod_level_limits_apply_to_pod_cgroup_and_containers() -> None:
+    pod_level = {"limits": {"cpu": "2", "memory": "1Gi"}, "requests": {"cpu": "1", "memory": "1Gi"}}
+    bare: Object = {"metadata": pod()["metadata"], "spec": {"resources": pod_level, "containers": [{"name": "main"}]}}
     assert pod_limits(bare) == {"cpu": 2000, "memory": 1 << 30}
     found = container_resources(bare, bare["spec"]["containers"][0], 4 << 30)
     assert (found.cpu_quota, found.memory_limit, found.oom_score_adj) == (200_000, 1 << 30, 750)

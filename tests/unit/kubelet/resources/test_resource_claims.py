@@ -48,7 +48,7 @@ def test_the_drivers_of_a_claim_are_those_of_its_devices():
     assert drivers_of(POD, claim(USED, **OWNED), asked) == {"gpu.example.com"}
 
 
-def test_a_claim_left_out_on_purpose_holds_nothing_up():
+def test_deliberately_omitted_claim_does_not_block_pod():
     assert list(claim_names(pod({"resourceClaimTemplateName": "gpus"}, [{"name": "a"}]))) == []
 
 

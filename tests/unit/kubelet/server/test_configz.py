@@ -1,4 +1,4 @@
-"""What a kubelet says of its settings would give another one the same."""
+"""The output of /configz can be loaded as a configuration with the same settings."""
 
 import orjson
 import pytest
@@ -26,7 +26,7 @@ UNUSUAL = {
 
 
 @pytest.mark.parametrize("document", [{}, UNUSUAL])
-def test_it_is_read_as_what_was_given(document) -> None:
+def test_configz_round_trips(document) -> None:
     settings = KubeletSettings(node_name="one", **from_configuration(document))
     told = orjson.loads(orjson.dumps(configz(settings)))["kubeletconfig"]
     assert KubeletSettings(node_name="one", **from_configuration(told)) == settings

@@ -1,4 +1,4 @@
-"""Files of the node's folder of logs and no others; questions to its journal. Real connections, on loopback."""
+"""The /logs endpoint: files inside the log directory only, and journal queries. Uses loopback connections."""
 
 import os
 
@@ -32,7 +32,7 @@ async def get(tmp_path):
         yield ask
 
 
-async def test_files_are_text_and_folders_are_listed(get) -> None:
+async def test_files_are_served_as_text_and_directories_listed(get) -> None:
     assert await get("/inside") == await get("/?query=/pods/<b> ü.log") == (200, "text/plain", "<script>")
     assert '<a href="pods/">pods/</a>' in (await get("/"))[2]
     listed = '<pre>\n<a href="%3Cb%3E%20%C3%BC.log">&lt;b&gt; ü.log</a>\n</pre>\n'
@@ -54,13 +54,13 @@ async def test_files_are_text_and_folders_are_listed(get) -> None:
         ("/?query=kubelet&off", 400),
     ],
 )
-async def test_what_is_refused(get, path, status) -> None:
+async def test_invalid_requests_are_rejected(get, path, status) -> None:
     said, _, text = await get(path)
     assert said == status
     assert "secret" not in text
 
 
-def test_options_become_those_of_journalctl() -> None:
+def test_options_map_to_journalctl_arguments() -> None:
     options = {"sinceTime": "1970-01-01T01:01:00+01:00", "tailLines": "3", "boot": "-1", "pattern": "--help"}
     assert journal_arguments(["kubelet", "etcd"], options)[3:] == [
         "--unit=kubelet", "--unit=etcd", "--since=@60", "--lines=3", "--boot=-1", "--grep=--help",
@@ -78,6 +78,6 @@ def test_options_become_those_of_journalctl() -> None:
         (["a"], {"pattern": "\0"}, "pattern"),
     ],
 )
-def test_a_wrong_option_is_named(units, options, named) -> None:
+def test_error_names_the_invalid_option(units, options, named) -> None:
     with pytest.raises(ValueError, match=f"^{named}: "):
         journal_arguments(units, options)

@@ -1,4 +1,4 @@
-"""Volumes of the class `local` on a node's disk: promised, made, deleted."""
+"""Reserving, creating, copying and deleting `local` volumes."""
 
 import asyncio
 import errno
@@ -13,7 +13,7 @@ import pytest
 from cluster.kubelet.volumes import local_directories
 from cluster.kubelet.volumes.local_copies import locked
 from cluster.kubelet.volumes.local_directories import InUse, LocalDirectories, NoSpace
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 
 MIB, GIB = 2**20, 2**30
 
@@ -26,7 +26,7 @@ def disk(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     return found
 
 
-async def test_a_volume_is_promised_and_made_once(tmp_path: Path, disk: SimpleNamespace) -> None:
+async def test_volume_is_reserved_and_created_once(tmp_path: Path, disk: SimpleNamespace) -> None:
     directories = LocalDirectories(tmp_path / "volumes")
     path = await directories.make("pvc-1", 10 * GIB)
     (path / "file").write_text("kept")
@@ -34,11 +34,11 @@ async def test_a_volume_is_promised_and_made_once(tmp_path: Path, disk: SimpleNa
     assert (path / "file").read_text() == "kept"
     disk_capacity = await directories.disk_capacity()
     assert (disk_capacity.capacity, disk_capacity.volumes) == (100 * GIB, {"pvc-1": 10 * GIB})
-    assert 30 * GIB <= disk_capacity.available < 31 * GIB  # free, less the promise, less a tenth of the disk
+    assert 30 * GIB <= disk_capacity.available < 31 * GIB  # free space minus the reservation and 10% of the disk
     assert stat.S_IMODE(path.parent.stat().st_mode) == 0o700
 
 
-async def test_what_does_not_fit_is_refused_and_leaves_nothing(tmp_path: Path, disk: SimpleNamespace) -> None:
+async def test_oversized_volume_is_rejected_and_leaves_nothing(tmp_path: Path, disk: SimpleNamespace) -> None:
     directories = LocalDirectories(tmp_path)
     await directories.make("pvc-1", 30 * GIB)
     with pytest.raises(NoSpace, match="not enough free storage"):
@@ -57,7 +57,7 @@ async def test_a_volume_grows_by_the_difference(tmp_path: Path, disk: SimpleName
     assert (await directories.disk_capacity()).volumes == {"pvc-1": 39 * GIB}
 
 
-async def test_promises_outlive_the_kubelet(tmp_path: Path, disk: SimpleNamespace) -> None:
+async def test_reservations_survive_kubelet_restart(tmp_path: Path, disk: SimpleNamespace) -> None:
     await LocalDirectories(tmp_path).make("pvc-1", 30 * GIB)
     with pytest.raises(NoSpace):
         await LocalDirectories(tmp_path).make("pvc-2", 30 * GIB)
@@ -67,7 +67,7 @@ def _left(root: Path) -> list[str]:
     return [entry.name.partition(".")[0] for entry in (root / ".deleted").iterdir()]
 
 
-async def test_a_deleted_volume_goes_when_no_pod_has_it(
+async def test_deleted_volume_is_removed_once_unused(
     tmp_path: Path, disk: SimpleNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(local_directories, "RETRY_SECONDS", 0.01)
@@ -97,12 +97,12 @@ async def test_a_deleted_volume_goes_when_no_pod_has_it(
 
 async def _copied(directories: LocalDirectories, name: str, source: str, **how: bool) -> Path:
     async with asyncio.timeout(60):
-        while (path := await directories.copy(name, GIB, source, **how)) is None:  # noqa: ASYNC110  (it is asked again)
+        while (path := await directories.copy(name, GIB, source, **how)) is None:  # noqa: ASYNC110  (polling)
             await asyncio.sleep(0.01)
     return path
 
 
-async def test_a_snapshot_takes_no_more_than_its_files(tmp_path: Path, disk: SimpleNamespace) -> None:
+async def test_snapshot_reserves_only_its_file_size(tmp_path: Path, disk: SimpleNamespace) -> None:
     directories = LocalDirectories(tmp_path)
     path = await directories.make("pvc-1", 10 * GIB)
     (path / "file").write_text("kept")
@@ -120,7 +120,7 @@ async def test_a_snapshot_takes_no_more_than_its_files(tmp_path: Path, disk: Sim
     assert sorted((await directories.disk_capacity()).volumes) == ["pvc-1", "pvc-2"]
 
 
-async def test_a_copy_that_was_given_up_half_way_goes_too(
+async def test_incomplete_copy_is_deleted_too(
     tmp_path: Path, disk: SimpleNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def full(file: Path, size: int) -> None:
@@ -134,13 +134,13 @@ async def test_a_copy_that_was_given_up_half_way_goes_too(
             await _copied(first, "pvc-2", "pvc-1", as_image=True)
     assert not (tmp_path / ".promised" / "pvc-2.new").exists()
 
-    (tmp_path / ".promised" / "snap-1.new").mkdir()  # by a kubelet that was killed
+    (tmp_path / ".promised" / "snap-1.new").mkdir()  # left by a killed kubelet
     await LocalDirectories(tmp_path).delete("snap-1")
     assert not (tmp_path / ".promised" / "snap-1.new").exists()
     assert _left(tmp_path) == ["snap-1"]
 
 
-async def test_what_a_pod_writes_to_is_copied_only_for_who_wants_it_so(tmp_path: Path, disk: SimpleNamespace) -> None:
+async def test_volume_in_use_is_copied_only_if_live(tmp_path: Path, disk: SimpleNamespace) -> None:
     directories = LocalDirectories(tmp_path, lambda directory: directory.name == "pvc-1")
     await directories.make("pvc-1", GIB)
     with pytest.raises(InUse, match="a pod of this node uses volume pvc-1"):
@@ -151,12 +151,12 @@ async def test_what_a_pod_writes_to_is_copied_only_for_who_wants_it_so(tmp_path:
 async def test_a_copy_that_fails_leaves_nothing_and_is_tried_again(tmp_path: Path, disk: SimpleNamespace) -> None:
     directories = LocalDirectories(tmp_path)
     path = await directories.make("pvc-1", GIB)
-    with locked(path, exclusive=False), pytest.raises(VolumeFault, match="is being mounted"):
+    with locked(path, exclusive=False), pytest.raises(VolumeError, match="is being mounted"):
         await _copied(directories, "snap-1", "pvc-1")
     assert (await directories.disk_capacity()).volumes == {"pvc-1": GIB}
     with (
         locked(path, exclusive=True),
-        pytest.raises(VolumeFault, match="is being copied"),
+        pytest.raises(VolumeError, match="is being copied"),
         locked(path, exclusive=False),
     ):
         pytest.fail("a pod had it mounted")

@@ -1,11 +1,11 @@
-"""NFS by the host's programs: here they are scripts that note what they are asked, and no server is spoken to."""
+"""NFS mounts, with scripts that record their arguments in place of the host's programs. No server is used."""
 
 from pathlib import Path
 
 import pytest
 
 from cluster.kubelet.volumes import nfs
-from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.kubelet.volumes.volume import VolumeError
 
 
 def _program(folder: Path, name: str, script: str) -> None:
@@ -32,7 +32,7 @@ def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("2001:db8::7", ("ro",), True, "-t nfs -o ro [2001:db8::7]:/export"),
     ],
 )
-async def test_what_mount_is_asked(tmp_path, programs, server, options, read_only, asked):
+async def test_mount_arguments(tmp_path, programs, server, options, read_only, asked):
     target = tmp_path / "volume"
     source = {"server": server, "path": "/export"}
     volume = await nfs.mount_nfs(source, target, options, read_only=read_only)
@@ -40,21 +40,21 @@ async def test_what_mount_is_asked(tmp_path, programs, server, options, read_onl
     assert (volume.read_only, volume.is_remote) == (read_only, True)
 
 
-async def test_a_refusal_is_told_and_leaves_nothing(tmp_path, programs):
+async def test_mount_failure_is_reported_and_leaves_nothing(tmp_path, programs):
     _program(programs, "mount", "echo 'bad option; you might need a /sbin/mount.nfs helper program' >&2; exit 32")
-    with pytest.raises(VolumeFault, match=r"exit status 32: bad option.*install nfs-common"):
+    with pytest.raises(VolumeError, match=r"exit status 32: bad option.*install nfs-common"):
         await nfs.mount_nfs({"server": "s", "path": "/"}, tmp_path / "volume", (), read_only=False)
     assert not (tmp_path / "volume").exists()
 
 
-async def test_a_server_that_does_not_answer_holds_nobody(tmp_path, programs, monkeypatch):
+async def test_unresponsive_server_does_not_block(tmp_path, programs, monkeypatch):
     monkeypatch.setattr(nfs, "STAT_SECONDS", 0.05)
     _program(programs, "stat", "exec sleep 1000")
-    with pytest.raises(VolumeFault, match="does the NFS server answer"):
+    with pytest.raises(VolumeError, match="does the NFS server answer"):
         await nfs.mount_nfs({"server": "s", "path": "/"}, tmp_path / "volume", (), read_only=False)
 
 
-async def test_what_cannot_be_unmounted_is_let_go(tmp_path, programs, monkeypatch):
+async def test_failed_unmount_falls_back_to_lazy(tmp_path, programs, monkeypatch):
     monkeypatch.setattr(nfs, "mounts_below", lambda root, kind: [f"{root}/a"])
     _program(programs, "umount", f'echo "$@" >> {tmp_path}/asked; test "$1" = --lazy')
     await nfs.unmount_nfs(tmp_path)

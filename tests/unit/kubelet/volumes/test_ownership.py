@@ -1,4 +1,4 @@
-"""fsGroup: whose a volume's files become, and which are left alone."""
+"""fsGroup: which files of a volume change ownership and which do not."""
 
 import os
 import stat
@@ -8,7 +8,7 @@ import pytest
 
 from cluster.kubelet.volumes.ownership import ON_ROOT_MISMATCH, apply_fs_group, has_fs_group
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files to any group")
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change files to any group")
 
 GROUP = 12345
 
@@ -31,7 +31,7 @@ def _seen(path: Path) -> tuple[int, int]:
     return found.st_gid, stat.S_IMODE(found.st_mode)
 
 
-def test_files_folders_and_links_are_the_groups(volume):
+def test_group_is_applied_to_files_directories_and_links(volume):
     counted = []
     assert not has_fs_group(volume, GROUP)
     apply_fs_group(volume, GROUP, count=lambda: counted.append(1))
@@ -42,27 +42,27 @@ def test_files_folders_and_links_are_the_groups(volume):
     assert len(counted) == 5
 
 
-def test_what_a_link_leads_to_stays_as_it_is(volume):
+def test_symlink_target_is_unchanged(volume):
     before = _seen(volume.parent / "outside")
     apply_fs_group(volume, GROUP)
     assert _seen(volume.parent / "outside") == before
 
 
-def test_a_reader_gets_no_more_than_reading(volume):
+def test_read_only_volume_gets_no_write_permission(volume):
     apply_fs_group(volume, GROUP, read_only=True)
     assert _seen(volume / "data" / "file") == (GROUP, 0o640)
     assert has_fs_group(volume, GROUP, read_only=True)
 
 
 @pytest.mark.parametrize(("policy", "expected"), [(ON_ROOT_MISMATCH, 0o600), ("Always", 0o660), ("", 0o660)])
-def test_a_volume_whose_top_is_right(volume, policy, expected):
+def test_change_policy_when_root_matches(volume, policy, expected):
     apply_fs_group(volume, GROUP)
     (volume / "data" / "file").chmod(0o600)
     apply_fs_group(volume, GROUP, policy)
     assert _seen(volume / "data" / "file") == (GROUP, expected)
 
 
-def test_a_run_that_was_cut_off_is_done_anew(volume):
+def test_interrupted_run_is_repeated(volume):
     def stop() -> None:
         raise InterruptedError
 

@@ -1,4 +1,4 @@
-"""Which pods outgrow what they may take of the disk."""
+"""Detection of pods that exceed their ephemeral storage limits."""
 
 import os
 from pathlib import Path
@@ -49,7 +49,7 @@ def pod(size: str = "", **limits: str) -> Object:
         (pod(a="20Mi", b="10Mi"), PodDisk(20 * MI, {}, {"a": 15 * MI, "b": 5 * MI}), ""),
     ],
 )
-def test_a_pod_over_a_limit_is_told_which(limited: Object, used: PodDisk, message: str) -> None:
+def test_eviction_message_names_the_exceeded_limit(limited: Object, used: PodDisk, message: str) -> None:
     assert exceeded_limit(limited, used) == message
 
 

@@ -39,7 +39,7 @@ def test_a_directory_that_becomes_a_link_after_the_check_is_not_opened(tmp_path:
         open_below(base, parts, None)
 
 
-def test_nothing_is_made_through_a_link(tmp_path: Path) -> None:
+def test_nothing_is_created_through_a_symlink(tmp_path: Path) -> None:
     volume, outside = tmp_path / "volume", tmp_path / "outside"
     volume.mkdir()
     outside.mkdir()
@@ -50,7 +50,7 @@ def test_nothing_is_made_through_a_link(tmp_path: Path) -> None:
     assert not list(outside.iterdir())
 
 
-def test_a_missing_directory_is_made_for_everybody(tmp_path: Path) -> None:
+def test_missing_directory_is_created_world_writable(tmp_path: Path) -> None:
     descriptor = open_below(tmp_path, ("x", "y"), None)
     try:
         assert os.fstat(descriptor).st_ino == (tmp_path / "x" / "y").stat().st_ino

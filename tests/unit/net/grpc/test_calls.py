@@ -1,4 +1,4 @@
-"""A stream's data to messages, and what trailers and headers mean."""
+"""Splitting stream data into messages, and interpreting headers and trailers."""
 
 import pytest
 from hypothesis import given, strategies as st
@@ -8,7 +8,7 @@ from cluster.net.grpc.errors import GrpcError
 
 
 @given(st.lists(st.binary(max_size=200), max_size=8), st.lists(st.integers(1, 50), min_size=1, max_size=20))
-def test_messages_come_out_as_they_went_in_however_they_are_cut(messages: list[bytes], cuts: list[int]) -> None:
+def test_messages_round_trip_with_any_split(messages: list[bytes], cuts: list[int]) -> None:
     data = b"".join(framed(message) for message in messages)
     reader, found, at, turn = MessageReader(1000), [], 0, 0
     while at < len(data):
@@ -47,7 +47,7 @@ def test_trailers_are_translated(trailers: dict[str, str], code: str, details: s
     assert (fault.code, fault.details) == (code, details)
 
 
-def test_a_web_server_is_not_taken_for_a_grpc_server() -> None:
+def test_web_server_is_not_mistaken_for_grpc_server() -> None:
     fault = not_grpc({":status": "503", "content-type": "text/html"})
 
     assert fault is not None

@@ -1,4 +1,4 @@
-"""Calls over a real socket to a peer that does what it should, or something else."""
+"""Calls over a real socket to a well-behaved or misbehaving peer."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -32,14 +32,14 @@ async def channel(server: PeerServer) -> AsyncIterator[Channel]:
 
 
 async def begin(channel: Channel, server: PeerServer, request: bytes = b"?") -> tuple["asyncio.Task[bytes]", Peer]:
-    """A call that the peer has whole."""
+    """Start a call and wait until the peer has received it."""
     call = asyncio.create_task(channel.unary(PATH, request, 5))
     peer = await server.peer()
     await peer.until(frames.DATA)
     return call, peer
 
 
-async def test_a_call_is_answered(channel: Channel, server: PeerServer) -> None:
+async def test_call_returns_response(channel: Channel, server: PeerServer) -> None:
     call, peer = await begin(channel, server, b"question")
     peer.send(answer(1, b"reply"))
 
@@ -47,7 +47,7 @@ async def test_a_call_is_answered(channel: Channel, server: PeerServer) -> None:
     assert peer.of(frames.DATA) == [(frames.DATA, frames.END_STREAM, 1, message(b"question"))]
 
 
-async def test_answers_come_in_any_order_and_in_any_pieces(channel: Channel, server: PeerServer) -> None:
+async def test_responses_may_arrive_in_any_order_and_split(channel: Channel, server: PeerServer) -> None:
     calls = [asyncio.create_task(channel.unary(PATH, b"%d" % at, 5)) for at in range(3)]
     peer = await server.peer()
     await peer.until(frames.DATA, 3)
@@ -62,7 +62,7 @@ async def test_answers_come_in_any_order_and_in_any_pieces(channel: Channel, ser
     assert await asyncio.gather(*calls) == [b"a", b"b", b"c" * 20_000]
 
 
-async def test_an_error_in_trailers_alone_is_the_callers(channel: Channel, server: PeerServer) -> None:
+async def test_trailers_only_error_is_raised_to_caller(channel: Channel, server: PeerServer) -> None:
     call, peer = await begin(channel, server)
     peer.send(frames.frame(frames.HEADERS, END, 1, OK_HEADERS + trailers(5, "no such thing")))
 
@@ -71,7 +71,7 @@ async def test_an_error_in_trailers_alone_is_the_callers(channel: Channel, serve
     assert raised.value.processed
 
 
-async def test_a_lost_connection_may_have_executed_what_was_sent(channel: Channel, server: PeerServer) -> None:
+async def test_sent_call_on_lost_connection_may_have_been_processed(channel: Channel, server: PeerServer) -> None:
     call, peer = await begin(channel, server)
     peer.transport.abort()
 
@@ -80,8 +80,8 @@ async def test_a_lost_connection_may_have_executed_what_was_sent(channel: Channe
     assert raised.value.processed
 
 
-async def test_what_was_not_sent_whole_was_surely_not_executed(channel: Channel, server: PeerServer) -> None:
-    call, peer = await begin(channel, server, bytes(100_000))  # the peer makes room for 65,535
+async def test_partially_sent_call_was_not_processed(channel: Channel, server: PeerServer) -> None:
+    call, peer = await begin(channel, server, bytes(100_000))  # the peer's window is 65,535 bytes
     peer.transport.abort()
 
     with pytest.raises(GrpcError, match="was lost") as raised:
@@ -89,7 +89,7 @@ async def test_what_was_not_sent_whole_was_surely_not_executed(channel: Channel,
     assert not raised.value.processed
 
 
-async def test_a_large_request_goes_on_when_the_peer_makes_room(channel: Channel, server: PeerServer) -> None:
+async def test_large_request_resumes_after_window_update(channel: Channel, server: PeerServer) -> None:
     call, peer = await begin(channel, server, bytes(200_000))
     peer.send(frames.window_update(1, 200_000) + frames.window_update(0, 200_000))
     while not peer.of(frames.DATA)[-1][1] & frames.END_STREAM:
@@ -102,7 +102,7 @@ async def test_a_large_request_goes_on_when_the_peer_makes_room(channel: Channel
     assert max(sizes) <= 16_384
 
 
-async def test_a_refused_stream_was_surely_not_executed(channel: Channel, server: PeerServer) -> None:
+async def test_refused_stream_was_not_processed(channel: Channel, server: PeerServer) -> None:
     call, peer = await begin(channel, server)
     peer.send(frames.reset(1, frames.REFUSED_STREAM))
 
@@ -120,9 +120,7 @@ async def test_a_stream_that_is_reset_otherwise_may_have_been_executed(channel: 
     assert raised.value.processed
 
 
-async def test_goodbye_lets_calls_end_and_sends_unseen_ones_to_a_new_connection(
-    channel: Channel, server: PeerServer
-) -> None:
+async def test_goaway_finishes_running_calls_and_retries_unprocessed_ones(channel: Channel, server: PeerServer) -> None:
     first, peer = await begin(channel, server)
     second = asyncio.create_task(channel.unary(PATH, b"again", 5))
     await peer.until(frames.DATA, 2)
@@ -137,14 +135,14 @@ async def test_goodbye_lets_calls_end_and_sends_unseen_ones_to_a_new_connection(
     await peer.until_gone()
 
 
-async def test_a_deadline_ends_the_call_and_tells_the_peer(channel: Channel, server: PeerServer) -> None:
+async def test_deadline_fails_call_and_resets_stream(channel: Channel, server: PeerServer) -> None:
     with pytest.raises(GrpcError, match="DEADLINE_EXCEEDED") as raised:
         await channel.unary(PATH, b"?", 0.05)
     peer = await server.peer()
 
     assert raised.value.processed
     assert (await peer.until(frames.RST_STREAM))[2:] == (1, frames.CANCEL.to_bytes(4, "big"))
-    # What was on its way all the same disturbs nobody.
+    # A late response to the cancelled call is ignored.
     peer.send(answer(1, b"late"))
     call = asyncio.create_task(channel.unary(PATH, b"?", 5))
     await peer.until(frames.DATA, 2)
@@ -176,10 +174,10 @@ async def test_calls_above_the_peers_limit_wait_for_their_turn(tmp_path: Path) -
         await channel.close()
 
 
-async def test_without_a_server_calls_fail_at_once_and_later_ones_find_it(tmp_path: Path) -> None:
+async def test_calls_fail_immediately_without_server_and_recover(tmp_path: Path) -> None:
     server = PeerServer(tmp_path / "socket")
     channel = Channel(server.target)
-    for _ in range(2):  # the second while nobody tries again
+    for _ in range(2):  # the second call is during the backoff
         with pytest.raises(GrpcError, match="failed to connect") as raised:
             await channel.unary(PATH, b"?", 5)
         assert raised.value.code == "UNAVAILABLE"
@@ -194,7 +192,7 @@ async def test_without_a_server_calls_fail_at_once_and_later_ones_find_it(tmp_pa
     server.stop()
 
 
-async def test_a_server_that_says_nothing_is_given_up_at_the_deadline(tmp_path: Path) -> None:
+async def test_unresponsive_server_times_out_at_deadline(tmp_path: Path) -> None:
     async with PeerServer(tmp_path / "socket", greet=False) as server:
         channel = Channel(server.target)
         with pytest.raises(GrpcError, match="came in time") as raised:
@@ -203,7 +201,7 @@ async def test_a_server_that_says_nothing_is_given_up_at_the_deadline(tmp_path: 
         await channel.close()
 
 
-async def test_a_silent_peer_is_pinged_and_then_given_up(server: PeerServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_silent_peer_is_pinged_then_disconnected(server: PeerServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connections, "KEEPALIVE_TIMEOUT", 0.1)
     channel = Channel(server.target, keepalive=0.1)
     call, peer = await begin(channel, server)
@@ -218,7 +216,7 @@ async def test_a_silent_peer_is_pinged_and_then_given_up(server: PeerServer, mon
     await channel.close()
 
 
-async def test_pings_are_answered(channel: Channel, server: PeerServer) -> None:
+async def test_pings_are_acknowledged(channel: Channel, server: PeerServer) -> None:
     call, peer = await begin(channel, server)
     peer.send(frames.frame(frames.PING, 0, 0, b"12345678"))
 
@@ -227,7 +225,7 @@ async def test_pings_are_answered(channel: Channel, server: PeerServer) -> None:
     assert await call == b""
 
 
-async def test_a_long_stream_gets_room_for_ever(channel: Channel, server: PeerServer) -> None:
+async def test_long_stream_keeps_getting_window_updates(channel: Channel, server: PeerServer) -> None:
     stream = await channel.stream(PATH, b"all", 5)
     peer = await server.peer()
     await peer.until(frames.DATA)
@@ -251,14 +249,14 @@ async def test_a_long_stream_gets_room_for_ever(channel: Channel, server: PeerSe
     assert (await peer.until(frames.RST_STREAM))[2] == 1
 
 
-async def test_a_reader_that_does_not_read_keeps_the_peer_waiting(channel: Channel, server: PeerServer) -> None:
+async def test_slow_reader_applies_backpressure(channel: Channel, server: PeerServer) -> None:
     stream = await channel.stream(PATH, b"all", 5)
     peer = await server.peer()
     await peer.until(frames.DATA)
     peer.send(frames.frame(frames.HEADERS, frames.END_HEADERS, 1, OK_HEADERS))
     for _ in range(6_000_000 // 16_000):
         peer.send(frames.frame(frames.DATA, 0, 1, message(bytes(16_000))))
-    await peer.until(frames.WINDOW_UPDATE, 4)  # three of the stream, of a megabyte each
+    await peer.until(frames.WINDOW_UPDATE, 4)  # three are for the stream, 1 MB each
     peer.send(frames.frame(frames.PING, 0, 0, b"all read"))
     await peer.until(frames.PING)
     given_room = sum(int.from_bytes(frame[3], "big") for frame in peer.of(frames.WINDOW_UPDATE) if frame[2] == 1)
@@ -320,7 +318,7 @@ BROKEN = {
 
 
 @pytest.mark.parametrize("data", BROKEN.values(), ids=BROKEN.keys())
-async def test_a_peer_that_breaks_the_rules_is_left_with_an_error(
+async def test_protocol_violation_closes_connection_with_error(
     channel: Channel, server: PeerServer, data: bytes
 ) -> None:
     call, peer = await begin(channel, server)
@@ -332,7 +330,7 @@ async def test_a_peer_that_breaks_the_rules_is_left_with_an_error(
     await peer.until_gone()
 
 
-SPOILT: dict[str, Callable[[], bytes]] = {
+INVALID_RESPONSES: dict[str, Callable[[], bytes]] = {
     "two messages": lambda: frames.frame(frames.DATA, 0, 1, message(b"a") + message(b"b")),
     "a compressed one": lambda: frames.frame(frames.DATA, 0, 1, b"\x01\0\0\0\x01x"),
     "one of 4 GB": lambda: frames.frame(frames.DATA, 0, 1, b"\0\xff\xff\xff\xff"),
@@ -342,8 +340,8 @@ SPOILT: dict[str, Callable[[], bytes]] = {
 }
 
 
-@pytest.mark.parametrize("rest", SPOILT.values(), ids=SPOILT.keys())
-async def test_an_answer_that_is_none_spoils_its_call_alone(
+@pytest.mark.parametrize("rest", INVALID_RESPONSES.values(), ids=INVALID_RESPONSES.keys())
+async def test_invalid_response_fails_only_its_call(
     channel: Channel, server: PeerServer, rest: Callable[[], bytes]
 ) -> None:
     call, peer = await begin(channel, server)
@@ -360,7 +358,7 @@ async def test_an_answer_that_is_none_spoils_its_call_alone(
 
 
 class _Sink:
-    """A transport that takes everything."""
+    """A transport that discards all writes."""
 
     closed = False
 
@@ -387,7 +385,7 @@ _PIECES = st.one_of(
 
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
 @given(st.lists(_PIECES, max_size=12))
-def test_whatever_comes_calls_end_in_an_answer_or_a_grpc_error(pieces: list[bytes]) -> None:
+def test_any_input_ends_calls_with_response_or_grpc_error(pieces: list[bytes]) -> None:
     from cluster.net.grpc.calls import UnaryCall
     from cluster.net.grpc.connection import Connection
     from cluster.net.grpc.headers import request_block

@@ -1,4 +1,4 @@
-"""Bytes to frames and back, whatever the pieces a socket gives them in."""
+"""Encoding and decoding HTTP/2 frames, however the bytes are split."""
 
 import contextlib
 
@@ -15,9 +15,7 @@ _FRAMES = st.lists(
 
 
 @given(_FRAMES, st.lists(st.integers(1, 40), min_size=1, max_size=30))
-def test_frames_come_out_as_they_went_in_however_they_are_cut(
-    given_frames: list[frames.Frame], cuts: list[int]
-) -> None:
+def test_frames_round_trip_with_any_split(given_frames: list[frames.Frame], cuts: list[int]) -> None:
     data = b"".join(frames.frame(*each) for each in given_frames)
     reader, found, at, turn = frames.FrameReader(), [], 0, 0
     while at < len(data):
@@ -29,7 +27,7 @@ def test_frames_come_out_as_they_went_in_however_they_are_cut(
 
 
 @given(st.lists(st.binary(max_size=60), max_size=20))
-def test_noise_is_cut_into_frames_or_refused_and_never_piles_up(pieces: list[bytes]) -> None:
+def test_random_bytes_are_parsed_or_rejected_with_bounded_buffer(pieces: list[bytes]) -> None:
     reader = frames.FrameReader(64)
     fed = 0
     with contextlib.suppress(ProtocolError):
@@ -42,14 +40,14 @@ def test_noise_is_cut_into_frames_or_refused_and_never_piles_up(pieces: list[byt
             assert 0 <= fed < 9 + 64
 
 
-def test_a_frame_above_the_announced_size_is_refused_before_it_has_come() -> None:
+def test_oversized_frame_is_rejected_at_its_header() -> None:
     header = frames.frame(frames.DATA, 0, 1, bytes(16_385))[:9]
 
     with pytest.raises(ProtocolError, match="16385 bytes"):
         frames.FrameReader().feed(header)
 
 
-def test_padding_and_priority_are_taken_off() -> None:
+def test_padding_and_priority_are_stripped() -> None:
     assert frames.content(frames.DATA, frames.PADDED, b"\x02abc\0\0") == b"abc"
     assert frames.content(frames.HEADERS, frames.PADDED | frames.WITH_PRIORITY, b"\x01\0\0\0\1\x10abc\0") == b"abc"
     assert frames.content(frames.DATA, 0, b"abc") == b"abc"
@@ -64,7 +62,7 @@ def test_padding_and_priority_are_taken_off() -> None:
         (frames.HEADERS, frames.PADDED | frames.WITH_PRIORITY, b"\x01\0\0\0\0\0"),
     ],
 )
-def test_padding_that_cannot_be_is_refused(kind: int, flags: int, payload: bytes) -> None:
+def test_invalid_padding_is_rejected(kind: int, flags: int, payload: bytes) -> None:
     with pytest.raises(ProtocolError):
         frames.content(kind, flags, payload)
 
@@ -78,7 +76,7 @@ def test_padding_that_cannot_be_is_refused(kind: int, flags: int, payload: bytes
         {frames.ENABLE_PUSH: 1},
     ],
 )
-def test_settings_that_nobody_may_send_are_refused(values: dict[int, int]) -> None:
+def test_invalid_settings_are_rejected(values: dict[int, int]) -> None:
     with pytest.raises(ProtocolError):
         frames.read_settings(frames.settings(values)[9:])
 

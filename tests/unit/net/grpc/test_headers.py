@@ -1,4 +1,4 @@
-"""Header blocks against another implementation, and against what is no header block at all."""
+"""HPACK header blocks, tested against another implementation and with invalid input."""
 
 import contextlib
 
@@ -14,7 +14,7 @@ _HEADERS = st.dictionaries(_NAMES, st.text(max_size=60), max_size=8)
 
 
 @given(_HEADERS, st.booleans())
-def test_what_another_implementation_encodes_is_read(headers: dict[str, str], huffman: bool) -> None:
+def test_blocks_from_another_implementation_are_decoded(headers: dict[str, str], huffman: bool) -> None:
     encoder = hpack.Encoder()
     encoder.header_table_size = 0
 
@@ -30,12 +30,12 @@ def test_every_octet_has_its_huffman_code(value: bytes) -> None:
 
 
 @given(st.binary(max_size=100))
-def test_noise_is_headers_or_is_refused(block: bytes) -> None:
+def test_random_bytes_are_decoded_or_rejected(block: bytes) -> None:
     with contextlib.suppress(ProtocolError):
         assert all(isinstance(value, str) for value in decode(block).values())
 
 
-def test_a_request_is_what_another_implementation_reads() -> None:
+def test_another_implementation_decodes_request_block() -> None:
     block = request_block("/etcdserverpb.KV/Txn", "etcd-1:2379", secure=True, metadata=(("hasleader", "true" * 50),))
 
     assert [f"{name!s} {value!s}" for name, value in hpack.Decoder().decode(block)] == [
@@ -63,8 +63,8 @@ def test_broken_blocks_are_refused(block: bytes, why: str) -> None:
         decode(block)
 
 
-def test_a_block_that_unfolds_to_too_much_is_refused() -> None:
-    with pytest.raises(ProtocolError, match="unfolds"):
+def test_block_that_expands_too_much_is_rejected() -> None:
+    with pytest.raises(ProtocolError, match="expands"):
         decode(b"\x88" * 3000)
 
 

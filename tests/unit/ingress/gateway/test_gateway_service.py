@@ -1,4 +1,4 @@
-"""The Services by which Gateways get their addresses, and the ports behind them."""
+"""The LoadBalancer Services of Gateways and their target ports."""
 
 from cluster.api.ingress_names import GATEWAY_SERVICE_LABEL
 from cluster.ingress.gateway.gateway_service import (
@@ -24,7 +24,7 @@ def gateway(name: str, *ports: int, more: str = "") -> str:
 
 
 def served(service: Object, address: str = "") -> Object:
-    """As the apiserver has it, once it has an address."""
+    """Return the Service with an assigned address in its status."""
     ingress = [{"ip": address}] if address else []
     return {**service, "status": {"loadBalancer": {"ingress": ingress}}}
 
@@ -35,7 +35,7 @@ def places(services: list[Object]) -> dict[str, dict[int, int]]:
     }
 
 
-def test_every_gateway_has_ports_of_its_own_and_keeps_them() -> None:
+def test_each_gateway_gets_unique_stable_ports() -> None:
     cluster = Cluster(gateway("a", 80, 443) + gateway("b", 80))
     first = desired_services(cluster.translated().gateways, {})
     assert places(first) == {
@@ -52,7 +52,7 @@ def test_every_gateway_has_ports_of_its_own_and_keeps_them() -> None:
     assert [differs(have, wanted) for have, wanted in zip(first, again[1:], strict=True)] == [True, False]
 
 
-def test_a_gateway_is_reached_where_its_service_says() -> None:
+def test_gateway_binding_comes_from_its_service() -> None:
     cluster = Cluster(gateway("a", 80))
     (service,) = desired_services(cluster.translated().gateways, {})
     assert bindings([served(service, "192.0.2.7")]) == {
@@ -73,7 +73,7 @@ def test_infrastructure_and_address_reach_the_service() -> None:
     assert service["spec"]["loadBalancerIP"] == "192.0.2.9"
 
 
-def test_a_long_name_is_cut_and_stays_its_own() -> None:
+def test_long_name_is_truncated_and_stays_unique() -> None:
     names = [
         service_name({"metadata": {"name": "a" * 80 + end}, "spec": {"gatewayClassName": "hanse"}}) for end in "xy"
     ]
@@ -81,13 +81,13 @@ def test_a_long_name_is_cut_and_stays_its_own() -> None:
     assert max(map(len, names)) <= 63
 
 
-def test_the_service_of_a_gateway_that_is_no_longer_ours_goes() -> None:
+def test_service_of_unmanaged_gateway_is_stale() -> None:
     (service,) = desired_services(Cluster(gateway("a", 80)).translated().gateways, {})
     assert stale_services([service], {Key("shop", "a")}) == []
     assert stale_services([service], set()) == [service]
 
 
-def test_a_node_offers_the_ports_of_the_service() -> None:
+def test_node_slice_has_the_service_ports() -> None:
     (service,) = desired_services(Cluster(gateway("a", 80)).translated().gateways, {})
     service["metadata"]["uid"] = "1"
     found = slice_of_node(service, "node-1", "192.0.2.1", ready=True)

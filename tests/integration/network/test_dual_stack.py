@@ -1,5 +1,5 @@
 """
-Two nodes whose pods and Services have addresses of both families; no host knows a way out by IPv6.
+Two nodes with dual-stack pods and Services. No host has an IPv6 default route.
 
     outside 192.0.2.9, fd00:2::9 ── switch ── n1 192.0.2.1, fd00:2::1 (pods of 10.244.1.0/24 and fd00:10:244:1::/64)
                                          └─── n2 the same with 2
@@ -31,7 +31,7 @@ class Lab:
     nodes: list[Node]
     pods: list[Namespace]
     addresses: list[str]
-    """Of the pods, by IPv6."""
+    """The pods' IPv6 addresses."""
     outside: Namespace
 
 
@@ -71,14 +71,14 @@ def answered(where: Namespace, address: str, port: int = 8080) -> tuple[str, str
     return "", ""
 
 
-def test_pods_of_two_nodes_talk_by_ipv6(lab: Lab) -> None:
+def test_pods_on_two_nodes_connect_over_ipv6(lab: Lab) -> None:
     first, second = lab.addresses
     eventually(lambda: answered(lab.pods[0], second) == ("pod2", first), "the pods reach each other")
     assert ask_udp(lab.pods[1], first, 8080) == ("pod1", second)
     assert ask_tcp(lab.nodes[0].where, second, 8080)[0] == "pod2"
 
 
-def test_pods_leave_the_cluster_with_their_nodes_address(lab: Lab) -> None:
+def test_pod_egress_is_masqueraded_to_node_address(lab: Lab) -> None:
     assert ask_tcp(lab.pods[0], "fd00:2::9", 8080) == ("outside", "fd00:2::1")
 
 
@@ -105,7 +105,7 @@ def test_a_service_is_reached_by_ipv6_from_pods_hosts_and_outside(lab: Lab, far:
         assert ask_tcp(lab.outside, own, port)[0] == "pod2"
 
 
-def test_one_node_has_a_services_ipv6_address_and_tells_the_network(lab: Lab) -> None:
+def test_one_node_holds_and_announces_ipv6_load_balancer_ip(lab: Lab) -> None:
     address = "fd00:2::50"
     lab.api.service("shop", type="LoadBalancer", ipFamilies=["IPv6"])
     lab.api.endpoints("shop", lab.addresses[1], node="n2")
@@ -127,7 +127,7 @@ def test_one_node_has_a_services_ipv6_address_and_tells_the_network(lab: Lab) ->
     lab.api.call("PATCH", drained, {"spec": {"unschedulable": None}}, "application/merge-patch+json")
 
 
-def test_a_policy_holds_by_ipv6_and_knows_its_networks(lab: Lab) -> None:
+def test_policy_is_enforced_for_ipv6_including_ip_blocks(lab: Lab) -> None:
     pods, policies = "/api/v1/namespaces/default/pods", "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
     lab.api.call("POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
     for number, address in enumerate(lab.addresses, 1):
@@ -149,7 +149,7 @@ def test_a_policy_holds_by_ipv6_and_knows_its_networks(lab: Lab) -> None:
         lab.api.call("DELETE", f"{policies}/{name}")
 
 
-def test_hosts_on_one_link_can_do_with_routes_only(lab: Lab) -> None:
+def test_host_routes_mode_works_on_shared_link(lab: Lab) -> None:
     for node in lab.nodes:
         node.running.close()
         node.start("host-routes", *FLAGS)
@@ -157,7 +157,7 @@ def test_hosts_on_one_link_can_do_with_routes_only(lab: Lab) -> None:
     assert "fd00:10:244:2::/64 via fd00:2::2" in lab.nodes[0].where.ip("-6 route show proto 142")
 
 
-def test_cleanup_takes_both_tables_away(lab: Lab) -> None:
+def test_cleanup_removes_both_tables(lab: Lab) -> None:
     node = lab.nodes[1]
     node.running.close()
     node.where.run(sys.executable, "-m", "cluster.kube_proxy", "--cleanup")

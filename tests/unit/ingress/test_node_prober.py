@@ -1,4 +1,4 @@
-"""Nodes that fall silent are missed after three seconds, and their Pods get nothing as long as there are others."""
+"""A node is marked unreachable after three failed probes, and its Pods are used only as a last resort."""
 
 from collections.abc import Collection
 
@@ -21,7 +21,7 @@ def on_nodes(**nodes: dict[str, bool]) -> list[Object]:
     return [{"ports": [{"port": 8080}], "endpoints": endpoints}]
 
 
-def test_a_node_is_missed_when_it_has_answered_before() -> None:
+def test_node_is_unreachable_only_if_it_responded_before() -> None:
     told: list[Collection[str]] = []
     neighbours = NodeProber(dict, told.append)
     neighbours.record_results({"well": True, "dies": True, "behind-a-firewall": False})
@@ -35,7 +35,7 @@ def test_a_node_is_missed_when_it_has_answered_before() -> None:
     assert told == [{"dies"}, {"dies"}]
 
 
-def test_pods_on_silent_nodes_are_the_last_choice() -> None:
+def test_pods_on_unreachable_nodes_are_last_resort() -> None:
     slices = on_nodes(one={}, two={})
     first, second = Endpoint("192.0.2.1", 8080), Endpoint("192.0.2.2", 8080)
     assert endpoints_of(WEB, SERVICE, slices) == (first, second)
@@ -43,7 +43,7 @@ def test_pods_on_silent_nodes_are_the_last_choice() -> None:
     assert endpoints_of(WEB, SERVICE, slices, {"one", "two"}) == (first, second)
 
 
-def test_services_leave_silent_nodes_out_as_well() -> None:
+def test_services_also_skip_unreachable_nodes() -> None:
     service = {"metadata": {}, "spec": {"clusterIP": "10.96.0.1", "ports": [{"port": 80}]}}
     slices = [{**each, "addressType": "IPv4"} for each in on_nodes(one={}, two={})]
 
@@ -56,5 +56,5 @@ def test_services_leave_silent_nodes_out_as_well() -> None:
     assert chosen("one", "two") == ["192.0.2.1", "192.0.2.2"]
 
 
-async def test_a_refusal_is_an_answer() -> None:
+async def test_refused_connection_counts_as_reachable() -> None:
     assert await is_reachable("127.0.0.1", free_port())

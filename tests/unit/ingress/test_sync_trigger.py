@@ -1,4 +1,4 @@
-"""What fails is tried again, ever later; news are looked at at once."""
+"""Failures are retried with backoff, and a trigger runs the loop immediately."""
 
 import asyncio
 import itertools
@@ -7,7 +7,7 @@ from cluster.ingress.sync_trigger import SyncTrigger
 from tests.fakes import virtual_time
 
 
-def test_pauses_grow_and_news_end_them() -> None:
+def test_backoff_grows_and_trigger_interrupts_it() -> None:
     async def play() -> list[float]:
         loop, attempts, times = asyncio.get_running_loop(), SyncTrigger(gather=0.0), [0.0]
         attempts.trigger_sync()

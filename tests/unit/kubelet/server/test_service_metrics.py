@@ -1,9 +1,9 @@
-"""The kubelet hands on what other services of its host tell on loopback."""
+"""The kubelet proxies the metrics of node services that listen on loopback."""
 
 import pytest
 from aiohttp import web
 
-from cluster.kubelet.server.neighbours import metrics_of
+from cluster.kubelet.server.service_metrics import metrics_of
 
 
 async def listening(answer: web.Response) -> tuple[web.ServerRunner, int]:
@@ -16,7 +16,7 @@ async def listening(answer: web.Response) -> tuple[web.ServerRunner, int]:
     return runner, runner.addresses[0][1]
 
 
-async def test_a_page_is_handed_on_as_it_is() -> None:
+async def test_page_is_proxied_unchanged() -> None:
     runner, port = await listening(web.Response(text='up{a="ü"} 1\n'))
     try:
         assert await metrics_of(f"{port}/metrics") == 'up{a="ü"} 1\n'
@@ -24,7 +24,7 @@ async def test_a_page_is_handed_on_as_it_is() -> None:
         await runner.cleanup()
 
 
-async def test_whoever_does_not_answer_as_it_should_is_named() -> None:
+async def test_error_names_the_failing_service() -> None:
     runner, port = await listening(web.Response(status=500, text="out of order"))
     try:
         with pytest.raises(OSError, match=f"127.0.0.1:{port}/metrics answers 500: out of order"):

@@ -1,4 +1,4 @@
-"""A cloud's disk that a pod names itself is mounted by the CSI driver that looks after such disks today."""
+"""An in-tree cloud disk in a pod's spec is mounted by the corresponding CSI driver."""
 
 import tempfile
 from pathlib import Path
@@ -18,7 +18,7 @@ POD: Any = {
 }
 
 
-async def test_it_is_attached_staged_published_and_taken_back() -> None:
+async def test_in_tree_disk_is_attached_staged_published_and_torn_down() -> None:
     with tempfile.TemporaryDirectory(prefix="hanse-") as made:
         root, api = Path(made), Api()
         async with DirectoryDriver(root, mounts=False).running() as driver, kubelet(root, api, driver) as service:
