@@ -34,7 +34,7 @@ def _rule(route: Object, rule: Object, snapshot: Snapshot) -> Rule:
             lambda reference: filters_of(reference.get("filters") or ()),
         )
     except Unsupported as error:
-        return Rule(matches, (Share(BROKEN),), fault=str(error))
+        return Rule(matches, (Share(BROKEN),), error=str(error))
     if any(isinstance(one, Redirect) for one in filters):
         backends = Backends((), RESOLVED)
     options = Options(response_timeout=_timeout(rule), server_protocol=backends.server_protocol, cors=cors_of(wanted))

@@ -15,5 +15,5 @@ class Rule:
     filters: tuple[Filter, ...] = ()
     options: Options = DEFAULT_OPTIONS
     resolved: Condition = RESOLVED
-    fault: str = ""
+    error: str = ""
     """Why the rule is invalid. Its requests get an error response and do not fall through to another rule."""

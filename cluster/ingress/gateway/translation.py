@@ -48,7 +48,7 @@ class TranslatedRoute:
     def conditions(self, attachment: Attachment) -> list[Condition]:
         """Return the status conditions for one of the route's parents."""
         resolved = next((rule.resolved for rule in self.rules if not rule.resolved.is_true), RESOLVED)
-        faults = [f"rule {number}: {rule.fault}" for number, rule in enumerate(self.rules, 1) if rule.fault]
+        faults = [f"rule {number}: {rule.error}" for number, rule in enumerate(self.rules, 1) if rule.error]
         accepted = attachment.accepted
         if not faults or not accepted.is_true:
             return [accepted, resolved]
@@ -60,7 +60,7 @@ class TranslatedRoute:
     @property
     def has_no_valid_rules(self) -> bool:
         """Whether every rule of the route is invalid."""
-        return bool(self.rules) and all(rule.fault for rule in self.rules)
+        return bool(self.rules) and all(rule.error for rule in self.rules)
 
 
 @dataclass(frozen=True, slots=True)

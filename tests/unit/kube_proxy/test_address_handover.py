@@ -31,7 +31,7 @@ class Cluster:
         return {"spec": {"holderIdentity": "next" if self.reads > 2 else ""}}
 
 
-@pytest.mark.parametrize(("masters", "looks"), [(["lone"], 0), (["lone", "next"], 3)])
+@pytest.mark.parametrize(("masters", "reads"), [(["lone"], 0), (["lone", "next"], 3)])
 async def test_only_a_master_with_others_waits(masters: list[str], reads: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_address, "is_held", lambda _: True)
     monkeypatch.setattr(virtual_address, "PROPAGATION_DELAY", 0)

@@ -116,7 +116,7 @@ def test_credentials_are_read_from_their_file_each_time(server: Server, tmp_path
         file.write_text(f"{given}\n")
         to.send([record("a")])
     file.unlink()
-    with pytest.raises(RetryableError, match="credentials cannot be read"):
+    with pytest.raises(RetryableError, match="cannot read the credentials"):
         to.send([record("a")])
     to.close()
     assert [headers["Authorization"] for _, headers, _ in server.got] == ["Basic dXNlcjpzZWNyZXQ=", "Bearer token"]

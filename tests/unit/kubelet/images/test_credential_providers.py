@@ -135,13 +135,13 @@ async def test_a_plugin_may_act_for_the_service_account(folder: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("not JSON: secret", "no CredentialProviderResponse"),
+        ("not JSON: secret", "not a valid CredentialProviderResponse"),
         (
             json.dumps({**ANSWER, "apiVersion": f"{GROUP}/v1beta1"}),
-            "not a CredentialProviderResponse of its apiVersion",
+            f"expected a CredentialProviderResponse of {GROUP}/v1, got",
         ),
         (json.dumps({**ANSWER, "cacheKeyType": "Host"}), "valid cacheKeyType: Host"),
-        (json.dumps({**ANSWER, "auth": ["secret"]}), "no CredentialProviderResponse"),
+        (json.dumps({**ANSWER, "auth": ["secret"]}), "not a valid CredentialProviderResponse"),
     ],
 )
 def test_invalid_response_is_reported_without_its_content(folder: Path, text: str, said: str) -> None:
@@ -166,8 +166,8 @@ async def test_failing_plugin_is_reported_and_skipped(folder: Path) -> None:
     ("fields", "said"),
     [
         ({"name": "other"}, "other did not exist"),
-        ({"name": "../cloud-login"}, "no path and no spaces"),
-        ({"apiVersion": "v1"}, "apiVersion has to be one of"),
+        ({"name": "../cloud-login"}, "without a path or spaces"),
+        ({"apiVersion": "v1"}, "apiVersion must be one of"),
         ({"matchImages": []}, "at least 1 item in matchImages"),
         ({"defaultCacheDuration": None}, "defaultCacheDuration is required"),
         ({"tokenAttributes": {"serviceAccountTokenAudience": "a"}}, "requireServiceAccount are required"),

@@ -72,7 +72,9 @@ def test_unrenewed_certificates_are_reported_hourly_and_exported(client: ApiClie
     manager.warn()
 
     assert [(name, reason) for name, reason, _ in told.events] == [("n1", "CertificateExpiring")] * 2
-    assert "Certificate etcd/server was not renewed and ends at 2027-01-30 00:00Z, in less than 14" in told.events[0][2]
+    assert (
+        "Certificate etcd/server was not renewed and expires at 2027-01-30 00:00Z, in less than 14" in told.events[0][2]
+    )
     clock[0] += dt.timedelta(hours=1)
     manager.warn()
     assert len(told.events) == 4

@@ -30,7 +30,7 @@ def amounts(text):
 
 
 @pytest.mark.parametrize(
-    ("whole", "containers", "quality", "together", "filled"),
+    ("pod_level", "containers", "quality", "together", "filled"),
     [
         (NONE, ("50/50 70/70", "70/70 50/50"), "Guaranteed", "120/120 120/120", NONE),
         ("100/100 100/100", (NONE, NONE), "Guaranteed", "100/100 100/100", None),

@@ -27,9 +27,9 @@ async def test_page_is_proxied_unchanged() -> None:
 async def test_error_names_the_failing_service() -> None:
     runner, port = await listening(web.Response(status=500, text="out of order"))
     try:
-        with pytest.raises(OSError, match=f"127.0.0.1:{port}/metrics answers 500: out of order"):
+        with pytest.raises(OSError, match=f"127.0.0.1:{port}/metrics returned 500: out of order"):
             await metrics_of(f"{port}/metrics")
     finally:
         await runner.cleanup()
-    with pytest.raises(OSError, match="does not answer"):
+    with pytest.raises(OSError, match="does not respond"):
         await metrics_of(f"{port}/metrics")

@@ -161,5 +161,5 @@ async def test_a_copy_that_fails_leaves_nothing_and_is_tried_again(tmp_path: Pat
     ):
         pytest.fail("a pod had it mounted")
     await _copied(directories, "snap-1", "pvc-1")
-    with pytest.raises(FileNotFoundError, match="there is no volume pvc-9"):
+    with pytest.raises(FileNotFoundError, match="volume pvc-9 does not exist"):
         await directories.copy("snap-2", GIB, "pvc-9")

@@ -50,7 +50,7 @@ async def test_mount_failure_is_reported_and_leaves_nothing(tmp_path, programs):
 async def test_unresponsive_server_does_not_block(tmp_path, programs, monkeypatch):
     monkeypatch.setattr(nfs, "STAT_SECONDS", 0.05)
     _program(programs, "stat", "exec sleep 1000")
-    with pytest.raises(VolumeError, match="does the NFS server answer"):
+    with pytest.raises(VolumeError, match="is the NFS server reachable"):
         await nfs.mount_nfs({"server": "s", "path": "/"}, tmp_path / "volume", (), read_only=False)
 
 

@@ -37,7 +37,7 @@ def test_a_compressed_message_is_refused() -> None:
         ({"grpc-status": "5", "grpc-message": "l%C3%B6st 100%25 %zz"}, "NOT_FOUND", "löst 100% %zz"),
         ({"grpc-status": "99"}, "UNKNOWN", ""),
         ({"grpc-status": "-1"}, "UNKNOWN", ""),
-        ({}, "UNAVAILABLE", "the answer ended without a grpc-status"),
+        ({}, "UNAVAILABLE", "the response ended without a grpc-status"),
     ],
 )
 def test_trailers_are_translated(trailers: dict[str, str], code: str, details: str) -> None:

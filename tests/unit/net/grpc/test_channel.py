@@ -195,7 +195,7 @@ async def test_calls_fail_immediately_without_server_and_recover(tmp_path: Path)
 async def test_unresponsive_server_times_out_at_deadline(tmp_path: Path) -> None:
     async with PeerServer(tmp_path / "socket", greet=False) as server:
         channel = Channel(server.target)
-        with pytest.raises(GrpcError, match="came in time") as raised:
+        with pytest.raises(GrpcError, match="timed out connecting") as raised:
             await channel.unary(PATH, b"?", 0.05)
         assert not raised.value.processed
         await channel.close()
@@ -210,7 +210,7 @@ async def test_silent_peer_is_pinged_then_disconnected(server: PeerServer, monke
         peer.send(frames.frame(frames.PING, frames.ACK, 0, ping[3]))
         assert not call.done()
 
-    with pytest.raises(GrpcError, match="answered no ping") as raised:
+    with pytest.raises(GrpcError, match="no ping acknowledgement") as raised:
         await call
     assert raised.value.processed
     await channel.close()
