@@ -37,7 +37,7 @@ def endpoints_of(
 
 
 def address_of(wanted: ServicePort, service: Object | None) -> Endpoint | None:
-    """Return the cluster IP and port that reach all Pods of the Service, or None if there is no such address."""
+    """Return the cluster IP and port that reach all Pods of the Service, or None if it has no such IP."""
     port, spec = _port(service, wanted.port), (service or {}).get("spec") or {}
     if port is None or spec.get("clusterIP") in (None, "", "None") or spec.get("internalTrafficPolicy") == "Local":
         return None

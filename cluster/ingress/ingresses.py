@@ -203,9 +203,7 @@ def merge_ingresses(
     for entry in (entry for each in ingresses for entry in each.tls):
         pem = certificate_of(entry.secret) if entry.secret else ""
         if not pem:
-            why = (
-                f"there is no usable certificate in Secret {entry.secret}" if entry.secret else "secretName is not set"
-            )
+            why = f"Secret {entry.secret} has no usable certificate" if entry.secret else "secretName is not set"
             notes.append(Note(entry.owner, "DefaultCertificate", f"Using the default certificate: {why}"))
             continue
         hosts = tuple(host for host in entry.hosts if host not in taken)

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 from cluster.client.kubeconfig import KubeconfigError, load_kubeconfig
 from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError
-from cluster.kube_proxy.virtual_address import keep_virtual_address
+from cluster.kube_proxy.virtual_address import hold_virtual_address
 from cluster.process.service import run_until_signal, start_logging
 from cluster.process.systemd import notify_ready
 
@@ -35,7 +35,7 @@ async def run(flags: argparse.Namespace) -> None:
     wanted = VirtualAddress(flags.api_virtual_address, flags.api_virtual_address_interface)
     server = load_kubeconfig(flags.kubeconfig).servers[0]
     notify_ready()
-    work = keep_virtual_address(wanted, flags.kubeconfig, server, flags.hostname_override)
+    work = hold_virtual_address(wanted, flags.kubeconfig, server, flags.hostname_override)
     await run_until_signal(work, "api-address")
 
 

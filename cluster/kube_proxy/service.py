@@ -15,9 +15,9 @@ from cluster.client.rest import ApiClient
 from cluster.kube_proxy import conntrack_limits
 from cluster.kube_proxy.announced_address import VirtualAddress
 from cluster.kube_proxy.health import ProxyHealth, ServiceHealthPorts
+from cluster.kube_proxy.load_balancer.addresses import LoadBalancerAddresses
 from cluster.kube_proxy.load_balancer.balancer import Balancer
 from cluster.kube_proxy.load_balancer.routed_addresses import RoutedAddresses, delete_device
-from cluster.kube_proxy.load_balancer.wanted_addresses import WantedAddresses
 from cluster.kube_proxy.network_policy.enforcement import PolicyEnforcer
 from cluster.kube_proxy.nftables import Nftables
 from cluster.kube_proxy.pod_network.agent import PodNetworkAgent
@@ -25,7 +25,7 @@ from cluster.kube_proxy.pod_network.plan import Mode, pod_cidr
 from cluster.kube_proxy.proxy import HOST_PORTS, ServiceProxy
 from cluster.kube_proxy.rules import ProxySettings
 from cluster.kube_proxy.services import NodeContext, ProxiedService
-from cluster.kube_proxy.virtual_address import keep_virtual_address
+from cluster.kube_proxy.virtual_address import hold_virtual_address
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.net.node_prober import NodeProber, addresses_of_others
 from cluster.process.systemd import notify, notify_ready
@@ -163,7 +163,7 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         for proxy in proxies:
             proxy.balance(addresses)
 
-    wanted = WantedAddresses(informers.services, informers.slices_of, notify_proxies)
+    wanted = LoadBalancerAddresses(informers.services, informers.slices_of, notify_proxies)
     balancer: Balancer | RoutedAddresses
     if settings.uses_bgp:
         balancer = RoutedAddresses(settings.node_name, informers.nodes, wanted)
@@ -196,7 +196,7 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         tasks.create_task(ports.run(), name="service health ports")
         if settings.virtual_address is not None:
             tasks.create_task(
-                keep_virtual_address(
+                hold_virtual_address(
                     settings.virtual_address, settings.kubeconfig, settings.local_apiserver, settings.node_name
                 ),
                 name="virtual address",

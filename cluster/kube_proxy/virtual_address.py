@@ -58,7 +58,7 @@ def take(wanted: VirtualAddress) -> None:
     HELD.set(1)
 
 
-def let_go(wanted: VirtualAddress) -> bool:
+def release(wanted: VirtualAddress) -> bool:
     """Remove the address and return whether it was present. Raises VirtualAddressError."""
     HELD.set(0)
     return remove(wanted)
@@ -88,7 +88,7 @@ async def _hold(wanted: VirtualAddress, client: ApiClient) -> None:
 
 
 def _drop(wanted: VirtualAddress) -> None:
-    if let_go(wanted):
+    if release(wanted):
         log.info("released %s", wanted)
 
 
@@ -175,7 +175,7 @@ async def _readiness_error(client: ApiClient) -> str:
     return ""
 
 
-async def keep_virtual_address(wanted: VirtualAddress, kubeconfig: str, server: str, identity: str) -> None:
+async def hold_virtual_address(wanted: VirtualAddress, kubeconfig: str, server: str, identity: str) -> None:
     """
     Compete for the address until cancelled.
 
@@ -183,7 +183,7 @@ async def keep_virtual_address(wanted: VirtualAddress, kubeconfig: str, server: 
         server: URL of the apiserver on this host.
         identity: name of this node, as the Lease's holder.
     """
-    if let_go(wanted):
+    if release(wanted):
         log.warning("%s was left from an earlier run; removed", wanted)
     # The apiserver certificate is valid for both the node name and 127.0.0.1, as with kubeadm.
     config = replace(load_kubeconfig(kubeconfig), servers=(server,))

@@ -327,11 +327,11 @@ class Kubelet:
                 log.warning("housekeeping failed, will retry: %s", error)
 
     async def _free_images(self) -> None:
-        """Remove unused images if the disk is nearly full. Raises RuntimeFault."""
+        """Remove unused images if the disk is nearly full. Raises ContainerRuntimeError."""
         await self._images.collect(self._used_images())
 
     async def _free_all_images(self) -> None:
-        """Remove all unused images. Raises RuntimeFault."""
+        """Remove all unused images. Raises ContainerRuntimeError."""
         await self._images.remove_unused(self._used_images())
 
     def _used_images(self) -> set[str]:

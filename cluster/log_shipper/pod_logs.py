@@ -99,7 +99,7 @@ class PodLogs:
     Args:
         root: /var/log/pods.
         limit: Maximum bytes to retain after the kubelet has deleted them.
-        least_free: Fraction of the file system that retained files must leave free.
+        min_free: Fraction of the file system that retained files must leave free.
         saved: Log name -> position up to which it was delivered.
     """
 

@@ -32,9 +32,9 @@ def backends_of(
     shares: list[Share] = []
     resolved, protocol = RESOLVED, "HTTP"
     for reference in references:
-        fault, found = _port_of(route, reference, snapshot)
-        if fault is not None:
-            resolved = resolved if not resolved.is_true else fault
+        error, found = _port_of(route, reference, snapshot)
+        if error is not None:
+            resolved = resolved if not resolved.is_true else error
         weight = int(reference.get("weight", 1))
         if not weight:
             continue
@@ -53,9 +53,9 @@ def mirrors_of(route: Object, filters: Iterable[Object], snapshot: Snapshot) -> 
     found, resolved = [], RESOLVED
     for wanted in (one["requestMirror"] for one in filters if one["type"] == "RequestMirror"):
         reference = wanted["backendRef"]
-        fault, port = _port_of(route, reference, snapshot)
+        error, port = _port_of(route, reference, snapshot)
         if port is None:
-            resolved = resolved if not resolved.is_true else fault or resolved
+            resolved = resolved if not resolved.is_true else error or resolved
             continue
         target = target_of(reference, route["metadata"]["namespace"])
         fraction = wanted.get("fraction") or {"numerator": wanted.get("percent", 100)}
@@ -67,26 +67,26 @@ def mirrors_of(route: Object, filters: Iterable[Object], snapshot: Snapshot) -> 
 def _port_of(route: Object, reference: Object, snapshot: Snapshot) -> tuple[Condition | None, Object | None]:
     """Resolve a backendRef. Return (error condition, None) or (None, Service port)."""
 
-    def fault(reason: str, message: str) -> tuple[Condition, None]:
+    def unresolved(reason: str, message: str) -> tuple[Condition, None]:
         return Condition("ResolvedRefs", False, reason, message), None
 
     namespace, kind = route["metadata"]["namespace"], reference.get("kind") or "Service"
     target: Key = target_of(reference, namespace)
     if (reference.get("group") or "", kind) != ("", "Service"):
-        return fault("InvalidKind", f"{kind} {target} is not a Service")
+        return unresolved("InvalidKind", f"{kind} {target} is not a Service")
     if not snapshot.grants.permit(route["kind"], namespace, "Service", target):
         why = f"no ReferenceGrant in {target.namespace} lets {route['kind']}s of {namespace} use the Service"
-        return fault("RefNotPermitted", f"{why} {target.name}")
+        return unresolved("RefNotPermitted", f"{why} {target.name}")
     service = snapshot.service(target)
     if service is None:
-        return fault("BackendNotFound", f"Service {target} not found")
+        return unresolved("BackendNotFound", f"Service {target} not found")
     port = next((one for one in service["spec"].get("ports") or () if one["port"] == reference.get("port")), None)
     if port is None:
-        return fault("BackendNotFound", f"the Service {target} has no port {reference.get('port')}")
+        return unresolved("BackendNotFound", f"the Service {target} has no port {reference.get('port')}")
     policy = _tls_policy(target, port, snapshot)
     if policy and route["kind"] != "TLSRoute":  # TLSRoute traffic is already encrypted
         why = f"the BackendTLSPolicy {policy} requires TLS to the Service {target.name}, which is not supported"
-        return fault("UnsupportedProtocol", f"{why}: no traffic is sent, to avoid plaintext")
+        return unresolved("UnsupportedProtocol", f"{why}: no traffic is sent, to avoid plaintext")
     return None, port
 
 

@@ -28,7 +28,7 @@ def _rule(route: Object, rule: Object, snapshot: Snapshot) -> Rule:
             route, rule.get("backendRefs") or (), snapshot, lambda one: filters_of(one.get("filters") or ())
         )
     except Unsupported as error:
-        return Rule(matches, (Share(BROKEN),), fault=str(error))
+        return Rule(matches, (Share(BROKEN),), error=str(error))
     return Rule(matches, backends.shares, filters, _OPTIONS, backends.resolved)
 
 

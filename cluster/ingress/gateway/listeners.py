@@ -77,8 +77,8 @@ def _listener(gateway: Object, spec: Object, conflict: Condition, snapshot: Snap
             "ResolvedRefs", False, "InvalidRouteKinds", f"unsupported route kinds: {', '.join(unsupported)}"
         )
     if protocol is Protocol.HTTPS:
-        certificates, fault = _certificates(gateway, spec, snapshot)
-        resolved = fault or resolved
+        certificates, error_condition = _certificates(gateway, spec, snapshot)
+        resolved = error_condition or resolved
     return GatewayListener(
         gateway=gateway,
         spec=spec,
@@ -147,7 +147,7 @@ def _certificates(
 ) -> tuple[tuple[Certificate, ...], Condition | None]:
     """Return the usable certificates and the first error."""
     found: list[Certificate] = []
-    fault: Condition | None = None
+    error_condition: Condition | None = None
     namespace = gateway["metadata"]["namespace"]
     for reference in (spec.get("tls") or {}).get("certificateRefs") or ():
         key = target_of(reference, namespace)
@@ -156,14 +156,14 @@ def _certificates(
                 raise BadCertificate(f"{reference.get('kind')} {key} is not a Secret")
             if not snapshot.grants.permit("Gateway", namespace, "Secret", key):
                 why = f"no ReferenceGrant in {key.namespace} lets Gateways of {namespace} use the Secret {key.name}"
-                fault = fault or Condition("ResolvedRefs", False, "RefNotPermitted", why)
+                error_condition = error_condition or Condition("ResolvedRefs", False, "RefNotPermitted", why)
                 continue
             found.append(_certificate(key, snapshot.secret(key)))
         except BadCertificate as error:
-            fault = fault or Condition("ResolvedRefs", False, "InvalidCertificateRef", str(error))
-    if not found and fault is None:
-        fault = Condition("ResolvedRefs", False, "InvalidCertificateRef", "tls.certificateRefs is empty")
-    return tuple(found), fault
+            error_condition = error_condition or Condition("ResolvedRefs", False, "InvalidCertificateRef", str(error))
+    if not found and error_condition is None:
+        error_condition = Condition("ResolvedRefs", False, "InvalidCertificateRef", "tls.certificateRefs is empty")
+    return tuple(found), error_condition
 
 
 def _certificate(key: Key, secret: Object | None) -> Certificate:

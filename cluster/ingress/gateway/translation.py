@@ -48,13 +48,13 @@ class TranslatedRoute:
     def conditions(self, attachment: Attachment) -> list[Condition]:
         """Return the status conditions for one of the route's parents."""
         resolved = next((rule.resolved for rule in self.rules if not rule.resolved.is_true), RESOLVED)
-        faults = [f"rule {number}: {rule.error}" for number, rule in enumerate(self.rules, 1) if rule.error]
+        errors = [f"rule {number}: {rule.error}" for number, rule in enumerate(self.rules, 1) if rule.error]
         accepted = attachment.accepted
-        if not faults or not accepted.is_true:
+        if not errors or not accepted.is_true:
             return [accepted, resolved]
         if self.has_no_valid_rules:
-            return [Condition("Accepted", False, "UnsupportedValue", "; ".join(faults)), resolved]
-        why = f"Dropped Rule: {'; '.join(faults)}. Its requests are answered with 500"
+            return [Condition("Accepted", False, "UnsupportedValue", "; ".join(errors)), resolved]
+        why = f"Dropped Rule: {'; '.join(errors)}. Its requests are answered with 500"
         return [accepted, resolved, Condition("PartiallyInvalid", True, "UnsupportedValue", why)]
 
     @property

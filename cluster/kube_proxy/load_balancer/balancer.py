@@ -27,16 +27,16 @@ from cluster.kube_proxy.announced_address import (
     remove,
 )
 from cluster.kube_proxy.load_balancer.address_claims import claims_of_others, ipv6_claims_of_others
+from cluster.kube_proxy.load_balancer.addresses import LoadBalancerAddresses
 from cluster.kube_proxy.load_balancer.ownership import (
     LEASE_DURATION,
     TURN,
     Heartbeats,
     address_in,
+    candidate_rank,
     eligible_nodes,
     lease_of,
-    turn,
 )
-from cluster.kube_proxy.load_balancer.wanted_addresses import WantedAddresses
 from cluster.kube_proxy.pod_network.links import PodNetworkError, parent_of
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
@@ -77,7 +77,7 @@ class Balancer:
         node_name: str,
         node_addresses: Sequence[str],
         nodes: Informer,
-        wanted: WantedAddresses,
+        wanted: LoadBalancerAddresses,
     ) -> None:
         self._client = client
         self._node, self._node_address = node_name, node_addresses[0]
@@ -171,7 +171,7 @@ class Balancer:
                 self._held[address].until = now + LINGER
             return
         waited, able = now - self._free_since.setdefault(address, now), find_candidates()
-        if self._node in able and waited >= TURN * turn(address, self._node, able):
+        if self._node in able and waited >= TURN * candidate_rank(address, self._node, able):
             await self._renew_lease()
             if await self._write(address, lease, self._node):
                 await self._take(address)

@@ -62,7 +62,7 @@ def candidates(service: Object, slices: Iterable[Object], eligible: frozenset[st
     return serving & eligible or serving
 
 
-def turn(address: str, node: str, others: Collection[str]) -> int:
+def candidate_rank(address: str, node: str, others: Collection[str]) -> int:
     """How many candidates come before this node."""
     return sorted({node, *others}, key=lambda name: hashlib.sha256(f"{name}#{address}".encode()).digest()).index(node)
 

@@ -15,8 +15,8 @@ from pathlib import Path
 
 from cluster.client.informer import Informer
 from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError, held_on, put, remove, remove_all
+from cluster.kube_proxy.load_balancer.addresses import LoadBalancerAddresses
 from cluster.kube_proxy.load_balancer.ownership import eligible_nodes
-from cluster.kube_proxy.load_balancer.wanted_addresses import WantedAddresses
 from cluster.net.families import family_of
 
 log = logging.getLogger(__name__)
@@ -28,7 +28,7 @@ RETRY = 2.0
 
 
 class RoutedAddresses:
-    def __init__(self, node_name: str, nodes: Informer, wanted: WantedAddresses) -> None:
+    def __init__(self, node_name: str, nodes: Informer, wanted: LoadBalancerAddresses) -> None:
         self._node, self._nodes, self._wanted = node_name, nodes, wanted
 
     async def run(self) -> None:

@@ -64,7 +64,7 @@ class PolicyEnforcer:
         self._local_pods = pods
         self.policies = Informer(client, resources.named("networkpolicies.networking.k8s.io"))
         self._rules: tuple[PolicyRules, ...] = ()
-        """One per IP family. Empty while there is no policy."""
+        """One per IP family. Empty while no policy exists."""
         self._wake = asyncio.Event()
         self._changed_at = 0.0
         self._started = StartedPods()
@@ -72,7 +72,7 @@ class PolicyEnforcer:
         """Futures of Pods that are waiting for their rules to be applied."""
         self._all_pods: Informer | None = None
         _follow(self.policies, self._policy_changed)
-        pods.add_handler(None, None, self._started.gone)
+        pods.add_handler(None, None, self._started.deleted)
         _follow(pods, self._pod_changed)
 
     async def run(self, pod_starts_socket: Path | None) -> None:
@@ -105,7 +105,7 @@ class PolicyEnforcer:
                 self._wake.clear()
                 await self._wake.wait()
 
-    # --- what changed --------------------------------------------------------------------------------------
+    # --- changes ---
 
     def _touch(self) -> None:
         self._changed_at = self._changed_at or time.monotonic()

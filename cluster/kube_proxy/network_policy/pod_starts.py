@@ -41,7 +41,7 @@ class StartedPods:
         addresses = {"podIP": told["status"]["podIP"], "podIPs": told["status"].get("podIPs") or []}
         return {**pod, "status": {**(pod.get("status") or {}), **addresses}}
 
-    def gone(self, pod: Object) -> None:
+    def deleted(self, pod: Object) -> None:
         """Handle a deleted Pod. A replacement with the same name may already have started."""
         told = self._reported.get(key_of(pod))
         if told is not None and _identity(told) == _identity(pod):

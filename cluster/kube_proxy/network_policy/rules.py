@@ -76,7 +76,7 @@ class PolicyRules:
         self.tightened = True
         """Whether previously allowed traffic may now be forbidden. The caller resets it after handling that."""
 
-    # --- what changed --------------------------------------------------------------------------------------
+    # --- changes ---
 
     def put_policy(self, key: Key, policy: Object | None) -> None:
         """Set or delete a policy. Raises ValueError if it is invalid, keeping the previous version."""

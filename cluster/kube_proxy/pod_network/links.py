@@ -55,7 +55,7 @@ def check_forwarding(family: Family) -> None:
         if switch.read_text().strip() == "1":
             return
         if family is IPV6:
-            _keep_learning_routes()
+            _accept_router_advertisements()
         switch.write_text("1\n")
     except OSError as error:
         name = ".".join(switch.relative_to(_SETTINGS).parts)
@@ -65,7 +65,7 @@ def check_forwarding(family: Family) -> None:
         ) from error
 
 
-def _keep_learning_routes() -> None:
+def _accept_router_advertisements() -> None:
     """Set accept_ra to 2, because a host that forwards IPv6 otherwise ignores router advertisements."""
     for setting in (_SETTINGS / "ipv6/conf").glob("*/accept_ra"):
         if setting.read_text().strip() == "1":

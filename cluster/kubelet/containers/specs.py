@@ -49,7 +49,7 @@ from cluster.kubelet.runtime.interface import (
 )
 from cluster.machinery.objects import Object
 
-# What a container without procMount=Unmasked must not see or write. Source: upstream pkg/securitycontext.
+# Paths that are masked or read-only unless procMount is Unmasked. Source: upstream pkg/securitycontext.
 MASKED_PATHS = (
     "/proc/asound", "/proc/acpi", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats",
     "/proc/timer_list", "/proc/timer_stats", "/proc/sched_debug", "/proc/scsi", "/sys/firmware",

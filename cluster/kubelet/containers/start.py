@@ -95,7 +95,7 @@ class ContainerStart:
         self.node.recorder.record(self.pod, kind, reason, message, field_path=field_path(start))
 
     async def run(self, start: Start, observed: Observation) -> None:
-        """Start the container. Raises StartFailed, or RuntimeFault if the runtime is unavailable."""
+        """Start the container. Raises StartFailed, or ContainerRuntimeError if the runtime is unavailable."""
         container = start.container.spec
         namespace = self.pod["metadata"]["namespace"]
         secrets = [
@@ -245,7 +245,7 @@ class ContainerStart:
         return max(numbers, default=-1) + 1
 
     async def _image_volumes(self, start: Start, secrets: list[Object | None]) -> dict[str, Volume]:
-        """Mount the container's image volumes. Raises ImageFault, RuntimeFault or OSError."""
+        """Mount the container's image volumes. Raises ImageError, ContainerRuntimeError or OSError."""
         used = {m["name"] for m in start.container.spec.get("volumeMounts") or ()}
         return {
             volume["name"]: await mount_image(

@@ -42,7 +42,7 @@ async def stop_container(
     turn: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """
-    Stop one container. Raises RuntimeFault.
+    Stop one container. Raises ContainerRuntimeError.
 
     `pod` is None for an orphan. The preStop hook comes from the container's annotation in the runtime. `turn` is
     awaited between the hook and SIGTERM, at most until the grace period ends.
@@ -80,12 +80,12 @@ async def stop_all(
     """
     Run all preStop hooks concurrently, then stop app containers, then sidecars in reverse order.
 
-    Raises RuntimeFault.
+    Raises ContainerRuntimeError.
     """
     ended = {run.id: asyncio.Event() for run in running}
     order = [c["name"] for c in (pod or {"spec": {}})["spec"].get("initContainers") or ()]
 
-    def goes_before(run: Container) -> list[asyncio.Event]:
+    def stopped_before(run: Container) -> list[asyncio.Event]:
         if not _is_sidecar(run):
             return []
         later = order[order.index(run.name) + 1 :] if run.name in order else []
@@ -93,7 +93,7 @@ async def stop_all(
 
     async def stop(run: Container) -> None:
         async def turn() -> None:
-            for event in goes_before(run):
+            for event in stopped_before(run):
                 await event.wait()
 
         text = f"Stopping container {run.name}"

@@ -62,7 +62,7 @@ class Attachments:
         """
         Mark the volume as in use, wait until it is attached, and return its publish context.
 
-        Raises VolumeFault or ApiError.
+        Raises VolumeError or ApiError.
         """
         async with self._lock:
             self._in_use.add(name_on_node(driver, handle))
@@ -101,7 +101,7 @@ class Attachments:
         try:
             attachment = await self._client.get(ATTACHMENTS, name)
         except (NotFound, Forbidden):  # a node gets Forbidden for an attachment that does not exist
-            return {}, f"there is no VolumeAttachment {name}"
+            return {}, f"VolumeAttachment {name} not found"
         status = attachment.get("status") or {}
         if attachment["metadata"].get("deletionTimestamp"):
             return {}, "volume attachment is being deleted"

@@ -60,36 +60,36 @@ class CsiDriver:
         await self._channel.close()
 
     async def info(self) -> api.InfoResponse:
-        """Call NodeGetInfo. Raises CsiFault."""
+        """Call NodeGetInfo. Raises CsiError."""
         return await self._query("NodeGetInfo", b"", api.InfoResponse)
 
     async def can(self, ability: NodeCapability) -> bool:
-        """Return whether the driver has a capability. Raises CsiFault."""
+        """Return whether the driver has a capability. Raises CsiError."""
         if self._capabilities is None:
             told = await self._query("NodeGetCapabilities", b"", api.CapabilitiesResponse)
             self._capabilities = frozenset(one.rpc.type for one in told.capabilities)
         return ability in self._capabilities
 
     async def stage(self, request: api.StageRequest) -> None:
-        """Call NodeStageVolume. Raises CsiFault."""
+        """Call NodeStageVolume. Raises CsiError."""
         await self._call("NodeStageVolume", request.volume_id, request)
 
     async def unstage(self, volume_id: str, staging_path: str) -> None:
-        """Call NodeUnstageVolume. Raises CsiFault."""
+        """Call NodeUnstageVolume. Raises CsiError."""
         request = api.UnstageRequest(volume_id=volume_id, staging_target_path=staging_path)
         await self._call("NodeUnstageVolume", volume_id, request)
 
     async def publish(self, request: api.PublishRequest) -> None:
-        """Call NodePublishVolume. Raises CsiFault."""
+        """Call NodePublishVolume. Raises CsiError."""
         await self._call("NodePublishVolume", request.volume_id, request)
 
     async def unpublish(self, volume_id: str, target_path: str) -> None:
-        """Call NodeUnpublishVolume. Raises CsiFault."""
+        """Call NodeUnpublishVolume. Raises CsiError."""
         request = api.UnpublishRequest(volume_id=volume_id, target_path=target_path)
         await self._call("NodeUnpublishVolume", volume_id, request)
 
     async def expand(self, request: api.ExpandRequest) -> int:
-        """Call NodeExpandVolume and return the new size in bytes, or 0 if not reported. Raises CsiFault."""
+        """Call NodeExpandVolume and return the new size in bytes, or 0 if not reported. Raises CsiError."""
         method = "NodeExpandVolume"
         answer = await self._call(method, request.volume_id, request)
         return int(self._parsed(method, answer, api.ExpandResponse).capacity_bytes)

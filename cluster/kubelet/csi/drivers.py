@@ -28,7 +28,7 @@ class CsiDrivers:
         """Set when the first driver registers, and never cleared."""
 
     def get(self, name: str) -> CsiDriver:
-        """Return a registered driver. Raises CsiFault."""
+        """Return a registered driver. Raises CsiError."""
         if name not in self._drivers:
             raise CsiError(f"driver name {name} not found in the list of registered CSI drivers", is_final=False)
         return self._drivers[name]

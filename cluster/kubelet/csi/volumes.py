@@ -69,7 +69,7 @@ class CsiVolumes:
     # --- for a pod -----------------------------------------------------------------------------------------
 
     async def claimed(self, pod: Object, bound: BoundVolume, *, again: bool = False) -> Volume:
-        """Set up a claim's volume and expand it if needed. Raises VolumeFault, ApiError or OSError."""
+        """Set up a claim's volume and expand it if needed. Raises VolumeError, ApiError or OSError."""
         source = of_claim(bound)
         volume = await self.set_up(pod, source, again=again)
         if (wanted := bytes_to_reach(bound)) and not source.read_only:
@@ -85,7 +85,7 @@ class CsiVolumes:
 
     async def set_up(self, pod: Object, source: CsiSource, *, again: bool = False) -> Volume:
         """
-        Stage and publish a volume. Idempotent. Raises VolumeFault, ApiError or OSError.
+        Stage and publish a volume. Idempotent. Raises VolumeError, ApiError or OSError.
 
         With `again`, an already published volume is republished if the CSIDriver sets requiresRepublish, which
         refreshes its tokens.
@@ -145,7 +145,7 @@ class CsiVolumes:
         return context
 
     async def _attached(self, source: CsiSource, rules: Object) -> dict[str, str]:
-        """Wait for the attachment and return its publish context. Raises VolumeFault or ApiError."""
+        """Wait for the attachment and return its publish context. Raises VolumeError or ApiError."""
         try:
             return await self._attachments.ready(source.driver, source.handle)
         except AttachError as fault:
@@ -155,7 +155,7 @@ class CsiVolumes:
             raise NodeFull(f"Node has reached its volume attachment limit, rejecting pod. {fault}") from fault
 
     async def tear_down(self, uid: str) -> None:
-        """Unpublish and unstage a pod's volumes. Raises VolumeFault or OSError, and can be retried."""
+        """Unpublish and unstage a pod's volumes. Raises VolumeError or OSError, and can be retried."""
         for record in await asyncio.to_thread(lambda: list(self._records.of_pod(uid))):
             async with self._lock_for(record.volume):
                 if record.driver_called:
@@ -173,7 +173,7 @@ class CsiVolumes:
         """
         Unstage volumes that no pod uses, left over by a kubelet that was killed.
 
-        Call only after all pods are known. Raises VolumeFault or OSError.
+        Call only after all pods are known. Raises VolumeError or OSError.
         """
         staged_here, used = await asyncio.to_thread(
             lambda: (list(self._records.staged()), {record.volume for record in self._records.of_pods()})
@@ -300,7 +300,7 @@ class CsiVolumes:
     # --- request fields ---
 
     async def _driver_spec(self, source: CsiSource) -> Object:
-        """Return the CSIDriver's spec, or an empty one if it does not exist. Raises VolumeFault or ApiError."""
+        """Return the CSIDriver's spec, or an empty one if it does not exist. Raises VolumeError or ApiError."""
         found = await self._objects.get(Reference(DRIVER_OBJECTS, "", source.driver))
         mode = "Ephemeral" if source.is_ephemeral else "Persistent"
         if found is None:
@@ -320,7 +320,7 @@ class CsiVolumes:
         return capability(source, fine_modes=await driver.can(NodeCapability.SINGLE_NODE_MULTI_WRITER), group=given)
 
     async def _secret(self, named: tuple[str, str] | None) -> dict[str, str]:
-        """Return the decoded data of a Secret. Raises VolumeFault or ApiError."""
+        """Return the decoded data of a Secret. Raises VolumeError or ApiError."""
         if named is None:
             return {}
         found = await self._objects.get(Reference(resources.SECRETS, *named))
@@ -336,7 +336,7 @@ class CsiVolumes:
 
 async def _undo(call: Awaitable[None], place: Path) -> None:
     """
-    Await an unpublish or unstage call. Raises CsiFault.
+    Await an unpublish or unstage call. Raises CsiError.
 
     NOT_FOUND counts as success if nothing is mounted at `place`, because a killed kubelet may already have made the
     call.

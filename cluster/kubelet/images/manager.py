@@ -77,7 +77,7 @@ class ImagePuller:
         logins: Logins | None = None,
     ) -> Image:
         """
-        Return a container's image, pulling it if the policy requires. Raises ImageFault.
+        Return a container's image, pulling it if the policy requires. Raises ImageError.
 
         `key` identifies the pod for the backoff. `logins` returns the node's own credentials for an image, which are
         tried after those of the pull secrets.

@@ -177,7 +177,7 @@ class EvictionLoop:
                 waited += 1
 
     async def check(self) -> PodWorker | None:
-        """Evict at most one pod; returns its worker. Raises RuntimeFault, OSError."""
+        """Evict at most one pod; returns its worker. Raises ContainerRuntimeError, OSError."""
         if not self._image_disk_checked:
             self._image_directory = await self._own_image_disk()
             self._image_disk_checked = True

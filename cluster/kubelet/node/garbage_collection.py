@@ -67,7 +67,7 @@ class ImageCollector:
         self._last_used: dict[str, float] = {}
 
     async def collect(self, used: set[str]) -> list[str]:
-        """Run image garbage collection and return the removed IDs. Raises RuntimeFault."""
+        """Run image garbage collection and return the removed IDs. Raises ContainerRuntimeError."""
         now = time.time()
         images = await self._runtime.list_images()
         for image in images:
@@ -82,7 +82,7 @@ class ImageCollector:
         return await self._remove(images, used, disk.used - disk.total * self._settings.image_gc_low_percent // 100)
 
     async def remove_unused(self, used: set[str]) -> list[str]:
-        """Remove all unused images to avoid evicting pods, and return their IDs. Raises RuntimeFault."""
+        """Remove all unused images to avoid evicting pods, and return their IDs. Raises ContainerRuntimeError."""
         images = await self._runtime.list_images()
         return await self._remove(images, used, sum(image.size for image in images) + 1)
 

@@ -220,7 +220,7 @@ class NodeRegistration:
         return await client.update(resources.LEASES, {**lease, "spec": {**(lease.get("spec") or {}), **spec}})
 
     def _owner(self) -> Object:
-        """Return the owner reference that makes the Lease be deleted with its Node."""
+        """Return the owner reference through which the Lease is deleted with its Node."""
         uid = ((self.node or {}).get("metadata") or {}).get("uid")
         if not uid:
             return {}

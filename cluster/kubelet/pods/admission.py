@@ -31,7 +31,7 @@ class PodAdmission:
         """
         Args:
             node: the Node object as last seen.
-            ask_node: fetches the Node object from the API. Raises ApiError.
+            fetch_node: fetches the Node object from the API. Raises ApiError.
             others: the active pods admitted before this one.
             pressure: rejects a pod because of node pressure.
         """

@@ -36,7 +36,7 @@ class PodView:
         return sandbox.ips[0] if sandbox is not None and sandbox.ips else ""
 
     async def refresh(self, pod: Object) -> None:
-        """Read the pod's state from the runtime. Raises RuntimeFault."""
+        """Read the pod's state from the runtime. Raises ContainerRuntimeError."""
         async with self._lock:  # an older result must not overwrite a newer one
             with series.relist():
                 await self._refresh(pod)
@@ -78,7 +78,7 @@ class PodView:
         return dataclasses.replace(sandbox, ips=known.ips)
 
     async def remove_containers(self) -> None:
-        """Remove all containers for a pod restart, keeping their logs. Raises RuntimeFault."""
+        """Remove all containers for a pod restart, keeping their logs. Raises ContainerRuntimeError."""
         for run in self.observed.containers:
             self._forgotten.add(run.id)
             if run.id:
@@ -86,7 +86,7 @@ class PodView:
                 self._exited.pop(run.id, None)
 
     async def prune(self) -> None:
-        """Remove exited containers except the last two of each name, and unused sandboxes. Raises RuntimeFault."""
+        """Remove all but the last two exited instances, and unused sandboxes. Raises ContainerRuntimeError."""
         seen: dict[str, int] = {}
         kept_sandboxes = {s.id for s in self.observed.sandboxes[:1]}
         for run in self.observed.containers:

@@ -14,7 +14,7 @@ log = logging.getLogger(__name__)
 
 
 async def remove_orphan(node: NodeContext, uid: str) -> None:
-    """Remove everything of one orphaned pod. Raises RuntimeFault, VolumeFault or OSError, and can be retried."""
+    """Clean up an orphaned pod. Raises ContainerRuntimeError, VolumeError or OSError, and can be retried."""
     runtime = node.runtime
     sandboxes = await runtime.list_sandboxes(uid)
     running: list[Container] = []

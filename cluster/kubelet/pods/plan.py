@@ -188,7 +188,7 @@ class _Planner:
     ) -> None:
         self.pod, self.observed, self.probes, self.backoff, self.now = pod, observed, probes, backoff, now
         self.actuated = actuated
-        newest = observed.sandboxes[0]  # needs_new_sandbox made sure of one
+        newest = observed.sandboxes[0]  # needs_new_sandbox checked that one exists
         self.sandbox_id = newest.id
         self.result = PodPlan(sandbox_attempt=newest.attempt)
 

@@ -49,7 +49,8 @@ class PodSetup:
         """
         Create whatever is missing.
 
-        Raises SetupFailed, NodeFull if the pod must be rejected, or RuntimeFault or ApiError if the runtime or API is
+        Raises SetupFailed, NodeFull if the pod must be rejected, or ContainerRuntimeError or ApiError if
+                the runtime or API is
         unavailable.
         """
         node = self._node
@@ -91,7 +92,7 @@ class PodSetup:
         return PodResources(sandbox.id, spec, ips, volumes, snapshot, self._facts(pod, sandbox.ips))
 
     async def refresh_volumes(self, pod: Object, observed: Observation) -> None:
-        """Bring the files of a running pod up to date. Raises ApiError, VolumeFault, OSError, ValueError."""
+        """Bring the files of a running pod up to date. Raises ApiError, VolumeError, OSError, ValueError."""
         sandbox = observed.sandbox
         if sandbox is None or not sandbox.ready or self._node.objects is None:
             return

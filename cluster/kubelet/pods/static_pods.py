@@ -42,7 +42,7 @@ def read_directory(directory: Path, node: str) -> dict[str, Object]:
 
 
 def parse_manifest(content: bytes, source: str, node: str) -> Object:
-    """Parse and default one manifest. Raises ManifestFault."""
+    """Parse and default one manifest. Raises ManifestError."""
     try:
         loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
         text = text_file.decode(content)

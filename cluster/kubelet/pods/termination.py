@@ -37,7 +37,7 @@ class GracePeriod:
 
 
 async def stop_pod(node: NodeContext, pod: Object, view: PodView, grace: GracePeriod, record: Recorder) -> None:
-    """Stop all containers and sandboxes, starting over if the grace period is shortened. Raises RuntimeFault."""
+    """Stop containers and sandboxes, starting over if the grace period is shortened. Raises ContainerRuntimeError."""
     await view.refresh(pod)
     while view.observed.running:
         grace.shortened.clear()
@@ -59,7 +59,7 @@ async def stop_pod(node: NodeContext, pod: Object, view: PodView, grace: GracePe
 
 
 async def clean_up_pod(node: NodeContext, pod: Object, view: PodView) -> None:
-    """Remove the pod's containers, sandboxes and logs. Raises RuntimeFault."""
+    """Remove the pod's containers, sandboxes and logs. Raises ContainerRuntimeError."""
     for run in view.observed.containers:
         if run.id:
             await node.runtime.remove_container(run.id)

@@ -327,12 +327,12 @@ class PodWorker:
         self.probes.follow(self.pod, self.observed)
 
     async def prune(self) -> None:
-        """Remove old containers and sandboxes. Raises RuntimeFault."""
+        """Remove old containers and sandboxes. Raises ContainerRuntimeError."""
         if not self._ending.is_set():
             await self._view.prune()
 
     async def refresh_volumes(self) -> None:
-        """Refresh the pod's volume contents. Raises ApiError, VolumeFault, OSError or ValueError."""
+        """Refresh the pod's volume contents. Raises ApiError, VolumeError, OSError or ValueError."""
         if not self._ending.is_set():
             await self._setup.refresh_volumes(self.pod, self.observed)
 

@@ -33,7 +33,7 @@ class Cpusets:
                 log.warning("cannot update container cpusets, will retry: %s", error)
 
     async def reconcile(self) -> None:
-        """Update the containers whose cpuset has changed. Raises RuntimeFault."""
+        """Update the containers whose cpuset has changed. Raises ContainerRuntimeError."""
         seen = {}
         for worker in list(self._workers.values()):
             for run in worker.observed.containers:

@@ -48,7 +48,7 @@ class PodResize:
         return True
 
     async def act(self, pod: Object, runs: Sequence[Container]) -> None:
-        """Apply the allocated resources to running containers. Raises ResizeFailed, RuntimeFault or OSError."""
+        """Apply the allocation to running containers. Raises ResizeFailed, ContainerRuntimeError or OSError."""
         try:
             await self._act(pod, runs)
         except ResizeFailed as failure:

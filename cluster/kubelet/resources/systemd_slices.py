@@ -27,7 +27,7 @@ def slice_properties(files: Mapping[str, str], period: int) -> list[str]:
     """Translate cgroup v1 or v2 files into properties of systemd.resource-control(5). `period` is in microseconds."""
     properties = [f"{_PROPERTIES[name]}={value}" for name, value in files.items() if name in _PROPERTIES]
     if quota := files.get("cpu.max") or files.get("cpu.cfs_quota_us"):
-        # systemd stores whole percents. Round up, so that the Pod's quota is never below its containers'.
+        # systemd stores integer percentages. Round up, so that the Pod's quota is never below its containers'.
         properties.append(f"CPUQuota={-(-int(quota.split()[0]) * 100 // period)}%")
     return properties
 

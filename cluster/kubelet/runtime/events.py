@@ -47,7 +47,7 @@ class RuntimeWatch:
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._listen(), name="runtime events")
-            group.create_task(self._keep_listing(), name="runtime list")
+            group.create_task(self._relist_loop(), name="runtime list")
 
     async def _listen(self) -> None:
         while True:
@@ -60,7 +60,7 @@ class RuntimeWatch:
                     return
                 await asyncio.sleep(RESUBSCRIBE_SECONDS)
 
-    async def _keep_listing(self) -> None:
+    async def _relist_loop(self) -> None:
         while True:
             needs_follow_up = self._poked.is_set()
             self._poked.clear()
@@ -74,7 +74,7 @@ class RuntimeWatch:
                     await asyncio.sleep(SETTLE_SECONDS)
 
     async def relist(self) -> None:
-        """List the runtime and report the pods that changed. Raises RuntimeFault."""
+        """List the runtime and report the pods that changed. Raises ContainerRuntimeError."""
         found: dict[str, set[tuple[str, str]]] = {}
         for sandbox in await self._runtime.list_sandboxes():
             found.setdefault(sandbox.uid, set()).add((sandbox.id, str(sandbox.ready)))

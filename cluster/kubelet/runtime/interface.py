@@ -113,7 +113,7 @@ class DnsConfig:
 
 @dataclass(frozen=True, slots=True)
 class SandboxSpec:
-    """Everything needed to make a pod's sandbox."""
+    """Everything needed to create a pod's sandbox."""
 
     name: str
     namespace: str
@@ -180,7 +180,7 @@ class Device:
 
 @dataclass(frozen=True, slots=True)
 class ContainerSpec:
-    """Everything needed to make one container in a sandbox."""
+    """Everything needed to create one container in a sandbox."""
 
     name: str
     attempt: int
@@ -363,7 +363,7 @@ class RuntimeVersion:
 
 
 class ContainerRuntime(Protocol):
-    """A container runtime. Every method raises RuntimeFault if the call fails or the runtime is unreachable."""
+    """A container runtime. Every method raises ContainerRuntimeError if the call fails or cannot be sent."""
 
     async def version(self) -> RuntimeVersion: ...
 
@@ -401,7 +401,7 @@ class ContainerRuntime(Protocol):
     async def reopen_log(self, container_id: str) -> None: ...
 
     async def exec_sync(self, container_id: str, command: Sequence[str], seconds: int) -> ExecResult:
-        """Run a command. Raises RuntimeFault with DEADLINE_EXCEEDED after `seconds`; 0 means no timeout."""
+        """Run a command. Raises ContainerRuntimeError with DEADLINE_EXCEEDED after `seconds`; 0 means no timeout."""
 
     async def exec_url(
         self, container_id: str, command: Sequence[str], *, stdin: bool, stdout: bool, stderr: bool, tty: bool
@@ -431,6 +431,6 @@ class ContainerRuntime(Protocol):
         """
         Yield whenever any container may have changed.
 
-        Raises RuntimeFault with code UNIMPLEMENTED if the runtime has no events and must be polled.
+        Raises ContainerRuntimeError with code UNIMPLEMENTED if the runtime has no events and must be polled.
         """
         ...

@@ -22,7 +22,7 @@ MAX_BYTES = 2**63 - 1
 
 
 async def answer(directories: LocalDirectories, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
-    """Handle a request. `parts` is the path after /hanse. Raises HTTPException, VolumeFault or OSError."""
+    """Handle a request. `parts` is the path after /hanse. Raises HTTPException, VolumeError or OSError."""
     if parts == ["volumes"]:
         if request.method != "GET":
             raise web.HTTPMethodNotAllowed(request.method, ["GET"])

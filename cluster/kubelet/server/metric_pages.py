@@ -27,7 +27,7 @@ class MetricPages:
         series.CONFIG_ERROR.set(0)
 
     async def page(self, parts: Sequence[str]) -> str | None:
-        """Render a metrics page, or return None for an unknown path. Raises RuntimeFault or OSError."""
+        """Render a metrics page, or return None for an unknown path. Raises ContainerRuntimeError or OSError."""
         match parts:
             case []:
                 return await self._own()

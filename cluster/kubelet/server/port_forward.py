@@ -19,7 +19,7 @@ PROTOCOLS = ("v4.channel.k8s.io", "v4.base64.channel.k8s.io")
 
 
 async def bridge_ports(request: web.BaseRequest, url: str, ports: Sequence[int]) -> web.StreamResponse:
-    """Bridge a websocket to the runtime's streams. Raises StreamingFault or OSError before the upgrade."""
+    """Bridge a websocket to the runtime's streams. Raises StreamingError or OSError before the upgrade."""
     runtime = await SpdyClient.connect(url, PORT_FORWARD)
     try:
         streams: dict[int, int] = {}

@@ -45,7 +45,7 @@ class StreamOptions:
 
 
 async def bridge_websocket(request: web.BaseRequest, url: str, options: StreamOptions) -> web.StreamResponse:
-    """Serve one exec or attach. Raises StreamingFault, OSError before the upgrade."""
+    """Serve one exec or attach. Raises StreamingError, OSError before the upgrade."""
     runtime = await SpdyClient.connect(url, "v4.channel.k8s.io")
     try:
         wanted = [

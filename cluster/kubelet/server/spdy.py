@@ -90,7 +90,7 @@ class SpdyClient:
 
     @classmethod
     async def connect(cls, url: str, protocol: str) -> "SpdyClient":
-        """Connect and upgrade to SPDY. Raises StreamingFault or OSError."""
+        """Connect and upgrade to SPDY. Raises StreamingError or OSError."""
         reader, writer, _ = await upgrade(url, protocol)
         return cls(reader, writer)
 

@@ -46,7 +46,7 @@ def claim_name(pod: Object, volume: Object) -> str:
 
 
 async def bound_volume(objects: ApiObjects | None, pod: Object, volume: Object) -> BoundVolume:
-    """Return the PersistentVolume bound to a pod's volume. Raises ClaimFault."""
+    """Return the PersistentVolume bound to a pod's volume. Raises ClaimError."""
     namespace, name = pod["metadata"]["namespace"], claim_name(pod, volume)
     try:
         if objects is None:

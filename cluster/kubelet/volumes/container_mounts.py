@@ -11,7 +11,7 @@ from cluster.machinery.objects import Object
 
 
 def is_recursive(mount: Object, supported: bool) -> bool:
-    """Return whether a mount is recursively read-only. Raises VolumeFault."""
+    """Return whether a mount is recursively read-only. Raises VolumeError."""
     mode, name = mount.get("recursiveReadOnly") or "Disabled", mount["name"]
     if mode == "Disabled":
         return False
@@ -26,7 +26,7 @@ def is_recursive(mount: Object, supported: bool) -> bool:
 
 
 def container_devices(container: Object, volumes: Mapping[str, Volume]) -> tuple[Device, ...]:
-    """The container's volumeDevices. Blocking. Raises VolumeFault."""
+    """The container's volumeDevices. Blocking. Raises VolumeError."""
     devices = []
     for wanted in container.get("volumeDevices") or ():
         volume = volumes.get(wanted["name"])
@@ -49,7 +49,7 @@ def container_mounts(
     """
     Return the container's mounts, binding each subPath below `pod_dir`. Blocking.
 
-    `recursive` is whether the runtime supports recursive read-only mounts. Raises VolumeFault or OSError.
+    `recursive` is whether the runtime supports recursive read-only mounts. Raises VolumeError or OSError.
     """
     mounts = []
     for index, wanted in enumerate(container.get("volumeMounts") or ()):

@@ -23,7 +23,7 @@ _FORMAT = {
 
 
 def mount_disk(device: Path, target: Path, kind: str, options: Sequence[str] = ()) -> None:
-    """Mount a disk at `target`, first formatting it as `kind` if it is empty. Raises VolumeFault."""
+    """Mount a disk at `target`, first formatting it as `kind` if it is empty. Raises VolumeError."""
     found, wanted = kind_of(device), kind or DEFAULT_KIND
     if not found:
         if "ro" in options:
@@ -44,7 +44,7 @@ def mount_disk(device: Path, target: Path, kind: str, options: Sequence[str] = (
 
 
 def kind_of(device: Path) -> str:
-    """Return the disk's file system type, or an empty string if it has none. Raises VolumeFault."""
+    """Return the disk's file system type, or an empty string if it has none. Raises VolumeError."""
     command = ["blkid", "--probe", "--match-tag", "TYPE", "--match-tag", "PTTYPE", "--output", "export", str(device)]
     told = _run(command, max_status=_NOTHING_FOUND)
     values = dict(line.split("=", 1) for line in told.splitlines() if "=" in line)
@@ -55,7 +55,7 @@ def kind_of(device: Path) -> str:
 
 def grow(device: Path, kind: str) -> None:
     """
-    Grow a file system to the size of its disk, even while mounted. Raises VolumeFault.
+    Grow a file system to the size of its disk, even while mounted. Raises VolumeError.
 
     A host that is a container may lack the privilege for an online resize; the next mount then does it.
     """
@@ -78,7 +78,7 @@ def _ext_size(device: Path) -> int:
 
 
 def _run(command: Sequence[str], max_status: int = 0) -> str:
-    """Run a command and return its output. Exit statuses up to `max_status` count as success. Raises VolumeFault."""
+    """Run a command and return its output. Exit statuses up to `max_status` count as success. Raises VolumeError."""
     try:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False,

@@ -8,7 +8,7 @@ from cluster.kubelet.volumes.volume import VolumeError
 
 
 def check_host_path(path: str, kind: str) -> None:
-    """Check the path's type, creating the path for the OrCreate types. Raises VolumeFault with upstream's message."""
+    """Check the path's type, creating the path for the OrCreate types. Raises VolumeError with upstream's message."""
     target = Path(path)
     match kind:
         case "DirectoryOrCreate":

@@ -21,7 +21,7 @@ def image_references(pod: Object) -> set[str]:
 async def mount_image(
     node: NodeContext, pod: Object, volume: Object, secrets: Iterable[Object | None], record: Recorder
 ) -> Volume:
-    """Pull the image per its policy and mount it once for all containers. Raises ImageFault, RuntimeFault, OSError."""
+    """Pull the image and mount it once for all containers. Raises ImageError, ContainerRuntimeError, OSError."""
     source, uid = volume["image"], uid_of(pod)
     container = {"image": source.get("reference"), "imagePullPolicy": source.get("pullPolicy")}
     target = node.volumes.pod_dir(uid) / "volumes" / "kubernetes.io~image" / volume["name"]

@@ -25,7 +25,7 @@ def locked(place: Path, *, exclusive: bool) -> Iterator[None]:
     Lock a volume: shared while mounting it for a pod, or `exclusive` while copying it.
 
     `place` is the volume's directory or the image in it. Directories that Hanse does not manage are not locked. Raises
-    VolumeFault if the lock is held in the other mode, or OSError.
+    VolumeError if the lock is held in the other mode, or OSError.
     """
     volume = place.parent if place.name == LOCAL_IMAGE else place
     if not (volume.parent / RESERVATIONS).is_dir():
@@ -42,7 +42,7 @@ def locked(place: Path, *, exclusive: bool) -> Iterator[None]:
 
 async def copy_files(source: Path, target: Path, begin: Callable[[Path], object] | None = None) -> None:
     """
-    Copy all files with their attributes, removing the target on failure. Raises VolumeFault or OSError.
+    Copy all files with their attributes, removing the target on failure. Raises VolumeError or OSError.
 
     `begin` is a blocking function that initializes the empty target directory.
     """

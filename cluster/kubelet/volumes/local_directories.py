@@ -73,7 +73,7 @@ class LocalDirectories:
         return self._root / ".deleted"
 
     async def make(self, name: str, size: int, *, as_image: bool = False) -> Path:
-        """Create or grow a volume and return its directory or disk image. Raises NoSpace, VolumeFault or OSError."""
+        """Create or grow a volume and return its directory or disk image. Raises NoSpace, VolumeError or OSError."""
         async with self._lock:
             return await run_uninterrupted(asyncio.to_thread(self._make, name, size, as_image))
 
@@ -86,7 +86,7 @@ class LocalDirectories:
         `size` is the space to reserve; a snapshot reserves only what its files use. `live` allows copying while pods
         write, so the copy is not point-in-time; disk images are never copied live.
 
-        Raises FileNotFoundError if the source is missing, or InUse, NoSpace, VolumeFault or OSError.
+        Raises FileNotFoundError if the source is missing, or InUse, NoSpace, VolumeError or OSError.
         """
         async with self._lock:
             if (task := self._copies.get(name)) is not None:

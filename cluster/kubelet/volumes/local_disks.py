@@ -27,7 +27,7 @@ class LocalDisks:
         self._mounts = root_dir / "plugins" / "kubernetes.io" / "local-volume" / "mounts"
 
     def files_of(self, volume: Object) -> Path:
-        """Mount the disk for this node and return the mount point. Idempotent. Raises VolumeFault or OSError."""
+        """Mount the disk for this node and return the mount point. Idempotent. Raises VolumeError or OSError."""
         spec, disk = volume["spec"], Path(volume["spec"]["local"]["path"])
         place = self._mounts / str(volume["metadata"]["name"])
         place.mkdir(mode=0o750, parents=True, exist_ok=True)
@@ -42,7 +42,7 @@ class LocalDisks:
         return place
 
     def device_of(self, volume: Object, uid: str) -> Path:
-        """Return the device for a container and record that the pod uses it. Raises VolumeFault or OSError."""
+        """Return the device for a container and record that the pod uses it. Raises VolumeError or OSError."""
         disk = Path(volume["spec"]["local"]["path"])
         if not is_disk(disk):
             raise VolumeError(f"{disk} is not a block device or disk image, which volumeMode Block requires")

@@ -14,7 +14,7 @@ def make_image(file: Path, size: int) -> None:
 
 
 def grow_image(file: Path, size: int) -> None:
-    """Grow an image and its file system, even while in use. Never shrinks. Raises VolumeFault or OSError."""
+    """Grow an image and its file system, even while in use. Never shrinks. Raises VolumeError or OSError."""
     before = file.stat().st_size
     if size > before:
         _allocate(file, before, size)

@@ -84,7 +84,7 @@ class Volumes:
         """
         Set up or refresh all volumes of the pod. Idempotent.
 
-        Raises VolumeFault with all errors, NodeFull if the pod must be rejected, or ApiError if a token or claim cannot
+        Raises VolumeError with all errors, NodeFull if the pod must be rejected, or ApiError if a token or claim cannot
         be read.
         """
         made: dict[str, Volume] = {}
@@ -193,7 +193,7 @@ class Volumes:
         return tokens
 
     async def tear_down(self, uid: str) -> None:
-        """Unmount the pod's volumes and delete its directory. Raises OSError or VolumeFault, and can be retried."""
+        """Unmount the pod's volumes and delete its directory. Raises OSError or VolumeError, and can be retried."""
         if self._csi is not None:
             await self._csi.tear_down(uid)
         await nfs.unmount_nfs(self.pod_dir(uid))

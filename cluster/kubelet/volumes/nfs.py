@@ -29,7 +29,7 @@ def mount_command(source: Object, target: Path, options: Sequence[str]) -> list[
 
 
 async def mount_nfs(source: Object, target: Path, options: Sequence[str], *, read_only: bool) -> Volume:
-    """Mount an NFS export. Idempotent. Raises VolumeFault or OSError."""
+    """Mount an NFS export. Idempotent. Raises VolumeError or OSError."""
     if not await asyncio.to_thread(is_mount_point, target):
         await asyncio.to_thread(os.makedirs, target, 0o750, True)
         chosen = [*options, "ro"] if read_only and "ro" not in options else options
@@ -44,7 +44,7 @@ async def mount_nfs(source: Object, target: Path, options: Sequence[str], *, rea
 
 
 async def unmount_nfs(root: Path) -> None:
-    """Unmount all NFS mounts at or below `root`, even if their server is down. Raises VolumeFault."""
+    """Unmount all NFS mounts at or below `root`, even if their server is down. Raises VolumeError."""
     for point in await asyncio.to_thread(mounts_below, root, "nfs"):
         try:
             await _run(["umount", point], UNMOUNT_SECONDS)
@@ -53,7 +53,7 @@ async def unmount_nfs(root: Path) -> None:
 
 
 async def _run(command: Sequence[str], seconds: float) -> None:
-    """Run a command. Raises VolumeFault if it fails or times out."""
+    """Run a command. Raises VolumeError if it fails or times out."""
     try:
         process = await asyncio.create_subprocess_exec(
             *command,

@@ -37,7 +37,7 @@ class PersistentVolumes:
         """One lock per volume, so that two pods do not apply their fsGroups concurrently."""
 
     async def set_up(self, pod: Object, bound: BoundVolume) -> Volume:
-        """Set up a bound volume. Idempotent. Raises VolumeFault or OSError."""
+        """Set up a bound volume. Idempotent. Raises VolumeError or OSError."""
         spec = bound.volume["spec"]
         if bound.is_block and not spec.get("local"):
             raise VolumeError(f"PersistentVolume {bound.name} uses volumeMode Block, which its type does not support")
@@ -84,8 +84,8 @@ class PersistentVolumes:
         return Volume(target, bound.read_only, is_own_disk=True)
 
     def _source(self, volume: Object) -> Path:
-        """Return the directory that contains the volume's files. Blocking. Raises VolumeFault or OSError."""
-        place = local_place(volume["spec"]["local"]["path"])
+        """Return the directory that contains the volume's files. Blocking. Raises VolumeError or OSError."""
+        place = local_volume_path(volume["spec"]["local"]["path"])
         return self._disks.files_of(volume) if is_disk(place) else place
 
     async def release(self, uid: str) -> None:
@@ -115,8 +115,8 @@ class PersistentVolumes:
 _NO_SOURCES = ("capacity", "claimRef", "nodeAffinity")
 
 
-def local_place(path: str) -> Path:
-    """The directory or disk that a `local` volume names. Blocking. Raises VolumeFault."""
+def local_volume_path(path: str) -> Path:
+    """The directory or disk that a `local` volume names. Blocking. Raises VolumeError."""
     found = Path(path)
     if ".." in found.parts:
         raise VolumeError(f"invalid path: {path} must not contain '..'")

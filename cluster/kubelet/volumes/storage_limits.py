@@ -69,7 +69,7 @@ class StorageLimits:
         """Pod uid -> when it is measured again."""
 
     async def enforce(self) -> None:
-        """Measure the pods that have limits and evict those that exceed them. Raises RuntimeFault."""
+        """Measure the pods that have limits and evict those that exceed them. Raises ContainerRuntimeError."""
         now = time.monotonic()
         self._next = {uid: at for uid, at in self._next.items() if uid in self._workers}
         limited = [

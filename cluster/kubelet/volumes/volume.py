@@ -15,7 +15,7 @@ class VolumeError(Exception):
 
 
 class MountError(VolumeError):
-    """A VolumeFault whose message names the step that failed, and the volume as upstream's Events do."""
+    """A VolumeError whose message names the step that failed, and the volume as upstream's Events do."""
 
     def __init__(self, step: str, volume: str, error: Exception) -> None:
         super().__init__(f'{step} failed for volume "{volume}" : {error}')

@@ -114,7 +114,7 @@ def _string(block: bytes, at: int) -> tuple[str, int]:
     if stop > len(block):
         raise _broken("it ends inside a string")
     raw = block[start:stop]
-    # Not all values are ASCII: a status message may hold any octet, which is no reason to drop it.
+    # Not all values are ASCII: a status message may contain any octet, and must not be dropped for that.
     return (_from_huffman(raw) if block[at] & 0x80 else raw).decode("utf-8", "replace"), stop
 
 

@@ -125,14 +125,14 @@ async def test_label_change_updates_downward_api_file(node: NodeUnderTest) -> No
 
 async def test_termination_message_comes_from_file_or_log(node: NodeUnderTest) -> None:
     await node.create(
-        "words",
+        "messages",
         """
         restartPolicy: Never
         containers:
         - {name: file, command: [sh, -c, "printf 'from file' > /dev/termination-log; exit 3"]}
         - name: other
-          command: [sh, -c, "printf here > /tmp/words"]
-          terminationMessagePath: /tmp/words
+          command: [sh, -c, "printf here > /tmp/message"]
+          terminationMessagePath: /tmp/message
         - name: log
           command: [sh, -c, "echo one; echo two >&2; exit 4"]
           terminationMessagePolicy: FallbackToLogsOnError
@@ -143,7 +143,7 @@ async def test_termination_message_comes_from_file_or_log(node: NodeUnderTest) -
           command: [sh, -c, "head -c 100000 /dev/zero | tr '\\\\0' x > /dev/termination-log"]
         """,
     )
-    pod = await node.until("words", lambda p: p["status"].get("phase") == "Failed")
+    pod = await node.until("messages", lambda p: p["status"].get("phase") == "Failed")
     found = {s["name"]: s["state"]["terminated"] for s in statuses(pod)}
     assert (found["file"]["message"], found["file"]["exitCode"], found["file"]["reason"]) == ("from file", 3, "Error")
     assert (found["other"]["message"], found["other"]["reason"]) == ("here", "Completed")

@@ -108,7 +108,7 @@ async def test_callers_are_authenticated_and_authorized_by_apiserver(api: "Api",
                 return answer.status, await answer.text()
 
         assert (await status("/pods", TOKEN))[0] == 200
-        assert await status("/pods", "nobody's") == (401, "Unauthorized")
+        assert await status("/pods", "unknown-token") == (401, "Unauthorized")
         assert (await status("/stats/summary"))[0] == 200
         code, text = await status("/pods")
         assert code == 403

@@ -139,7 +139,7 @@ async def focused(page: Page) -> str:
     return found
 
 
-async def tab_to(page: Page, words: str) -> None:
+async def tab_to(page: Page, label: str) -> None:
     """
     Press Tab until the control with this name has the focus. Scrollable regions get the focus too and are passed over.
 
@@ -150,10 +150,10 @@ async def tab_to(page: Page, words: str) -> None:
     while time.monotonic() < deadline:
         await page.press("Tab")
         name, is_control = await page.run(f"[{_NAME}, {_IS_CONTROL}]")
-        if words in name.strip()[:60] and is_control:
+        if label in name.strip()[:60] and is_control:
             return
         passed.add(name.strip()[:60])
-    pytest.fail(f"Tab does not reach {words!r}, only {sorted(passed)}")
+    pytest.fail(f"Tab does not reach {label!r}, only {sorted(passed)}")
 
 
 async def open_tab(page: Page, name: str) -> None:
@@ -168,7 +168,7 @@ async def test_common_tasks_work_with_keyboard_only(api: "Api", node: NodeUnderT
     space = node.namespace
     labels = {"app": "shop"}
     await node.create("shop-1", TALKS, labels=labels)
-    await node.create("crashing", "containers: [{name: main, command: [sh, -c, 'echo last words; exit 3']}]")
+    await node.create("crashing", "containers: [{name: main, command: [sh, -c, 'echo fatal error; exit 3']}]")
     container = {"name": "main", "image": "web:1"}
     template: dict[str, Any] = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
     spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template}
@@ -186,7 +186,7 @@ async def test_common_tasks_work_with_keyboard_only(api: "Api", node: NodeUnderT
     await open_tab(page, "Logs")
     await tab_to(page, "Previous container")
     await page.press(" ")
-    await shows(page, "last words")
+    await shows(page, "fatal error")
     await open_tab(page, "Events")
     await shows(page, "BackOff")
 

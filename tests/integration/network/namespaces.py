@@ -110,7 +110,7 @@ def connect(left: Namespace, left_name: str, right: Namespace, right_name: str) 
 
 
 def attach(switch: Namespace, port: str, host: Namespace, *addresses: str) -> None:
-    """Give `host` an eth0 with these addresses/prefixes, plugged into the bridge br0 of `switch`, made when missing."""
+    """Give `host` an eth0 with these addresses/prefixes, attached to the bridge br0 of `switch`, created if missing."""
     if "br0" not in switch.ip("-br link show"):
         switch.ip("link add br0 type bridge")
         switch.ip("link set br0 up")

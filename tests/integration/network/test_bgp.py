@@ -165,4 +165,4 @@ def test_restart_keeps_routes_and_mode_change_deletes_device(lab: Lab) -> None:
 
 def test_deleted_service_withdraws_its_route(lab: Lab) -> None:
     lab.api.call("DELETE", SHOP)
-    eventually(lambda: not lab.next_hops(), "nobody leads there")
+    eventually(lambda: not lab.next_hops(), "the route is withdrawn")

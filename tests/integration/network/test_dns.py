@@ -194,7 +194,7 @@ def test_cluster_names_resolve(lab: Lab, name: str, kind: str, texts: list[str],
 @pytest.mark.parametrize(
     ("name", "kind", "rcode"),
     [
-        ("nobody.default.svc.cluster.local.", "A", dns.rcode.NXDOMAIN),
+        ("missing.default.svc.cluster.local.", "A", dns.rcode.NXDOMAIN),
         ("x.web.default.svc.cluster.local.", "A", dns.rcode.NXDOMAIN),
         ("300-1-1-1.default.pod.cluster.local.", "A", dns.rcode.NXDOMAIN),
         ("9.9.96.10.in-addr.arpa.", "PTR", dns.rcode.NXDOMAIN),
@@ -413,7 +413,7 @@ def _ask_quietly(lab: Lab, name: str) -> None:
 
 
 def test_all_pipelined_queries_on_one_connection_get_responses(lab: Lab) -> None:
-    names = ["web.default.svc.cluster.local.", "www.example.test.", "nobody.default.svc.cluster.local."]
+    names = ["web.default.svc.cluster.local.", "www.example.test.", "missing.default.svc.cluster.local."]
     queries = [dns.message.make_query(names[number % 3], "A") for number in range(60)]
     with lab.pod.socket() as client:
         client.settimeout(5)

@@ -210,7 +210,7 @@ def test_a_master_whose_apiserver_hangs_hands_over_in_time(lab: Lab) -> None:
         assert not holder.has_address()
     finally:
         os.kill(holder.process.pid, signal.SIGCONT)
-    eventually(lambda: holder.is_ready("127.0.0.1"), "the apiserver goes on")
+    eventually(lambda: holder.is_ready("127.0.0.1"), "the apiserver resumes")
 
 
 def test_master_without_etcd_hands_over_in_time(lab: Lab) -> None:

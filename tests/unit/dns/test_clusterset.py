@@ -84,7 +84,7 @@ def answers(zone: Zone, name: str, rtype: str = "A") -> list[str] | None:
                 "0 100 8080 fd00--9.b.db.shop.svc.clusterset.local.",
             ],
         ),
-        ("nobody.shop.svc", "A", None),
+        ("missing.shop.svc", "A", None),
         ("dns-version", "TXT", ['"1.0.0"']),
     ],
 )

@@ -35,7 +35,7 @@ def test_failing_source_is_retried() -> None:
             nonlocal asked
             asked += 1
             if asked == 1:
-                raise TypeError("a certificate that nobody has thought of")
+                raise TypeError("unexpected certificate error")
             return Traffic()
 
         services, slices = (Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES))

@@ -85,16 +85,16 @@ def test_hosts_and_paths(url: str, expected: str | None) -> None:
 
 def test_unmatched_requests_go_to_default_backend() -> None:
     backend = {"service": {"name": "own", "port": {"name": "http"}}}
-    everybodys = {"service": {"name": "everybodys", "port": {"number": 80}}}
+    fallback = {"service": {"name": "fallback", "port": {"number": 80}}}
     traffic, _ = translated(
         ingress({"a.example.com": [path("/x", "x")]}, "a", defaultBackend=backend),
         ingress({"b.example.com": [path("/x", "x")], "*.example.com": [path("/", "any")]}, "b"),
-        ingress({}, "c", defaultBackend=everybodys),
+        ingress({}, "c", defaultBackend=fallback),
     )
     assert service(traffic, "a.example.com/y") == "own"
-    assert service(traffic, "b.example.com/y") == "everybodys"
+    assert service(traffic, "b.example.com/y") == "fallback"
     assert service(traffic, "c.example.com/y") == "any"
-    assert service(traffic, "elsewhere/y") == "everybodys"
+    assert service(traffic, "elsewhere/y") == "fallback"
 
 
 def test_oldest_of_equal_rules_wins_and_others_are_reported() -> None:
@@ -119,7 +119,7 @@ def test_a_host_stays_served_without_its_certificate() -> None:
 
 
 @pytest.mark.parametrize(
-    ("spec", "annotations", "ours"),
+    ("spec", "annotations", "managed"),
     [
         ({"ingressClassName": "mine"}, {}, True),
         ({"ingressClassName": "theirs"}, {}, False),
@@ -129,10 +129,10 @@ def test_a_host_stays_served_without_its_certificate() -> None:
         ({}, {}, True),
     ],
 )
-def test_classes(spec: dict[str, Any], annotations: dict[str, str], ours: bool) -> None:
+def test_classes(spec: dict[str, Any], annotations: dict[str, str], managed: bool) -> None:
     default = {"ingressclass.kubernetes.io/is-default-class": "true"}
     classes = {
         "mine": {"metadata": {"name": "mine", "annotations": default}, "spec": {"controller": CONTROLLER}},
         "theirs": {"metadata": {"name": "theirs"}, "spec": {"controller": "example.com/other"}},
     }
-    assert is_managed_ingress({"metadata": {"annotations": annotations}, "spec": spec}, classes) is ours
+    assert is_managed_ingress({"metadata": {"annotations": annotations}, "spec": spec}, classes) is managed

@@ -57,7 +57,7 @@ async def test_task_stops_even_if_address_cannot_be_released(tmp_path: Path, mon
             raise VirtualAddressError("`ip` failed")
 
     monkeypatch.setattr(virtual_address, "is_held", lambda _: False)
-    monkeypatch.setattr(virtual_address, "let_go", lambda _: False)
+    monkeypatch.setattr(virtual_address, "release", lambda _: False)
     monkeypatch.setattr(virtual_address, "_readiness_error", is_ready)
     monkeypatch.setattr(virtual_address, "_compete", compete)
     kubeconfig = tmp_path / "kubeconfig"
@@ -68,7 +68,7 @@ async def test_task_stops_even_if_address_cannot_be_released(tmp_path: Path, mon
         json.dumps({"current-context": "c", "clusters": [named], "contexts": [context], "users": users})
     )
     server = "https://127.0.0.1:1"
-    task = asyncio.create_task(virtual_address.keep_virtual_address(WANTED, str(kubeconfig), server, "lone"))
+    task = asyncio.create_task(virtual_address.hold_virtual_address(WANTED, str(kubeconfig), server, "lone"))
     await competing.wait()
 
     task.cancel()

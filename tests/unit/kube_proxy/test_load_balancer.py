@@ -9,10 +9,10 @@ from cluster.kube_proxy.load_balancer.ownership import (
     LEASE_DURATION,
     Heartbeats,
     address_in,
+    candidate_rank,
     candidates,
     eligible_nodes,
     lease_of,
-    turn,
 )
 from cluster.machinery.names import dns_subdomain
 
@@ -43,7 +43,7 @@ def test_drained_node_is_not_eligible() -> None:
 
 def test_addresses_are_spread_over_the_nodes() -> None:
     nodes = [f"n{number}" for number in range(5)]
-    first = [node for last in range(50) for node in nodes if turn(f"192.0.2.{last}", node, nodes) == 0]
+    first = [node for last in range(50) for node in nodes if candidate_rank(f"192.0.2.{last}", node, nodes) == 0]
     assert len(first) == 50
     assert set(first) == set(nodes)
 

@@ -91,8 +91,8 @@ def test_an_address_belongs_to_the_pod_that_got_it_last(rules: PolicyRules) -> N
 
 
 def test_host_network_pods_match_no_selector(rules: PolicyRules) -> None:
-    everybody = {"podSelector": {}, "ingress": [{"from": [{"namespaceSelector": {}}]}]}
-    rules.put_policy(Key("x", "all"), policy("x/all", everybody))
+    allow_all = {"podSelector": {}, "ingress": [{"from": [{"namespaceSelector": {}}]}]}
+    rules.put_policy(Key("x", "all"), policy("x/all", allow_all))
     on_host = pod("x/b", {"pod": "b"})
     on_host["spec"]["hostNetwork"], on_host["status"]["podIP"] = True, "192.0.2.1"
     rules.put_pod(Key("x", "host"), on_host)

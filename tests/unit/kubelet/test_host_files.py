@@ -44,8 +44,8 @@ def test_log_lines_are_parsed_and_malformed_ones_skipped() -> None:
 )
 async def test_the_tail_of_a_log(tmp_path: Path, lines: int, text: bytes) -> None:
     path = tmp_path / "0.log"
-    words = ("one", "two", "three")
-    await asyncio.to_thread(path.write_text, "".join(f"2026-01-01T00:00:00.1Z stdout F {w}\n" for w in words))
+    entries = ("one", "two", "three")
+    await asyncio.to_thread(path.write_text, "".join(f"2026-01-01T00:00:00.1Z stdout F {w}\n" for w in entries))
     found = [block async for block in read_log(path, LogOptions(tail_lines=lines), lambda: False)]
     assert b"".join(found) == text
 

@@ -112,8 +112,8 @@ def test_all_clients_use_verifying_context() -> None:
     """All verifying contexts come from `verifying_context`, except in host scripts that use only Hanse's CA."""
     on_hosts = {"provisioner/operations/federation_probe.py", "provisioner/operations/etcd_members.py"}
     found = set()
-    for room in ("cluster", "federation", "provisioner", "inventory"):
-        for path in (ROOT / room).rglob("*.py"):
+    for package in ("cluster", "federation", "provisioner", "inventory"):
+        for path in (ROOT / package).rglob("*.py"):
             text = "" if "generated" in path.parts else path.read_text()
             if re.search(r"\bcreate_default_context\b", text) and "CERT_NONE" not in text:
                 found.add(str(path.relative_to(ROOT)))

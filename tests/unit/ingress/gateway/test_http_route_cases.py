@@ -53,9 +53,9 @@ def test_httproute_simple_same_namespace() -> None:
 
 
 def test_httproute_cross_namespace() -> None:
-    everybody = "protocol: HTTP, allowedRoutes: {namespaces: {from: All}}"
+    allow_all = "protocol: HTTP, allowedRoutes: {namespaces: {from: All}}"
     cluster = Cluster(
-        WEB.replace("protocol: HTTP", everybody)
+        WEB.replace("protocol: HTTP", allow_all)
         + route("backendRefs: [{name: web, port: 8080}]", parent="{name: web, namespace: shop}").replace(
             "{name: route}", "{name: route, namespace: other}"
         )
@@ -433,7 +433,7 @@ def test_requests_are_mirrored_only_to_existing_services() -> None:
     cluster = Cluster(WEB + copying("v2"))
     (mirrored, *_) = cluster.translated().traffic.routes
     assert mirrored.mirrors == (Mirror(ServicePort("shop", "v2", "8080"), 20, 100),)
-    cluster.apply(copying("nobody"))
+    cluster.apply(copying("missing"))
     answers(cluster, {"a/": "v1"})
     (parent,) = cluster.parents("route")
     assert conditions_of(parent)["ResolvedRefs"] == "False BackendNotFound"

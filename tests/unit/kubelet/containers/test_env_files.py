@@ -13,7 +13,7 @@ def test_values_are_single_quoted_and_may_span_lines() -> None:
     assert parse(text) == {"A": "1", "B": "two\nlines", "C": ""}
 
 
-@pytest.mark.parametrize("text", ["A=1", "A = '1'", "='1'", "just words", "A='1' more", "A='open"])
+@pytest.mark.parametrize("text", ["A=1", "A = '1'", "='1'", "plain text", "A='1' more", "A='open"])
 def test_invalid_lines_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="line 1"):
         parse(text)

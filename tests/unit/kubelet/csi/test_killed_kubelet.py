@@ -181,4 +181,4 @@ async def test_nothing_is_mounted_twice_or_left_behind(
             assert (driver.published, driver.staged, driver.refusals, left) == ({}, {}, [], []), f"step {number}"
             if not was_killed:
                 break
-        assert number > 10, "the kubelet has fewer steps than it is known to have"
+        assert number > 10, "the kubelet ran fewer steps than expected"

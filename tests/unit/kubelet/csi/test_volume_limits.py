@@ -42,7 +42,7 @@ class ApiWithLimits(Api):
             case "csidrivers":
                 return self._driver()
             case "volumeattachments":
-                error = {"message": "no room", "errorCode": self.code}
+                error = {"message": "no capacity", "errorCode": self.code}
                 return {"metadata": {"name": name}, "status": {"attached": False, "attachError": error}}
             case _:
                 return await super().get(resource, name, **how)
@@ -113,7 +113,7 @@ async def test_limit_is_refreshed_immediately_when_exhausted(
     api = ApiWithLimits(period, code)
     async with DirectoryDriver(directory, mounts=False).running() as driver, kubelet(directory, api, driver) as service:
         driver.most = 2
-        with pytest.raises(fault, match="volume disk-1 is not attached: no room"):
+        with pytest.raises(fault, match="volume disk-1 is not attached: no capacity"):
             await service.volumes.claimed(pod("p1"), claim("Filesystem"))
         assert api.limit == limit
         await service.volumes.tear_down("p1")

@@ -90,7 +90,7 @@ async def admit(asking: Object, known: Object, current: Object, others: tuple[Ob
         devices=DevicePlugins(Path("/nowhere"), set),
         exclusive=ExclusiveResources((None, None), "none", "container", set),
     )
-    return await admission.judge(asking)
+    return await admission.admit(asking)
 
 
 async def test_node_is_refetched_before_rejecting_pod() -> None:

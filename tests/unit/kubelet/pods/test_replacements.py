@@ -18,15 +18,15 @@ NEW = replace(MADE, state=ContainerState.RUNNING, started_at=100 * SECOND)
 @pytest.mark.parametrize(
     ("spec", "runs", "now", "seconds"),
     [
-        pytest.param({}, [RUNS], 100.5, 0, id="it takes its time to end"),
-        pytest.param({}, [ENDED], 100.5, MAX_DELAY - 0.5, id="it has ended"),
-        pytest.param({}, [MADE, ENDED], 100.5, MAX_DELAY - 0.5, id="the new one is made"),
+        pytest.param({}, [RUNS], 100.5, 0, id="old instance still stopping"),
+        pytest.param({}, [ENDED], 100.5, MAX_DELAY - 0.5, id="old instance exited"),
+        pytest.param({}, [MADE, ENDED], 100.5, MAX_DELAY - 0.5, id="new instance created"),
         pytest.param({}, [NEW, ENDED], 100.5, 0, id="the new one runs"),
         pytest.param({}, [replace(NEW, state=ContainerState.EXITED), ENDED], 100.5, 0, id="the new one has crashed"),
-        pytest.param({}, [ENDED], 100 + MAX_DELAY, 0, id="its image is long in coming"),
+        pytest.param({}, [ENDED], 100 + MAX_DELAY, 0, id="slow image pull"),
         pytest.param({}, [ENDED], 50, 0, id="the clock was set back"),
-        pytest.param({}, [replace(ENDED, id="other")], 100.5, 0, id="another run has ended"),
-        pytest.param({"readinessProbe": {"exec": {}}}, [ENDED], 100.5, 0, id="it has a probe"),
+        pytest.param({}, [replace(ENDED, id="other")], 100.5, 0, id="another instance exited"),
+        pytest.param({"readinessProbe": {"exec": {}}}, [ENDED], 100.5, 0, id="container has a probe"),
     ],
 )
 def test_status_delay(spec, runs, now, seconds) -> None:

@@ -112,7 +112,7 @@ async def test_claim_is_prepared_once_and_unprepared_after_last_pod(directory: P
         assert claims.given(pod("p2"), pod("p2")["spec"]["containers"][0]) == (f"{DRIVER}/gpu=0",)
         await claims.release("p1")
     assert driver.calls == ["prepare shared"]
-    assert client.withdrawn == ["spec.nodeName=n1"], "nobody is sent here before a driver is back"
+    assert client.withdrawn == ["spec.nodeName=n1"], "ResourceSlices are deleted until a driver registers again"
 
     driver.told = asyncio.get_running_loop().create_future()
     async with kubelet(directory, client) as claims:  # the kubelet restarts

@@ -63,8 +63,8 @@ def test_resizes_are_ordered_by_shrinking_then_priority_then_age() -> None:
 def test_conditions_and_events_report_resize() -> None:
     events: list[str] = []
     status = ResizeStatus(pod(), lambda: "now", lambda _, reason, message: events.append(f"{reason} {message[:20]}"))
-    assert status.deferred(pod("9", generation=2), "no room")
-    assert not status.deferred(pod("9", generation=2), "no room")
+    assert status.deferred(pod("9", generation=2), "no capacity")
+    assert not status.deferred(pod("9", generation=2), "no capacity")
     (pending,) = status.conditions
     assert (pending["type"], pending["reason"], pending["observedGeneration"]) == ("PodResizePending", "Deferred", 2)
     status.started(pod("9", generation=2))

@@ -52,8 +52,8 @@ async def test_responses_may_arrive_in_any_order_and_split(channel: Channel, ser
     peer = await server.peer()
     await peer.until(frames.DATA, 3)
     data = answer(5, b"c" * 20_000)[: 9 + len(OK_HEADERS)]
-    whole = message(b"c" * 20_000)
-    data += frames.frame(frames.DATA, 0, 5, whole[:16_000]) + frames.frame(frames.DATA, 0, 5, whole[16_000:])
+    large = message(b"c" * 20_000)
+    data += frames.frame(frames.DATA, 0, 5, large[:16_000]) + frames.frame(frames.DATA, 0, 5, large[16_000:])
     data += frames.frame(frames.HEADERS, END, 5, OK_TRAILERS) + answer(1, b"a") + answer(3, b"b")
     for at in range(0, len(data), 1000):
         peer.send(data[at : at + 1000])
@@ -240,11 +240,11 @@ async def test_long_stream_keeps_getting_window_updates(channel: Channel, server
     stream.send(b"more")
 
     assert (await peer.until(frames.DATA, 2))[3] == message(b"more")
-    room = dict.fromkeys((0, 1), 0)
+    window = dict.fromkeys((0, 1), 0)
     for _, _, where, increment in peer.of(frames.WINDOW_UPDATE):
-        room[where] += int.from_bytes(increment, "big")
-    assert room[1] > 24 << 20
-    assert room[0] > 24 << 20
+        window[where] += int.from_bytes(increment, "big")
+    assert window[1] > 24 << 20
+    assert window[0] > 24 << 20
     stream.cancel()
     assert (await peer.until(frames.RST_STREAM))[2] == 1
 
@@ -287,7 +287,7 @@ def _header(flags: int, stream: int, block: bytes) -> bytes:
 
 
 BROKEN = {
-    "a web server's words": b"HTTP/1.1 400 Bad Request\r\n\r\n",
+    "an HTTP/1.1 response": b"HTTP/1.1 400 Bad Request\r\n\r\n",
     "a frame above the size": frames.frame(frames.DATA, 0, 1, bytes(20_000)),
     "data before headers": frames.frame(frames.DATA, 0, 1, message(b"x")),
     "data without a stream": frames.frame(frames.DATA, 0, 0, b"x"),

@@ -8,7 +8,7 @@ from cluster.kube_proxy.load_balancer.ownership import balanced_addresses, candi
 from cluster.machinery.objects import Key, Object, key_of
 
 
-class WantedAddresses:
+class LoadBalancerAddresses:
     """
     Args:
         slices_of: EndpointSlices of a Service.
