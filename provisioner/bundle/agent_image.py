@@ -15,7 +15,7 @@ NAME = "hanse.local/federation-agent"
 """The tag is Hanse's version. `federate join --pull` expects this image on the nodes of Hanse clusters."""
 MODULES = (
     "_cffi_backend*.so", "_yaml", "aiohappyeyeballs", "aiohttp", "aiosignal", "attr", "attrs", "cryptography",
-    "frozenlist", "idna", "jwt", "multidict", "orjson", "propcache", "python_socks", "typing_extensions.py", "yaml",
+    "frozenlist", "idna", "jwt", "multidict", "orjson", "propcache", "python_socks", "yaml",
     "yarl",
 )  # fmt: skip
 """Patterns for the packages in site-packages that the agent imports. uvloop would be a sixth of the image."""
@@ -37,7 +37,7 @@ def agent_image(root: DebianRoot, site_packages: Sequence[Path], version: str) -
             *(ImageFile(f"usr/lib/python{PYTHON}/{name}", content) for name, content in modules.items()),
             *(ImageFile(f"lib/{root.architecture.triplet}/{name}", data, 0o755) for name, data in libraries.items()),
             ImageFile(root.architecture.loader.lstrip("/"), root.loader(), 0o755),
-            *_packages(site_packages),
+            *package_files(site_packages),
             ImageFile("etc/passwd", f"agent:x:{USER}:{USER}:agent:/:/sbin/nologin\n".encode()),
             ImageFile("etc/group", f"agent:x:{USER}:\n".encode()),
             ImageFile("etc/nsswitch.conf", b"hosts: files dns\n"),
@@ -49,7 +49,7 @@ def agent_image(root: DebianRoot, site_packages: Sequence[Path], version: str) -
     )
 
 
-def _packages(directories: Sequence[Path]) -> Iterator[ImageFile]:
+def package_files(directories: Sequence[Path]) -> Iterator[ImageFile]:
     for pattern in (*MODULES, *OWN_PACKAGES):
         matches = sorted(path for directory in directories for path in directory.glob(pattern))
         if not matches:

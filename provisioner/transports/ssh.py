@@ -208,9 +208,7 @@ class SshTransport:
 
     def _open(self, argv: Sequence[str]) -> Any:
         channel = self._open_session()
-        path = f'PATH={shlex.quote(self._runtime.programs)}:"$PATH"; ' if self._runtime else ""
-        # The login's umask may be 077, but services must be able to read the files that commands create.
-        channel.exec_command(shlex.join([*self._become, "sh", "-c", f'umask 022; {path}exec "$@"', "sh", *argv]))
+        channel.exec_command(shlex.join([*self._become, *remote_command(argv, self._runtime)]))
         if self._become and "-S" in self._become:
             channel.sendall(f"{self._password}\n".encode())
         return channel
@@ -345,6 +343,12 @@ async def connect(spec: HostSpec, access: SshAccess) -> SshTransport:
         raise
     transport.watch()
     return transport
+
+
+def remote_command(argv: Sequence[str], runtime: HostRuntime | None) -> list[str]:
+    """Put the runtime on the PATH and set the umask. A login's may be 077, but services must read what is created."""
+    path = f'PATH={shlex.quote(runtime.programs)}:"$PATH"; ' if runtime else ""
+    return ["sh", "-c", f'umask 022; {path}exec "$@"', "sh", *argv]
 
 
 def _exit_code(channel: Any) -> int:

@@ -26,6 +26,7 @@ from provisioner.facts import facts_script, ownership
 from provisioner.facts.host_facts import ALL_UNITS
 from provisioner.machines.nspawn import ensure_key
 from provisioner.preflight import examine_host, probe_peers
+from provisioner.transports.ssh import remote_command
 from tests.fakes.fit_host import FIT, GIB
 
 _EXAMINE = inspect.getsource(examine_host).encode()
@@ -126,8 +127,8 @@ async def serve(count: int, folder: pathlib.Path, port: int) -> None:
 
     async def handle(process: "asyncssh.SSHServerProcess[bytes]") -> None:
         host = hosts[process.get_extra_info("sockname")[0]]
-        words = shlex.split(process.command or "")
-        if words[:3] == ["python3", "-I", "-c"]:
+        words = shlex.split(process.command or "")[len(remote_command([], None)) :]
+        if words[:3] == ["python3", "-IB", "-c"]:
             await _serve_helper(host, process, int(words[3].rpartition("read(")[2].rstrip(")")))
             process.exit(0)
         else:

@@ -92,7 +92,7 @@ class StubbedSite:
         home.write_record(record)
         issue_certificates(describe_record(home, record), home.pki, dt.datetime.now(dt.UTC))
         for digest in ("1" * 16, "2" * 16):
-            keep_release(home, Bundle(digest, home.path / "none", 0, ""))
+            keep_release(home, Bundle(digest))
         (home.path / "admin.conf").write_text(KUBECONFIG)
         taken = dt.datetime(2026, 1, 2, tzinfo=dt.UTC)
         label = SnapshotLabel(NAME, 7, 1, taken.isoformat())

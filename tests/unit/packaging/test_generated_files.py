@@ -9,7 +9,7 @@ import pytest
 
 from cluster.generated_files import missing_generated
 from provisioner.bundle import build
-from provisioner.bundle.services import BundleBuildError
+from provisioner.bundle.errors import BundleBuildError
 
 ROOT = pathlib.Path(__file__).parents[3]
 

@@ -45,7 +45,7 @@ def home(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> ClusterHome
 
 def write_all(home: ClusterHome) -> dict[str, Callable[[], Any]]:
     """Write every state file, and return a reader for each by its path relative to $HANSE_HOME."""
-    bundle = Bundle("d" * 16, home.path / "no-archive", 0, "")
+    bundle = Bundle("d" * 16)
     keep_release(home, bundle)
     pending_change.write_pending(home, pending_change.PendingChange("provision x", ("a",), (), (), RECORD))
     joining.begin_joining(home, ["provision", "x"], ["a"])
@@ -164,9 +164,8 @@ def test_host_file_records_use_current_format() -> None:
 def test_an_exported_bundle_of_a_newer_version_is_refused(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (tmp_path / "archive").write_bytes(b"")
     monkeypatch.setattr("provisioner.bundle.files.with_version_header", lambda format_, told: {**told, **NEWER})
-    export_bundle(Bundle("d" * 16, tmp_path / "archive", 0, ""), tmp_path / "file")
+    export_bundle(Bundle("d" * 16), tmp_path / "file")
 
     with pytest.raises(NewerVersionError, match=r"Use Hanse 7\.8\.9"):
         import_bundle(tmp_path / "file", tmp_path / "cache")

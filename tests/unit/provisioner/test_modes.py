@@ -7,23 +7,8 @@ import struct
 import subprocess
 import sys
 
-from provisioner.bundle.build import open_to_services
 from provisioner.machines.nspawn_process import _escaped
 from provisioner.transports import host_agent, ssh
-
-
-def test_release_is_readable_by_services_even_if_its_sources_were_not(tmp_path: pathlib.Path) -> None:
-    wanted = {"bin/kubelet": (0o700, 0o755), "cluster/a.py": (0o600, 0o644), "cluster/b.py": (0o666, 0o644)}
-    for name, (had, _) in wanted.items():
-        (tmp_path / name).parent.mkdir(exist_ok=True, mode=0o700)
-        (tmp_path / name).touch()
-        (tmp_path / name).chmod(had)
-    (tmp_path / "lib").symlink_to("/nowhere")
-
-    open_to_services(tmp_path)
-
-    assert {name: (tmp_path / name).stat().st_mode & 0o777 for name in wanted} == {n: m for n, (_, m) in wanted.items()}
-    assert {path.stat().st_mode & 0o777 for path in (tmp_path, tmp_path / "bin")} == {0o755}
 
 
 def test_commands_on_a_hardened_host_use_a_standard_umask() -> None:
@@ -39,7 +24,7 @@ def test_commands_on_a_hardened_host_use_a_standard_umask() -> None:
         said = _answer(helper.stdout)
         helper.stdin.close()
 
-    streamed = shlex.join([*ssh._WITH_OUR_UMASK, "sh", "-c", "umask; cat"])
+    streamed = shlex.join(ssh.remote_command(["sh", "-c", "umask; cat"], None))
     done = subprocess.run(["sh", "-c", streamed], input=b"whole", capture_output=True, umask=0o077, check=True)
     assert (said["out"], done.stdout) == ("0022\n", b"0022\nwhole")
 

@@ -6,6 +6,7 @@ import shutil
 
 import pytest
 
+from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.files import forget_imported
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import ReleaseVersions
@@ -18,8 +19,11 @@ from provisioner.releases import (
     find_bundle,
     keep_release,
     recorded_bundle,
+    with_architectures,
 )
 from provisioner.state import ClusterHome
+
+AMD64, ARM64 = Architecture.AMD64, Architecture.ARM64
 
 
 def home_in(folder: pathlib.Path) -> ClusterHome:
@@ -31,19 +35,19 @@ def home_in(folder: pathlib.Path) -> ClusterHome:
 def release(folder: pathlib.Path, digest: str) -> Bundle:
     archive = folder / f"{digest}.tar.zst"
     archive.write_bytes(digest.encode())
-    return Bundle(digest, archive, len(digest), "sum", "1.36.2")
+    return Bundle(digest, folder, {AMD64: "sum"}, ReleaseVersions("1.36.2"))
 
 
 def test_a_cluster_stays_on_its_release_when_another_one_is_installed_and_says_so(tmp_path: pathlib.Path) -> None:
     home = home_in(tmp_path)
     first = release(tmp_path, "first")
     keep_release(home, first)
-    first.archive.unlink()
+    first.archive(AMD64).unlink()
     said: list[str] = []
 
     found = bundle_of(home, said.append)
 
-    assert (found.digest, found.archive.read_bytes()) == ("first", b"first")
+    assert (found.digest, found.archive(AMD64).read_bytes()) == ("first", b"first")
     assert "stays on its release first" in said[0]
     assert "provision upgrade dev" in said[0]
 
@@ -53,11 +57,11 @@ def test_a_half_upgraded_cluster_is_not_converged_by_anything_else(tmp_path: pat
     keep_release(home, release(tmp_path, "first"))
     begin_upgrade(home, release(tmp_path, "second"))
 
-    with pytest.raises(ProvisionError, match="half upgraded") as told:
+    with pytest.raises(ProvisionError, match="partly upgraded") as told:
         bundle_of(home, print)
 
-    assert "the upgrade to second did not come to its end" in told.value.why
-    assert "`provision upgrade dev`, which goes on, or with --back, which goes back to first" in told.value.next_step
+    assert "the upgrade to second did not finish" in told.value.why
+    assert "`provision upgrade dev` to resume, or with --back to roll back to first" in told.value.next_step
     assert earlier_release(home) == "first"
     end_upgrade(home)
     assert (recorded_bundle(home) or release(tmp_path, "none")).digest == "first"
@@ -72,7 +76,7 @@ def test_two_archives_stay_and_the_earlier_one_can_be_gone_back_to(tmp_path: pat
 
     assert earlier_release(home) == "second"
     assert sorted(path.name for path in (home.path / "bundle").iterdir()) == ["second.tar.zst", "third.tar.zst"]
-    assert find_bundle(home, "second", {}).archive.read_bytes() == b"second"
+    assert find_bundle(home, "second", {}).archive(AMD64).read_bytes() == b"second"
 
 
 def test_a_release_that_all_hosts_have_needs_no_archive(tmp_path: pathlib.Path) -> None:
@@ -80,8 +84,8 @@ def test_a_release_that_all_hosts_have_needs_no_archive(tmp_path: pathlib.Path) 
     keep_release(home, release(tmp_path, "first"))
     shutil.rmtree(home.path / "bundle")
 
-    assert find_bundle(home, "first", {"first": ReleaseVersions("1.36.2")}).kubernetes == "1.36.2"
-    assert find_bundle(home, "older", {"older": ReleaseVersions("1.35.0")}).kubernetes == "1.35.0"
+    assert find_bundle(home, "first", {"first": ReleaseVersions("1.36.2")}).versions.kubernetes == "1.36.2"
+    assert find_bundle(home, "older", {"older": ReleaseVersions("1.35.0")}).versions.kubernetes == "1.35.0"
     with pytest.raises(InventoryError, match="there is no release first"):
         find_bundle(home, "first", {})
 
@@ -105,3 +109,32 @@ def test_an_imported_release_can_be_deleted(tmp_path: pathlib.Path) -> None:
     assert sorted(path.name for path in folder.iterdir()) == ["second.json", "second.tar.zst"]
     with pytest.raises(InventoryError, match=r"release first was not imported: .*: second"):
         forget_imported(tmp_path, "first")
+
+
+def test_release_record_of_format_1_opens_with_its_amd64_archive(tmp_path):
+    home = home_in(tmp_path)
+    keep_release(home, release(tmp_path, "first"))
+    stored = {"digest": "first", "kubernetes": "1.36.2", "sha256": "abc", "etcd": "3.5.16"}
+    (home.path / "release.json").write_text(json.dumps({"format": 1, "current": stored, "earlier": None}))
+
+    bundle = recorded_bundle(home)
+
+    assert (bundle.checksums, bundle.architectures) == ({AMD64: "abc"}, [AMD64])
+    assert bundle.versions == ReleaseVersions("1.36.2", "3.5.16")
+
+
+def test_imported_archive_of_another_architecture_is_added_to_the_clusters_release(tmp_path):
+    home = home_in(tmp_path)
+    keep_release(home, release(tmp_path, "first"))
+    with pytest.raises(ProvisionError, match="release first is not available for arm64"):
+        with_architectures(home, recorded_bundle(home), [ARM64], (), print)
+    imported = Bundle("first", home.cache / "imported", {ARM64: "other sum"})
+    imported.directory.mkdir(parents=True)
+    imported.archive(ARM64).write_bytes(b"arm64")
+    (imported.directory / "first.json").write_text(json.dumps({"format": 2, **imported.to_record()}))
+
+    bundle = with_architectures(home, recorded_bundle(home), [ARM64], (), print)
+
+    assert bundle.checksums == {AMD64: "sum", ARM64: "other sum"}
+    assert [bundle.archive(one).read_bytes() for one in bundle.architectures] == [b"first", b"arm64"]
+    assert recorded_bundle(home) == bundle

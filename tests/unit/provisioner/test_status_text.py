@@ -126,7 +126,7 @@ def test_killed_run_that_changed_nothing_is_not_reported(tmp_path: pathlib.Path)
 
 def begun(home: ClusterHome, digest: str, *, back: bool = False) -> str:
     """Return the status message of an interrupted upgrade to this release."""
-    begin_upgrade(home, Bundle(digest, home.path / digest, 0, ""), back=back)
+    begin_upgrade(home, Bundle(digest), back=back)
     state = upgrade_state(home, read_kept(home), {"c-1": digest, "c-2": "another"})
     assert state is not None
     return told(state)
@@ -135,7 +135,7 @@ def begun(home: ClusterHome, digest: str, *, back: bool = False) -> str:
 def test_interrupted_rollback_is_resumed_by_the_same_command(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "c")
     for digest in ("old", "new"):
-        keep_release(home, Bundle(digest, home.path / digest, 0, ""))
+        keep_release(home, Bundle(digest))
 
     assert begun(home, "newer").endswith(
         "Run `provision upgrade c`, which goes on, or with --back, which goes back to new."

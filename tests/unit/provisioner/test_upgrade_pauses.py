@@ -8,7 +8,7 @@ from inventory.sources.nspawn import local_cluster
 from provisioner.actions.upgrade.plan import EtcdVersions, batches, check_etcd, plan_upgrade, until
 from provisioner.actions.upgrade.state import told, upgrade_state
 from provisioner.bundle.model import Bundle
-from provisioner.bundle.versions import ReleaseVersions, etcd_in
+from provisioner.bundle.versions import ReleaseVersions, versions_in
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.releases import (
     begin_upgrade,
@@ -26,7 +26,7 @@ APART = EtcdVersions("3.4.23", "3.5.16")
 
 
 def bundle(digest: str) -> Bundle:
-    return Bundle(digest, pathlib.Path("/nowhere"), 0, "", "1.36.2", "3.5.16")
+    return Bundle(digest, versions=ReleaseVersions("1.36.2", "3.5.16"))
 
 
 @pytest.mark.parametrize(
@@ -89,8 +89,8 @@ def test_there_is_a_way_back_while_one_member_runs_the_earlier_version() -> None
 
 
 def test_what_debian_adds_to_a_version_is_left_out() -> None:
-    assert etcd_in({"etcd-server": "3.4.23-4+b4"}) == "3.4.23"
-    assert etcd_in({}) == ""
+    assert versions_in({}, {"etcd-server": "3.4.23-4+b4"}).etcd == "3.4.23"
+    assert versions_in({}, {}).etcd == ""
     assert str(ReleaseVersions("1.36.2", "3.5.16")) == "Kubernetes 1.36.2, etcd 3.5.16"
 
 

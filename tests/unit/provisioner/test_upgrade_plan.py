@@ -5,7 +5,6 @@ import hashlib
 import itertools
 import json
 import pathlib
-import subprocess
 import tarfile
 
 import pytest
@@ -13,10 +12,14 @@ import pytest
 from inventory.sources.nspawn import local_cluster
 from provisioner.actions.upgrade.plan import batches, check_skew, plan_upgrade
 from provisioner.actions.upgrade.steps import is_upgraded
+from provisioner.bundle.architectures import Architecture
+from provisioner.bundle.archive import join_segments, write_segment
 from provisioner.bundle.files import export_bundle, import_bundle, imported
 from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
 from provisioner.facts.host_facts import HostFacts, UnitFacts, units_of
+
+AMD64 = Architecture.AMD64
 
 
 @pytest.mark.parametrize("percent", [1, 10, 20, 25, 50, 99, 100])
@@ -68,11 +71,11 @@ def test_a_host_whose_units_are_the_old_ones_still_is_not_upgraded() -> None:
 
 def a_bundle(folder: pathlib.Path, digest: str = "0123456789abcdef", kubernetes: str = "1.37.1") -> Bundle:
     archive = folder / f"{digest}.tar.zst"
-    (folder / "release.json").write_text(json.dumps({"kubernetes": kubernetes}))
-    pack = ["tar", "--zstd", "-C", str(folder), "-cf", str(archive), "./release.json"]
-    subprocess.run(pack, check=True)
-    content = archive.read_bytes()
-    return Bundle(archive.name[:16], archive, len(content), hashlib.sha256(content).hexdigest(), kubernetes)
+    (folder / "tree").mkdir()
+    (folder / "tree/release.json").write_text(json.dumps({"kubernetes": kubernetes}))
+    write_segment(folder / "tree", folder / "segment")
+    join_segments([folder / "segment"], archive)
+    return Bundle(digest, folder, {AMD64: hashlib.sha256(archive.read_bytes()).hexdigest()})
 
 
 def test_a_bundle_goes_out_in_one_file_and_in_again(tmp_path: pathlib.Path) -> None:
@@ -81,14 +84,14 @@ def test_a_bundle_goes_out_in_one_file_and_in_again(tmp_path: pathlib.Path) -> N
 
     found = import_bundle(tmp_path / "file", tmp_path / "cache")
 
-    assert (found.digest, found.archive.read_bytes()) == (bundle.digest, bundle.archive.read_bytes())
-    assert found.kubernetes == "1.37.1"
+    assert (found.digest, found.archive(AMD64).read_bytes()) == (bundle.digest, bundle.archive(AMD64).read_bytes())
+    assert found.versions.kubernetes == "1.37.1"
     assert imported(tmp_path / "cache", bundle.digest) == found
     assert imported(tmp_path / "cache", "other") is None
 
 
 def test_a_bundle_that_changed_on_its_way_is_refused(tmp_path: pathlib.Path) -> None:
-    export_bundle(dataclasses.replace(a_bundle(tmp_path), archive_sha256="0" * 64), tmp_path / "file")
+    export_bundle(dataclasses.replace(a_bundle(tmp_path), checksums={AMD64: "0" * 64}), tmp_path / "file")
     with pytest.raises(InventoryError, match="its sha256 is"):
         import_bundle(tmp_path / "file", tmp_path / "cache")
     assert [path for path in (tmp_path / "cache" / "imported").iterdir() if path.is_file()] == []
@@ -110,8 +113,8 @@ def test_what_is_no_bundle_is_refused(tmp_path: pathlib.Path, note: object) -> N
     with tarfile.open(tmp_path / "file", "w") as tar:
         tar.add(tmp_path / "bundle.json", "bundle.json")
         tar.add(tmp_path / "release.tar.zst", "release.tar.zst")
-    with pytest.raises(InventoryError, match="is no bundle"):
+    with pytest.raises(InventoryError, match="is not a bundle"):
         import_bundle(tmp_path / "file", tmp_path / "cache")
     (tmp_path / "text").write_text("hello")
-    with pytest.raises(InventoryError, match="is no bundle"):
+    with pytest.raises(InventoryError, match="is not a bundle"):
         import_bundle(tmp_path / "text", tmp_path / "cache")
