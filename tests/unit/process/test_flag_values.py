@@ -45,7 +45,7 @@ def test_component_flags_and_kubelet_config_validate_ports(capsys: pytest.Captur
     assert parser.parse_args(["--kubeconfig=f", "--secure-port=0"]).secure_port == 0
     with pytest.raises(SystemExit):
         parser.parse_args(["--kubeconfig=f", "--secure-port=70000"])
-    with pytest.raises(SettingsError, match="healthz_port: 70000 is no port"):
+    with pytest.raises(SettingsError, match="healthz_port: 70000 is not a valid port"):
         from_configuration({"kind": "KubeletConfiguration", "healthzPort": 70000})
 
 
