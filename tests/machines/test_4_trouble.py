@@ -170,7 +170,7 @@ def static(person: Operator, inventory: str, *more: str) -> Done:
     return person.provision("cluster", OTHER, "--provider", "static", "--inventory", inventory, *more)
 
 
-def assert_fails_with(done: Done, code: int, *said: str) -> None:
+def assert_error(done: Done, code: int, *said: str) -> None:
     assert done.code == code, f"exit code {done.code}: {done.err}{done.out}"
     for words in said:
         assert words in done.err, done.err
@@ -180,7 +180,7 @@ def assert_fails_with(done: Done, code: int, *said: str) -> None:
 def test_unknown_host_key_is_rejected_with_its_fingerprint(person: Operator, inventory: str) -> None:
     done = static(person, inventory)
 
-    assert_fails_with(done, 4, "plain-1: the host's key is not known", "plain-2: ", "SHA256:", "--accept-new-host-keys")
+    assert_error(done, 4, "plain-1: the host's key is not known", "plain-2: ", "SHA256:", "--accept-new-host-keys")
     assert not (person.home / "clusters" / OTHER).exists(), "nothing was created, so no state is kept"
 
 
@@ -196,7 +196,7 @@ def test_changed_host_key_aborts_before_login(person: Operator, hosts: Hosts, in
     finally:
         home.remove()
 
-    assert_fails_with(done, 4, "the host's key has changed", "pinned is SHA256:", "else do not go on")
+    assert_error(done, 4, "the host's key has changed", "pinned is SHA256:", "else do not go on")
     assert int(hosts.sh(0, logins)) == int(before) + 1, "the only new login is the test's own"
 
 
@@ -211,8 +211,8 @@ def test_wrong_key_and_unreachable_host_are_reported_together(
 
     done = static(person, file, "--accept-new-host-keys")
 
-    assert_fails_with(done, 4, "plain-1: the host does not let us in", "Check `ssh.user` and `ssh.key`", "plain-2: ",
-                f"away: no answer: {away}:22", "TCP 22 is open")  # fmt: skip
+    assert_error(done, 4, "plain-1: the host does not let us in", "Check `ssh.user` and `ssh.key`", "plain-2: ",
+                 f"away: no answer: {away}:22", "TCP 22 is open")  # fmt: skip
 
 
 def test_all_preflight_errors_are_reported_before_any_change(person: Operator, hosts: Hosts, inventory: str) -> None:
@@ -226,7 +226,7 @@ def test_all_preflight_errors_are_reported_before_any_change(person: Operator, h
         hosts.sh(1, "kill $(cat /run/stranger); rm /run/stranger")
 
     for told in (done, planned):
-        assert_fails_with(told, 3, "plain-1: the host failed preflight checks: /opt/hanse/releases has 8 MB free",
+        assert_error(told, 3, "plain-1: the host failed preflight checks: /opt/hanse/releases has 8 MB free",
                     "Make 1024 MB free",
                     "plain-2: the host failed preflight checks: "
                     "port 10250 of kubelet is in use by python3")  # fmt: skip
@@ -243,8 +243,8 @@ def test_missing_python_is_reported_with_other_host_errors(person: Operator, hos
         hosts.sh(0, "cd /usr/bin && for f in hidden-*; do mv $f ${f#hidden-}; done")
         hosts.sh(1, "mv /usr/bin/hidden-zstd /usr/bin/zstd")
 
-    assert_fails_with(done, 3, "plain-1: the host cannot run our helper", "apt-get install python3",
-                "plain-2: the host is unfit: it lacks zstd", "apt-get install zstd")  # fmt: skip
+    assert_error(done, 3, "plain-1: the host cannot run our helper", "apt-get install python3",
+                 "plain-2: the host is unfit: it lacks zstd", "apt-get install zstd")  # fmt: skip
 
 
 def test_hosts_of_kubeadm_and_k3s_are_rejected(person: Operator, hosts: Hosts, inventory: str) -> None:
@@ -256,8 +256,8 @@ def test_hosts_of_kubeadm_and_k3s_are_rejected(person: Operator, hosts: Hosts, i
         hosts.sh(0, "rm -r /etc/kubernetes")
         hosts.sh(1, "rm -r /var/lib/rancher")
 
-    assert_fails_with(done, 3, "plain-1: the host has a kubeadm installation", "`kubeadm reset`",
-                "plain-2: the host has a k3s installation", "`k3s-uninstall.sh`")  # fmt: skip
+    assert_error(done, 3, "plain-1: the host has a kubeadm installation", "`kubeadm reset`",
+                 "plain-2: the host has a k3s installation", "`k3s-uninstall.sh`")  # fmt: skip
     assert not (person.home / "clusters" / OTHER).exists()
 
 
@@ -272,7 +272,7 @@ def test_wrong_sudo_password_is_reported_and_tried_once(
     finally:
         password.file.write_text(password.text + "\n")
 
-    assert_fails_with(done, 4, "plain-1: sudo does not take the password", f"user {USER}", "plain-2: ")
+    assert_error(done, 4, "plain-1: sudo does not take the password", f"user {USER}", "plain-2: ")
     assert int(hosts.sh(0, tries)) == before + 1, "three failures often lock the account"
 
 
@@ -284,8 +284,8 @@ def test_bastion_without_forwarding_is_reported(person: Operator, hosts: Hosts, 
     finally:
         hosts.sh(1, f"rm {setting}; systemctl reload ssh")
 
-    assert_fails_with(done, 4, "plain-1: its bastion does not lead to the host", f"{USER}@{hosts.spec.hosts[1].address}:22",
-                "AllowTcpForwarding yes")  # fmt: skip
+    assert_error(done, 4, "plain-1: its bastion does not lead to the host", f"{USER}@{hosts.spec.hosts[1].address}:22",
+                 "AllowTcpForwarding yes")  # fmt: skip
 
 
 @pytest.fixture(scope="module")
@@ -383,7 +383,7 @@ def test_a_second_machine_changes_nothing_on_the_hosts(
     before = [hosts.sh(number, CLUSTER_STATE) for number in range(2)]
     rejected = ("plain-1: the host belongs to another cluster", "plain-2: the host belongs to another cluster")
 
-    assert_fails_with(
+    assert_error(
         static(second, inventory, "--accept-new-host-keys"), 3, *rejected, "has no CA", "copy its current state"
     )
     assert not other.path.exists(), "the next run starts from the same state"
@@ -394,7 +394,7 @@ def test_a_second_machine_changes_nothing_on_the_hosts(
     shutil.copy(own.known_hosts, other.known_hosts)
     issue_certificates(describe_record(other, record), other.pki, dt.datetime.now(dt.UTC))
     for command in ("cluster", "destroy"):
-        assert_fails_with(second.provision(command, OTHER), 3, *rejected, "is unknown to the state in")
+        assert_error(second.provision(command, OTHER), 3, *rejected, "is unknown to the state in")
     assert other.read_record() == record
     assert second.provision("destroy", OTHER, "--forget-unreachable").code == 0
 
@@ -413,7 +413,7 @@ def test_second_operator_is_rejected_while_a_host_is_locked(person: Operator, ho
         done = person.provision("cluster", OTHER, "--provider", "static")
     finally:
         hosts.sh(1, "kill $(cat /run/holder); rm /run/holder")
-    assert_fails_with(done, 1, "plain-2: another operator changes this host", "eve@desk", "Wait until that run ends")
+    assert_error(done, 1, "plain-2: another operator changes this host", "eve@desk", "Wait until that run ends")
 
     healed = person.provision("cluster", OTHER, "--provider", "static")
     assert healed.code == 0, healed.err
@@ -426,7 +426,7 @@ def test_destroy_cleans_reachable_hosts_and_lists_the_others(
 
     done = person.provision("destroy", OTHER)
 
-    assert_fails_with(done, 4, "1 of 2 hosts were not cleaned", "plain-1: no answer", "--forget-unreachable")
+    assert_error(done, 4, "1 of 2 hosts were not cleaned", "plain-1: no answer", "--forget-unreachable")
     assert "plain-2" not in done.err.rpartition("Error:")[2]
     assert left_on(hosts, 1, bare) == []
 
@@ -437,7 +437,7 @@ def test_cleaned_host_is_identical_to_its_original_state(hosts: Hosts, manifests
 
 def test_unreachable_host_is_cleaned_when_it_returns(person: Operator, hosts: Hosts, bare: list[list[str]]) -> None:
     refused = person.provision("cluster", OTHER, "--provider", "static")
-    assert_fails_with(refused, 1, f"cluster {OTHER} is partially destroyed", f"provision destroy {OTHER}")
+    assert_error(refused, 1, f"cluster {OTHER} is partially destroyed", f"provision destroy {OTHER}")
     hosts.machines.start("plain-1")
     hosts.await_boot(0)
 

@@ -24,13 +24,13 @@ def entry(second: float, event: Event, *, run: str = "r1", **more: str) -> Entry
 STORY = [
     entry(0, "run-begun", what="upgrade to abc", why="eve@desk"),
     entry(1, "held-already", action="a/release", host="a", what="unpack the release"),
-    entry(1, "begun", action="a/upgrade", host="a", what="lay down and restart"),
-    entry(5, "done", action="a/upgrade", host="a", what="lay down and restart"),
-    entry(5, "begun", action="b/upgrade", host="b", what="lay down and restart"),
-    entry(8, "failed", action="b/upgrade", host="b", what="lay down and restart", why="no answer"),
+    entry(1, "begun", action="a/upgrade", host="a", what="install and restart"),
+    entry(5, "done", action="a/upgrade", host="a", what="install and restart"),
+    entry(5, "begun", action="b/upgrade", host="b", what="install and restart"),
+    entry(8, "failed", action="b/upgrade", host="b", what="install and restart", why="no answer"),
     entry(9, "run-failed", what="upgrade to abc", why="b: no answer"),
     entry(20, "run-begun", run="r2", what="upgrade to abc", why="eve@desk"),
-    entry(21, "begun", run="r2", action="b/upgrade", host="b", what="lay down and restart"),
+    entry(21, "begun", run="r2", action="b/upgrade", host="b", what="install and restart"),
 ]
 
 

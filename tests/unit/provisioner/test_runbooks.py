@@ -10,7 +10,7 @@ import pytest
 
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.progress import PlainProgress
-from provisioner.runbooks import execute_runbook as carrying
+from provisioner.runbooks import execute
 from provisioner.runbooks.execute import execute_runbook
 from provisioner.runbooks.library import FOLDER, runbook, runbook_names
 from provisioner.runbooks.page import Block, InvalidRunbookError, Purpose, Runbook, read_page
@@ -104,7 +104,7 @@ async def test_mitigation_is_executed_in_order(tmp_path: pathlib.Path) -> None:
 
 
 async def test_failing_gate_triggers_the_rollback(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(carrying, "POLL_INTERVAL", 0.2)
+    monkeypatch.setattr(execute, "POLL_INTERVAL", 0.2)
     with pytest.raises(ProvisionError, match="its gate did not pass within 1 s"):
         await execute_runbook(page(word="old"), {"PLACE": str(tmp_path), "NAME": "file"}, PlainProgress(io.StringIO()))
     assert not (tmp_path / "file").exists()
@@ -166,8 +166,8 @@ async def test_commands_use_the_given_directory_and_their_output_is_shown(tmp_pa
 
 def test_step_title_is_its_first_sentence() -> None:
     about = "Put a new host in its place. (Of hosts that exist already, list the new one in the inventory and give it.)"
-    assert carrying._title(Block(Purpose.DO, "true", about)) == "Put a new host in its place"
-    assert carrying._title(Block(Purpose.DO, "true", "word " * 40)).endswith("word …")
+    assert execute._title(Block(Purpose.DO, "true", about)) == "Put a new host in its place"
+    assert execute._title(Block(Purpose.DO, "true", "word " * 40)).endswith("word …")
 
 
 @pytest.mark.parametrize(
