@@ -127,7 +127,7 @@ class FakeMember:
         """Create or update an object as a user of the member would. Not counted as a request."""
         metadata = obj["metadata"]
         key = Key(metadata.get("namespace") or "", metadata["name"])
-        asked = WriteOptions(MADE, manager="member-user")
+        asked = WriteOptions(MADE, manager="rival")
         if self.api.store.get(resource, key) is None:
             self.api.writes.create(resource, key.namespace, obj, asked)
         else:
@@ -137,7 +137,7 @@ class FakeMember:
         """Update an object's status as one of the member's controllers would."""
         key = Key(obj["metadata"].get("namespace") or "", obj["metadata"]["name"])
         self.api.writes.update(
-            resource, key, lambda _: obj, WriteOptions(MADE, manager="member-user", subresource="status")
+            resource, key, lambda _: obj, WriteOptions(MADE, manager="rival", subresource="status")
         )
 
     def remove(self, resource: Resource, name: str, namespace: str = "") -> None:
