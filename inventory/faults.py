@@ -11,7 +11,7 @@ Path = tuple[str | int, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class FieldError:
     """One validation error. Line and column start at 1; 0 means unknown."""
 
     path: Path
@@ -32,7 +32,7 @@ class DescriptionError(Exception):
     `source` is the file name, or "command line".
     """
 
-    def __init__(self, source: str, faults: Iterable[Fault]) -> None:
+    def __init__(self, source: str, faults: Iterable[FieldError]) -> None:
         self.source = source
         self.faults = tuple(faults)
         super().__init__(source, self.faults)

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from inventory import fields, topology
-from inventory.faults import DescriptionError, Fault, Path, did_you_mean, not_allowed
+from inventory.faults import DescriptionError, FieldError, Path, did_you_mean, not_allowed
 from inventory.fields import Field
 from inventory.model import (
     BgpRouter,
@@ -75,23 +75,23 @@ def load_cluster(
     document = parse(text)
     checker = _Checker()
     given = checker.section(document.value, fields.CLUSTER, ()) if not document.faults else {}
-    faults = [*document.faults, *checker.faults]
+    errors = [*document.faults, *checker.faults]
     spec = None
-    if not faults:
+    if not errors:
         spec = _build(given, name)
         if federation:
-            faults += [Fault(("hosts", n, "roles"), _NO_ROLES) for n, host in enumerate(spec.hosts) if host.roles]
+            errors += [FieldError(("hosts", n, "roles"), _NO_ROLES) for n, host in enumerate(spec.hosts) if host.roles]
             spec = topology.with_federation_roles(dataclasses.replace(spec, federation=federation))
-            faults += validate(spec)
+            errors += validate(spec)
         else:
-            faults += topology.validate_counts(len(spec.hosts), masters, etcd_members)
-        if not faults and not federation:
+            errors += topology.validate_counts(len(spec.hosts), masters, etcd_members)
+        if not errors and not federation:
             spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
-            faults += validate(spec)
-    if faults:
+            errors += validate(spec)
+    if errors:
         placed = [
             f if f.line else dataclasses.replace(f, line=p[0], column=p[1])
-            for f in faults
+            for f in errors
             for p in [document.place(f.path)]
         ]
         raise DescriptionError(source, sorted(placed, key=lambda fault: (fault.line, fault.column)))
@@ -99,7 +99,7 @@ def load_cluster(
     return spec
 
 
-def section_faults(section: str, given: Mapping[str, str]) -> list[Fault]:
+def section_faults(section: str, given: Mapping[str, str]) -> list[FieldError]:
     """Validate the format of fields that were not given in a file. Empty values mean the default."""
     known = fields.CLUSTER[section].section or {}
     checker = _Checker()
@@ -113,7 +113,7 @@ class _Checker:
     """Checks parsed values against the field table, fills in defaults and collects all errors."""
 
     def __init__(self) -> None:
-        self.faults: list[Fault] = []
+        self.faults: list[FieldError] = []
 
     def section(self, value: Any, known: Mapping[str, Field], path: Path) -> dict[str, Any]:
         if not isinstance(value, dict):
@@ -122,7 +122,7 @@ class _Checker:
         for key in value:
             if key not in known:
                 hint = did_you_mean(key, known) or f"; valid keys are {', '.join(known)}"
-                self.faults.append(Fault((*path, key), f"unknown key{hint}"))
+                self.faults.append(FieldError((*path, key), f"unknown key{hint}"))
         checked: dict[str, Any] = {}
         for key, field in known.items():
             if field.switch and value.get(key) is False:
@@ -130,7 +130,7 @@ class _Checker:
             if value.get(key) is not None:
                 checked[key] = self._value(value[key], field, (*path, key))
             elif field.required:
-                self.faults.append(Fault(path, f'"{key}" is missing: {field.meaning}'))
+                self.faults.append(FieldError(path, f'"{key}" is missing: {field.meaning}'))
         return checked
 
     def _value(self, value: Any, field: Field, path: Path) -> Any:
@@ -156,7 +156,7 @@ class _Checker:
             if (field.minimum is not None and value < field.minimum) or (
                 field.maximum is not None and value > field.maximum
             ):
-                self.faults.append(Fault(path, f"{value} is not between {field.minimum} and {field.maximum}"))
+                self.faults.append(FieldError(path, f"{value} is not between {field.minimum} and {field.maximum}"))
             return value
         if field.kind == "string" and isinstance(value, float) and field.choices:
             value = f"{value:g}"  # 1.36 without quotes
@@ -174,29 +174,29 @@ class _Checker:
             self._families([self._network(one, path) for one in value.split(",")], value, path)
         elif field.choices and value not in field.choices:
             hint = did_you_mean(value, field.choices) or f"; allowed values are {', '.join(field.choices)}"
-            self.faults.append(Fault(path, f'unknown value "{value}"{hint}'))
+            self.faults.append(FieldError(path, f'unknown value "{value}"{hint}'))
         elif field.pattern and not re.fullmatch(field.pattern, value):
-            self.faults.append(Fault(path, not_allowed(value, field.pattern, field.words)))
+            self.faults.append(FieldError(path, not_allowed(value, field.pattern, field.words)))
 
     def _address(self, value: str, path: Path) -> int:
         """Validate an IP address and return its version, or 0 if it is invalid."""
         try:
             return ipaddress.ip_address(value).version
         except ValueError:
-            self.faults.append(Fault(path, f'"{value}" is not an IP address'))
+            self.faults.append(FieldError(path, f'"{value}" is not an IP address'))
             return 0
 
     def _network(self, value: str, path: Path) -> int:
         try:
             return ipaddress.ip_network(value).version
         except ValueError as error:
-            self.faults.append(Fault(path, f'"{value}" is not a network: {error}'))
+            self.faults.append(FieldError(path, f'"{value}" is not a network: {error}'))
             return 0
 
     def _families(self, versions: list[int], value: str, path: Path) -> None:
         if 0 not in versions and len(set(versions)) < len(versions):
             self.faults.append(
-                Fault(
+                FieldError(
                     path, f'"{value}" has two values of the same IP family; specify one value, or one IPv4 and one IPv6'
                 )
             )
@@ -215,7 +215,7 @@ class _Checker:
             return {}
         for key, text in value.items():
             if not isinstance(text, str):
-                self.faults.append(Fault((*path, key), f"expected a string, got {text!r}; put it in quotes"))
+                self.faults.append(FieldError((*path, key), f"expected a string, got {text!r}; put it in quotes"))
         return value
 
     def _wrong_kind(self, value: Any, kind: str, path: Path) -> None:
@@ -228,7 +228,7 @@ class _Checker:
             if isinstance(value, list)
             else "a mapping"
         )
-        self.faults.append(Fault(path, f"expected {_KIND_NAMES[kind]}, got {shown}"))
+        self.faults.append(FieldError(path, f"expected {_KIND_NAMES[kind]}, got {shown}"))
 
 
 def _build(given: Mapping[str, Any], name: str) -> ClusterSpec:

@@ -13,7 +13,7 @@ Every machine is a node. Masters are tainted as long as an untainted node remain
 import dataclasses
 from collections.abc import Collection, Mapping
 
-from inventory.faults import Fault
+from inventory.faults import FieldError
 from inventory.model import ClusterSpec, HostSpec, Role
 
 CONTROL_PLANE_TAINT = "node-role.kubernetes.io/control-plane:NoSchedule"
@@ -38,20 +38,20 @@ def default_etcd_members(machines: int, masters: int) -> int:
     return wanted if wanted % 2 else wanted - 1
 
 
-def validate_counts(machines: int, masters: int | None, etcd_members: int | None) -> list[Fault]:
+def validate_counts(machines: int, masters: int | None, etcd_members: int | None) -> list[FieldError]:
     """Validate the machine, master and etcd member counts from the command line."""
-    faults = []
+    errors = []
     if machines < 1:
-        faults.append(Fault(("nodes",), f"a cluster needs at least 1 machine, got {machines}"))
+        errors.append(FieldError(("nodes",), f"a cluster needs at least 1 machine, got {machines}"))
     if masters is not None and not 1 <= masters <= max(machines, 1):
-        faults.append(Fault(("masters",), f"{masters} is not between 1 and the number of machines, {machines}"))
+        errors.append(FieldError(("masters",), f"{masters} is not between 1 and the number of machines, {machines}"))
     if etcd_members is not None:
         if not 1 <= etcd_members <= min(max(machines, 1), MAX_ETCD_MEMBERS):
             most = min(machines, MAX_ETCD_MEMBERS)
-            faults.append(Fault(("etcd",), f"{etcd_members} is not between 1 and {most}"))
+            errors.append(FieldError(("etcd",), f"{etcd_members} is not between 1 and {most}"))
         if etcd_members % 2 == 0:
-            faults.append(Fault(("etcd",), even_member_count_message(etcd_members)))
-    return faults
+            errors.append(FieldError(("etcd",), even_member_count_message(etcd_members)))
+    return errors
 
 
 def even_member_count_message(members: int) -> str:
@@ -114,12 +114,12 @@ def with_monitoring(spec: ClusterSpec) -> ClusterSpec:
     return dataclasses.replace(spec, hosts=hosts)
 
 
-def validate_federation_size(hosts: int) -> list[Fault]:
+def validate_federation_size(hosts: int) -> list[FieldError]:
     """Validate the number of a federation's hosts."""
     if hosts in FEDERATION_SIZES:
         return []
     why = even_member_count_message(hosts) if hosts in (2, 4) else "use 1, 3 or 5"
-    return [Fault(("hosts",), f"a federation cannot have {hosts} hosts: {why}")]
+    return [FieldError(("hosts",), f"a federation cannot have {hosts} hosts: {why}")]
 
 
 def with_taints(hosts: tuple[HostSpec, ...]) -> tuple[HostSpec, ...]:

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from itertools import combinations
 
-from inventory.faults import Fault, Path, not_allowed
+from inventory.faults import FieldError, Path, not_allowed
 from inventory.fields import CLUSTER_NAME_HINT, CLUSTER_NAME_PATTERN, LABEL_PATTERN
 from inventory.model import ZONE_PROVIDERS, ClusterSpec, HostSpec, Network, Role, ZoneSettings
 from inventory.snapshot_times import SHORTEST
@@ -32,140 +32,142 @@ _LABEL_VALUE = re.compile(r"([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?")
 _BASTION = re.compile(r"([^@\s]+@)?[^@:\s]+(:\d{1,5})?")
 
 
-def validate(spec: ClusterSpec) -> list[Fault]:
+def validate(spec: ClusterSpec) -> list[FieldError]:
     """Return all validation errors. Roles must already be assigned (`topology.with_default_roles`)."""
-    faults: list[Fault] = []
+    errors: list[FieldError] = []
     if not re.fullmatch(CLUSTER_NAME_PATTERN, spec.name):
-        faults.append(Fault(("name",), not_allowed(spec.name, CLUSTER_NAME_PATTERN, CLUSTER_NAME_HINT)))
-    faults += _unique(spec)
-    faults += _federation(spec) if spec.federation else _roles(spec)
-    faults += _hosts(spec)
-    faults += _virtual_address(spec) if spec.federation else _networks(spec)
+        errors.append(FieldError(("name",), not_allowed(spec.name, CLUSTER_NAME_PATTERN, CLUSTER_NAME_HINT)))
+    errors += _unique(spec)
+    errors += _federation(spec) if spec.federation else _roles(spec)
+    errors += _hosts(spec)
+    errors += _virtual_address(spec) if spec.federation else _networks(spec)
     if spec.etcd.election_timeout < 5 * spec.etcd.heartbeat_interval:
         least = 5 * spec.etcd.heartbeat_interval
         message = f"{spec.etcd.election_timeout} ms is less than 5 heartbeats, {least} ms"
-        faults.append(Fault(("etcd", "election_timeout"), message))
+        errors.append(FieldError(("etcd", "election_timeout"), message))
     if 0 < spec.etcd.snapshot_interval < SHORTEST:
         message = f"{spec.etcd.snapshot_interval} minutes is less than {SHORTEST}; 0 disables snapshots"
-        faults.append(Fault(("etcd", "snapshot_interval"), message))
-    return faults
+        errors.append(FieldError(("etcd", "snapshot_interval"), message))
+    return errors
 
 
-def _unique(spec: ClusterSpec) -> list[Fault]:
-    faults = []
+def _unique(spec: ClusterSpec) -> list[FieldError]:
+    errors = []
     first: dict[tuple[str, str], int] = {}
     for number, host in enumerate(spec.hosts):
         for field, value in (("name", host.name), *(("address", address) for address in host.addresses)):
             owner = first.setdefault((field, value), number)
             if owner != number:
                 path: Path = ("hosts", number, field)
-                faults.append(Fault(path, f'"{value}" is already the {field} of hosts[{owner}]'))
-    return faults
+                errors.append(FieldError(path, f'"{value}" is already the {field} of hosts[{owner}]'))
+    return errors
 
 
-def _roles(spec: ClusterSpec) -> list[Fault]:
-    faults = []
+def _roles(spec: ClusterSpec) -> list[FieldError]:
+    errors = []
     count: dict[Role, int] = defaultdict(int)
     for number, host in enumerate(spec.hosts):
         for role in host.roles:
             count[role] += 1
         if not host.roles:
-            faults.append(Fault(("hosts", number), f'"{host.name}" has no roles but other hosts do; specify its roles'))
+            errors.append(
+                FieldError(("hosts", number), f'"{host.name}" has no roles but other hosts do; specify its roles')
+            )
     for role, needs in (
         (Role.ETCD, "stores the cluster state"),
         (Role.CONTROL_PLANE, "serves the API"),
         (Role.NODE, "runs Pods"),
     ):
         if count[role] == 0:
-            faults.append(Fault(("hosts",), f"no host has the role {role}, which {needs}"))
+            errors.append(FieldError(("hosts",), f"no host has the role {role}, which {needs}"))
     members = count[Role.ETCD]
     if members and members % 2 == 0:
-        faults.append(Fault(("hosts",), even_member_count_message(members)))
+        errors.append(FieldError(("hosts",), even_member_count_message(members)))
     if members > MAX_ETCD_MEMBERS:
-        faults.append(Fault(("hosts",), f"at most {MAX_ETCD_MEMBERS} etcd members are supported, got {members}"))
-    return faults
+        errors.append(FieldError(("hosts",), f"at most {MAX_ETCD_MEMBERS} etcd members are supported, got {members}"))
+    return errors
 
 
-def _federation(spec: ClusterSpec) -> list[Fault]:
+def _federation(spec: ClusterSpec) -> list[FieldError]:
     assert spec.federation is not None  # noqa: S101 - checked by the caller
-    faults = [*validate_federation_size(len(spec.hosts)), *validate_zone(spec.federation.zone)]
-    faults += _zone_settings(spec.federation.served)
+    errors = [*validate_federation_size(len(spec.hosts)), *validate_zone(spec.federation.zone)]
+    errors += _zone_settings(spec.federation.served)
     if spec.monitoring:
-        faults.append(Fault(("monitoring",), "monitoring is not supported on a federation's hosts"))
+        errors.append(FieldError(("monitoring",), "monitoring is not supported on a federation's hosts"))
     if spec.control_plane.virtual_address and len(spec.hosts) == 1:
-        faults.append(Fault(("control_plane", "virtual_address"), "a virtual address requires more than one host"))
+        errors.append(FieldError(("control_plane", "virtual_address"), "a virtual address requires more than one host"))
     if spec.logs.to:
-        faults.append(
-            Fault(
+        errors.append(
+            FieldError(
                 ("logs",), "log shipping is not supported on a federation's hosts; configure it on the member clusters"
             )
         )
     if spec.addons:
-        faults.append(
-            Fault(("addons",), "addons are not supported on a federation; configure them on the member clusters")
+        errors.append(
+            FieldError(("addons",), "addons are not supported on a federation; configure them on the member clusters")
         )
-    return faults
+    return errors
 
 
-def _zone_settings(served: ZoneSettings) -> list[Fault]:
+def _zone_settings(served: ZoneSettings) -> list[FieldError]:
     """Check that the settings are safe as arguments in a systemd unit. The federation validates them per provider."""
     if served.provider not in ZONE_PROVIDERS:
         return [
-            Fault(
+            FieldError(
                 ("dns-provider",),
                 f'unknown provider "{served.provider}"; allowed values are {", ".join(ZONE_PROVIDERS)}',
             )
         ]
     words = {"dns-server": served.servers, "dns-secondary": served.secondaries, "dns-zone-id": (served.zone_id,)}
     return [
-        Fault((flag,), f'"{word}" contains characters that are not allowed in an address, name or ID')
+        FieldError((flag,), f'"{word}" contains characters that are not allowed in an address, name or ID')
         for flag, given in words.items()
         for word in given
         if not _ZONE_WORD.fullmatch(word)
     ]
 
 
-def validate_zone(zone: str) -> list[Fault]:
+def validate_zone(zone: str) -> list[FieldError]:
     """Validate a DNS zone, given in lower case and without a trailing dot."""
     labels = zone.split(".")
     if len(labels) >= 2 and len(zone) <= MAX_ZONE and all(re.fullmatch(LABEL_PATTERN, label) for label in labels):
         return []
-    return [Fault(("dns-zone",), f'"{zone}" is not a valid DNS zone; expected a name such as fed.example.com')]
+    return [FieldError(("dns-zone",), f'"{zone}" is not a valid DNS zone; expected a name such as fed.example.com')]
 
 
-def _hosts(spec: ClusterSpec) -> list[Fault]:
-    faults = []
+def _hosts(spec: ClusterSpec) -> list[FieldError]:
+    errors = []
     for number, host in enumerate(spec.hosts):
         here: Path = ("hosts", number)
         if not spec.federation and len(host.name) > MAX_NODE_NAME:
             why = f"the name has {len(host.name)} characters, but a Node's certificate allows at most {MAX_NODE_NAME}"
-            faults.append(Fault((*here, "name"), why))
+            errors.append(FieldError((*here, "name"), why))
         for index, taint in enumerate(host.taints):
             if not _TAINT.fullmatch(taint):
-                faults.append(Fault((*here, "taints", index), f'"{taint}" is not key=value:Effect'))
+                errors.append(FieldError((*here, "taints", index), f'"{taint}" is not key=value:Effect'))
         for key, value in host.labels.items():
             if not _LABEL_KEY.fullmatch(key):
-                faults.append(Fault((*here, "labels", key), f'"{key}" is not a valid label key'))
+                errors.append(FieldError((*here, "labels", key), f'"{key}" is not a valid label key'))
             if not _LABEL_VALUE.fullmatch(value):
-                faults.append(Fault((*here, "labels", key), f'"{value}" is not a valid label value'))
+                errors.append(FieldError((*here, "labels", key), f'"{value}" is not a valid label value'))
         if host.ssh.bastion and not _BASTION.fullmatch(host.ssh.bastion):
-            faults.append(Fault((*here, "ssh", "bastion"), f'"{host.ssh.bastion}" is not user@host:port'))
-    return faults
+            errors.append(FieldError((*here, "ssh", "bastion"), f'"{host.ssh.bastion}" is not user@host:port'))
+    return errors
 
 
-def _networks(spec: ClusterSpec) -> list[Fault]:
+def _networks(spec: ClusterSpec) -> list[FieldError]:
     services, every_pods = spec.network.service_networks, spec.network.pod_networks
-    faults = _families(spec)
+    errors = _families(spec)
     named = [("service_cidr", one) for one in services] + [("pod_cidr", one) for one in every_pods]
     for one, other in combinations(named, 2):
         if _overlap(one[1], other[1]):
-            faults.append(Fault(("network", other[0]), f"{other[1]} overlaps {one[0]} {one[1]}"))
+            errors.append(FieldError(("network", other[0]), f"{other[1]} overlaps {one[0]} {one[1]}"))
     for service in services:
         if service.num_addresses < MIN_SERVICE_ADDRESSES:
             why = f"{service} has fewer than {MIN_SERVICE_ADDRESSES} addresses"
-            faults.append(Fault(("network", "service_cidr"), why))
+            errors.append(FieldError(("network", "service_cidr"), why))
     for pods in every_pods:
-        faults += _node_subnets(spec, pods)
+        errors += _node_subnets(spec, pods)
     places: list[tuple[Path, str]] = [
         (("hosts", n, "address"), address) for n, host in enumerate(spec.hosts) for address in host.addresses
     ]
@@ -175,22 +177,26 @@ def _networks(spec: ClusterSpec) -> list[Fault]:
         address = ipaddress.ip_address(text)
         for name, network in named:
             if address in network:
-                faults.append(Fault(path, f"{address} is within {name} {network}; host addresses must be outside it"))
-    return [*faults, *_virtual_address(spec), *_load_balancer_addresses(spec, (*services, *every_pods)), *_bgp(spec)]
+                errors.append(
+                    FieldError(path, f"{address} is within {name} {network}; host addresses must be outside it")
+                )
+    return [*errors, *_virtual_address(spec), *_load_balancer_addresses(spec, (*services, *every_pods)), *_bgp(spec)]
 
 
-def _families(spec: ClusterSpec) -> list[Fault]:
+def _families(spec: ClusterSpec) -> list[FieldError]:
     """Check that the networks and hosts use the same IP families in the same order."""
     services = [network.version for network in spec.network.service_networks]
     pods = [network.version for network in spec.network.pod_networks]
     if services != pods:
         why = f"{spec.network.pod_cidr} and service_cidr {spec.network.service_cidr} do not have the same IP families"
-        return [Fault(("network", "pod_cidr"), f"{why} in the same order; make both single-stack or both dual-stack")]
+        return [
+            FieldError(("network", "pod_cidr"), f"{why} in the same order; make both single-stack or both dual-stack")
+        ]
     if services[0] != 4:
         why = f"{spec.network.service_cidr} does not start with an IPv4 network, which is required; list that first"
-        return [Fault(("network", "service_cidr"), why)]
+        return [FieldError(("network", "service_cidr"), why)]
     return [
-        Fault(("hosts", number, "address"), why)
+        FieldError(("hosts", number, "address"), why)
         for number, host in enumerate(spec.hosts)
         if (why := _family_mismatch(host, services))
     ]
@@ -207,41 +213,45 @@ def _family_mismatch(host: HostSpec, families: Sequence[int]) -> str:
     return f"{told} is not dual-stack, but the cluster is; specify IPv4 and IPv6, e.g. 192.0.2.11,2001:db8::11"
 
 
-def _load_balancer_addresses(spec: ClusterSpec, inside: tuple[Network, ...]) -> list[Fault]:
-    faults = []
+def _load_balancer_addresses(spec: ClusterSpec, inside: tuple[Network, ...]) -> list[FieldError]:
+    errors = []
     hosts = {*(address for host in spec.hosts for address in host.addresses), spec.control_plane.virtual_address} - {""}
     for index, text in enumerate(spec.network.load_balancer_addresses):
         path: Path = ("network", "load_balancer_addresses", index)
         try:
             networks = _range(text)
         except ValueError:
-            faults.append(Fault(path, f'"{text}" is not an address, a network or a range like 192.0.2.20-192.0.2.30'))
+            errors.append(
+                FieldError(path, f'"{text}" is not an address, a network or a range like 192.0.2.20-192.0.2.30')
+            )
             continue
         taken = sorted(address for address in hosts if any(ipaddress.ip_address(address) in n for n in networks))
         if taken:
-            faults.append(
-                Fault(path, f"{text} contains {taken[0]}, which a host or the API uses; specify unused addresses")
+            errors.append(
+                FieldError(path, f"{text} contains {taken[0]}, which a host or the API uses; specify unused addresses")
             )
         if any(_overlap(network, other) for network in networks for other in inside):
-            faults.append(Fault(path, f"{text} overlaps service_cidr or pod_cidr; use addresses in the host network"))
-    return faults
+            errors.append(
+                FieldError(path, f"{text} overlaps service_cidr or pod_cidr; use addresses in the host network")
+            )
+    return errors
 
 
-def _bgp(spec: ClusterSpec) -> list[Fault]:
+def _bgp(spec: ClusterSpec) -> list[FieldError]:
     if spec.bgp is None:
         return []
     if not spec.bgp.routers:
-        return [Fault(("bgp", "routers"), "at least one router is required; add one or remove bgp")]
-    faults = []
+        return [FieldError(("bgp", "routers"), "at least one router is required; add one or remove bgp")]
+    errors = []
     has = {ipaddress.ip_address(address).version for host in spec.hosts for address in host.addresses}
     hosts = {address for host in spec.hosts for address in host.addresses}
     for index, router in enumerate(spec.bgp.routers):
         path: Path = ("bgp", "routers", index, "address")
         if router.address in hosts:
-            faults.append(Fault(path, f"{router.address} is a host's address; specify the router's address"))
+            errors.append(FieldError(path, f"{router.address} is a host's address; specify the router's address"))
         elif ipaddress.ip_address(router.address).version not in has:
-            faults.append(Fault(path, f"no host has an address in the same IP family as {router.address}"))
-    return faults
+            errors.append(FieldError(path, f"no host has an address in the same IP family as {router.address}"))
+    return errors
 
 
 def _range(text: str) -> list[Network]:
@@ -254,25 +264,29 @@ def _range(text: str) -> list[Network]:
     return list(ipaddress.summarize_address_range(ipaddress.IPv4Address(first), ipaddress.IPv4Address(last)))
 
 
-def _virtual_address(spec: ClusterSpec) -> list[Fault]:
+def _virtual_address(spec: ClusterSpec) -> list[FieldError]:
     address, path = spec.control_plane.virtual_address, ("control_plane", "virtual_address")
     if ":" in address:
-        return [Fault(path, f"{address} is not IPv4; the virtual address must be IPv4")]
+        return [FieldError(path, f"{address} is not IPv4; the virtual address must be IPv4")]
     if address in {host.address for host in spec.hosts}:
-        return [Fault(path, f"{address} is a host's address; specify an unused address")]
+        return [FieldError(path, f"{address} is a host's address; specify an unused address")]
     return []
 
 
-def _node_subnets(spec: ClusterSpec, pods: Network) -> list[Fault]:
+def _node_subnets(spec: ClusterSpec, pods: Network) -> list[FieldError]:
     size = spec.network.share_size(pods)
     path: Path = ("network", "node_mask_size" if pods.version == 4 else "node_mask_size_ipv6")
     if size <= pods.prefixlen:
-        return [Fault(path, f"/{size} is not a subnet of pod_cidr {pods}; it must be longer than /{pods.prefixlen}")]
+        return [
+            FieldError(path, f"/{size} is not a subnet of pod_cidr {pods}; it must be longer than /{pods.prefixlen}")
+        ]
     if size > pods.max_prefixlen - 2:
-        return [Fault(path, f"/{size} leaves a node no addresses; use /{pods.max_prefixlen - 2} at most")]
+        return [FieldError(path, f"/{size} leaves a node no addresses; use /{pods.max_prefixlen - 2} at most")]
     shares = 2 ** (size - pods.prefixlen)
     if shares < len(spec.with_role(Role.NODE)):
-        return [Fault(path, f"pod_cidr {pods} has {shares} subnets of size /{size}, fewer than the number of nodes")]
+        return [
+            FieldError(path, f"pod_cidr {pods} has {shares} subnets of size /{size}, fewer than the number of nodes")
+        ]
     return []
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import yaml
 
-from inventory.faults import Fault, Path
+from inventory.faults import FieldError, Path
 
 MAX_BYTES = 1024 * 1024
 MAX_DEPTH = 32
@@ -28,7 +28,7 @@ class Document:
     value: Value = None
     marks: dict[Path, tuple[int, int]] = field(default_factory=dict)
     """Path -> (line, column), starting at 1. A mapping value has the position of its key."""
-    faults: list[Fault] = field(default_factory=list)
+    faults: list[FieldError] = field(default_factory=list)
 
     def place(self, path: Path) -> tuple[int, int]:
         """Return the position of the path, or of its nearest ancestor that appears in the file."""
@@ -49,16 +49,16 @@ def parse(text: str) -> Document:
         document.faults.append(_syntax_error(error))
         return document
     if node is None:
-        document.faults.append(Fault((), "the file is empty", 1, 1))
+        document.faults.append(FieldError((), "the file is empty", 1, 1))
         return document
     _Builder(document).build(node)
     return document
 
 
-def _unsafe(text: str) -> Fault | None:
+def _unsafe(text: str) -> FieldError | None:
     size = len(text.encode(errors="surrogatepass"))
     if size > MAX_BYTES:
-        return Fault((), f"the file has {size} bytes, more than {MAX_BYTES}", 1, 1)
+        return FieldError((), f"the file has {size} bytes, more than {MAX_BYTES}", 1, 1)
     depth = aliases = documents = 0
     try:
         for event in yaml.parse(text, Loader=yaml.CSafeLoader):
@@ -73,21 +73,21 @@ def _unsafe(text: str) -> Fault | None:
             elif isinstance(event, yaml.DocumentStartEvent):
                 documents += 1
             if depth > MAX_DEPTH:
-                return Fault((), f"values are nested more than {MAX_DEPTH} deep", *place)
+                return FieldError((), f"values are nested more than {MAX_DEPTH} deep", *place)
             if aliases > MAX_ALIASES:
-                return Fault((), f"there are more than {MAX_ALIASES} aliases", *place)
+                return FieldError((), f"there are more than {MAX_ALIASES} aliases", *place)
             if documents > 1:
-                return Fault((), "the file has more than one YAML document", *place)
+                return FieldError((), "the file has more than one YAML document", *place)
     except (yaml.YAMLError, ValueError) as error:
         return _syntax_error(error)
     return None
 
 
-def _syntax_error(error: Exception) -> Fault:
+def _syntax_error(error: Exception) -> FieldError:
     if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
         said = " ".join(part for part in (error.context, error.problem) if part)
-        return Fault((), f"invalid YAML: {said}", error.problem_mark.line + 1, error.problem_mark.column + 1)
-    return Fault((), f"invalid YAML: {error}", 1, 1)
+        return FieldError((), f"invalid YAML: {said}", error.problem_mark.line + 1, error.problem_mark.column + 1)
+    return FieldError((), f"invalid YAML: {error}", 1, 1)
 
 
 class _Builder:
@@ -102,16 +102,16 @@ class _Builder:
         if self._values > MAX_VALUES:
             self._document.value = None
 
-    def _fault(self, path: Path, node: yaml.Node, message: str) -> None:
+    def _add_error(self, path: Path, node: yaml.Node, message: str) -> None:
         mark = node.start_mark
-        self._document.faults.append(Fault(path, message, mark.line + 1, mark.column + 1))
+        self._document.faults.append(FieldError(path, message, mark.line + 1, mark.column + 1))
 
     def _value(self, node: yaml.Node, path: Path) -> Value:
         self._values += 1
         self._document.marks.setdefault(path, (node.start_mark.line + 1, node.start_mark.column + 1))
         if self._values > MAX_VALUES:
             if self._values == MAX_VALUES + 1:
-                self._fault(path, node, f"there are more than {MAX_VALUES} values")
+                self._add_error(path, node, f"there are more than {MAX_VALUES} values")
             return None
         if isinstance(node, yaml.MappingNode):
             return self._mapping(node, path)
@@ -123,12 +123,12 @@ class _Builder:
         found: dict[str, Value] = {}
         for key_node, value_node in node.value:
             if not isinstance(key_node, yaml.ScalarNode):
-                self._fault(path, key_node, "a key must be a string")
+                self._add_error(path, key_node, "a key must be a string")
                 continue
             key = str(key_node.value)
             here = (*path, key)
             if key in found:
-                self._fault(here, key_node, "duplicate key")
+                self._add_error(here, key_node, "duplicate key")
                 continue
             self._document.marks[here] = (key_node.start_mark.line + 1, key_node.start_mark.column + 1)
             found[key] = self._value(value_node, here)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from inventory import topology
-from inventory.faults import DescriptionError, Fault
+from inventory.faults import DescriptionError, FieldError
 from inventory.model import (
     CloudAccess,
     ClusterSpec,
@@ -178,9 +178,13 @@ def cloud_cluster(
         DescriptionError: The options do not form a valid cluster.
     """
     sizes = topology.validate_federation_size(machines) if federation else ()
-    faults = [*sizes, *topology.validate_counts(machines, masters, etcd_members), *_network_faults(machines, settings)]
-    if faults:
-        raise DescriptionError("command line", faults)
+    errors = [
+        *sizes,
+        *topology.validate_counts(machines, masters, etcd_members),
+        *_validate_network(machines, settings),
+    ]
+    if errors:
+        raise DescriptionError("command line", errors)
     networks = {zone: ipaddress.ip_network(text) for zone, text in zone_networks(settings).items()}
     first = settings.given.first_host if settings.given else FIRST_HOST
     zones = {
@@ -215,8 +219,8 @@ def cloud_cluster(
         spec = topology.with_federation_roles(spec)
     else:
         spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
-    if faults := validate(spec):
-        raise DescriptionError("command line", faults)
+    if errors := validate(spec):
+        raise DescriptionError("command line", errors)
     return spec
 
 
@@ -233,15 +237,15 @@ def _ssh(host: str, settings: CloudSettings, key: str) -> SshSettings:
     return SshSettings(user=settings.user, key=key, become=settings.user != "root", address=own, bastion=bastion)
 
 
-def _network_faults(machines: int, settings: CloudSettings) -> list[Fault]:
+def _validate_network(machines: int, settings: CloudSettings) -> list[FieldError]:
     if len(settings.zones) > MAX_ZONES:
-        return [Fault(("zones",), f"at most {MAX_ZONES} zones are supported, got {len(settings.zones)}")]
+        return [FieldError(("zones",), f"at most {MAX_ZONES} zones are supported, got {len(settings.zones)}")]
     if settings.way_out == InternetAccess.NAT and len(settings.zones) == MAX_ZONES:
-        return [Fault(("zones",), f"at most {MAX_ZONES - 1} zones are supported with a NAT gateway")]
+        return [FieldError(("zones",), f"at most {MAX_ZONES - 1} zones are supported with a NAT gateway")]
     try:
         network = ipaddress.ip_network(settings.network)
     except ValueError as error:
-        return [Fault(("network",), f"{settings.network} is not a valid network: {error}")]
+        return [FieldError(("network",), f"{settings.network} is not a valid network: {error}")]
     if settings.given:
         smallest = min(ipaddress.ip_network(text).num_addresses for text in settings.given.networks.values())
         capacity, where = smallest - settings.given.first_host - 1, "the smallest subnet"
@@ -249,5 +253,5 @@ def _network_faults(machines: int, settings: CloudSettings) -> list[Fault]:
         share = 2 ** max(network.max_prefixlen - network.prefixlen - 2, 0)
         capacity, where = share - FIRST_HOST - 1, f"a quarter of {settings.network}"
     if machines > capacity:
-        return [Fault(("network",), f"{where} has {max(capacity, 0)} addresses for {machines} hosts")]
+        return [FieldError(("network",), f"{where} has {max(capacity, 0)} addresses for {machines} hosts")]
     return []

@@ -58,9 +58,9 @@ def local_cluster(
         DescriptionError: The options do not form a valid cluster.
     """
     network = network or NetworkSettings()
-    faults = topology.validate_counts(machines, masters, etcd_members)
-    if faults:
-        raise DescriptionError("command line", faults)
+    errors = topology.validate_counts(machines, masters, etcd_members)
+    if errors:
+        raise DescriptionError("command line", errors)
     subnets = [subnet if one.version == 4 else ipv6_subnet(subnet) for one in network.service_networks]
     spec = ClusterSpec(
         name=name,
@@ -74,8 +74,8 @@ def local_cluster(
 
 def local_federation(name: str, machines: int, subnet: str, key: str, settings: FederationSettings) -> ClusterSpec:
     """Build the spec of a federation's control plane on local machines. Arguments and errors match `local_cluster`."""
-    if faults := topology.validate_federation_size(machines):
-        raise DescriptionError("command line", faults)
+    if errors := topology.validate_federation_size(machines):
+        raise DescriptionError("command line", errors)
     address = _last_address(subnet) if machines > 1 else ""
     spec = ClusterSpec(
         name=name,
@@ -120,6 +120,6 @@ def _last_address(subnet: str) -> str:
 
 
 def _checked(spec: ClusterSpec) -> ClusterSpec:
-    if faults := validate(spec):
-        raise DescriptionError("command line", faults)
+    if errors := validate(spec):
+        raise DescriptionError("command line", errors)
     return spec

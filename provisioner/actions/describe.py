@@ -175,8 +175,8 @@ def _logs(known: ClusterRecord | None, options: ClusterOptions) -> LogSettings:
     """Return the log settings. Raises DescriptionError for a URL that is unsafe in a systemd unit."""
     if options.logs is None:
         return known.logs if known else LogSettings()
-    if faults := section_faults("logs", {"to": options.logs.to}):
-        raise DescriptionError("command line", faults)
+    if errors := section_faults("logs", {"to": options.logs.to}):
+        raise DescriptionError("command line", errors)
     return options.logs
 
 
@@ -196,8 +196,8 @@ def _dns_zone(home: ClusterHome, known: ClusterRecord | None, options: ClusterOp
                 why="the DNS names of its Services are created in that zone",
                 next_step="Specify one, e.g. --dns-zone=fed.example.com.",
             )
-        if faults := validate_zone(wanted):
-            raise DescriptionError("command line", faults)
+        if errors := validate_zone(wanted):
+            raise DescriptionError("command line", errors)
         return wanted
     if wanted and wanted != known.dns_zone:
         raise InventoryError(
@@ -401,8 +401,8 @@ def _topology_labels(record: ClusterRecord) -> dict[str, str]:
 def _networks(service_cidr: str, pod_cidr: str) -> NetworkSettings:
     """Build the network settings. Raises DescriptionError for an invalid CIDR."""
     given = {"service_cidr": service_cidr, "pod_cidr": pod_cidr}
-    if faults := section_faults("network", given):
-        raise DescriptionError("command line", faults)
+    if errors := section_faults("network", given):
+        raise DescriptionError("command line", errors)
     default = NetworkSettings()
     return NetworkSettings(service_cidr=service_cidr or default.service_cidr, pod_cidr=pod_cidr or default.pod_cidr)
 

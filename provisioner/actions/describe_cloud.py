@@ -11,12 +11,12 @@ from inventory.sources.cloud import ANYWHERE, MADE, CloudSettings, InternetAcces
 from provisioner.errors import InventoryError
 from provisioner.execution.failpoints import reach
 from provisioner.journal import Journal
-from provisioner.machines.aws import choose as aws_choices, cluster_resources as aws_things
+from provisioner.machines.aws import choose as aws_choices, cluster_resources as aws_resources
 from provisioner.machines.aws.driver import AwsDriver
 from provisioner.machines.aws.session import Session
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.machines.cloud.options import Choices, CloudOptions
-from provisioner.machines.hetzner import choose as hetzner_choices, cluster_resources as hetzner_things
+from provisioner.machines.hetzner import choose as hetzner_choices, cluster_resources as hetzner_resources
 from provisioner.machines.hetzner.driver import HetznerDriver
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
 
@@ -202,15 +202,15 @@ def cloud_machines(home: ClusterHome, spec: ClusterSpec, settings: CloudSettings
         return CloudMachines(
             home,
             HetznerDriver(spec.name, settings.cluster_id, home.ssh_key),
-            hetzner_things.network_resources(spec, settings),
-            lambda host, identity: hetzner_things.machine_resources(host, settings, identity),
+            hetzner_resources.network_resources(spec, settings),
+            lambda host, identity: hetzner_resources.machine_resources(host, settings, identity),
             reach=reach,
         )
     session = Session(settings.region, settings.profile)
     return CloudMachines(
         home,
         AwsDriver(session, spec.name, settings, home.ssh_key),
-        aws_things.network_resources(spec, settings),
-        lambda host, identity: aws_things.machine_resources(host, settings, identity),
+        aws_resources.network_resources(spec, settings),
+        lambda host, identity: aws_resources.machine_resources(host, settings, identity),
         reach=reach,
     )

@@ -41,7 +41,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     For an unreachable host, shows the last known certificates. Exits with 1 if a certificate has expired, and with 5 if
     one expires within 14 days.
     """
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         run, pki = work.run(), work.home.pki
         for failure in work.finish(run, read_host_certificates(run)):
             click.echo(
@@ -79,7 +79,7 @@ def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
 
     Requires only SSH, so it works even if all certificates have expired and the API is down.
     """
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
         if due:
             count = work.finish(run, renew_due(run))
@@ -140,7 +140,7 @@ def rotate_ca(
     """
     if rollback and until:
         raise click.UsageError("--rollback reverts one stage and cannot be combined with --stage")
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run, pki = work.run(), work.home.pki
         found = read_progress(pki)
         dead = authorities_have_expired(run, dt.datetime.now(dt.UTC))

@@ -255,7 +255,7 @@ def preflight(
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Show machines, etcd members, apiservers, nodes and certificates. Read-only."""
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         lifecycle.show_status(work)
 
 
@@ -327,7 +327,7 @@ def destroy(
     sure: bool,
 ) -> None:
     """Destroy a cluster and the resources that were created for it."""
-    how = ConnectionOptions.asking(ask_become_pass)
+    how = ConnectionOptions.from_prompt(ask_become_pass)
     with reported(as_json) as progress:
         lifecycle.destroy(
             home_of(name),

@@ -19,7 +19,7 @@ def diagnose(name: str, output: Path | None, as_json: bool, ask_become_pass: boo
 
     Read-only. Lists anything that could not be collected.
     """
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         target = output or Path(f"{name}-diagnosis.tar.gz")
         run = work.run()
         missing = work.finish(run, collect(run, target))

@@ -53,7 +53,7 @@ for command in (snapshot, snapshots, collect):
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Show the health, size, lag and alarms of every member. Read-only."""
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         run = with_etcd(work.run())
         members = work.finish(run, read_members(run))
         work.progress.end()
@@ -119,7 +119,7 @@ def restore(
         raise click.UsageError(
             "--from-data-dir cannot be combined with a snapshot: specify only one source to restore from"
         )
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
         left = without_hosts(run.spec, without)
         earlier = unfinished_restore(work.home)
@@ -222,7 +222,7 @@ def restore_elsewhere(
 @ASK_BECOME_PASS
 def defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Defragment the members one at a time to free disk space. Clears NOSPACE alarms."""
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
         freed = work.finish(run, defragment_etcd(run))
         work.print_result(f"Freed {freed / 1e6:.1f} MB.", freed_bytes=freed)
@@ -235,7 +235,7 @@ def defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @ASK_BECOME_PASS
 def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
     """Make etcd writable again after a NOSPACE alarm. Compacts, defragments and clears the alarm."""
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
 
         async def planned_and_done() -> bool:
@@ -257,7 +257,7 @@ def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass
 @ASK_BECOME_PASS
 def replace(name: str, host: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
     """Replace a member whose data is corrupt. The new member copies its data from the others."""
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
 
         async def planned_and_done() -> bool:

@@ -145,7 +145,7 @@ def _zone(given: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Show machines, etcd members, apiservers and certificates. Read-only."""
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         lifecycle.show_status(work)
 
 
@@ -155,7 +155,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @ASK_BECOME_PASS
 def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Stop the services on the hosts. Their data is kept, and `init` starts them again."""
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
         stopped = work.finish(run, stop_services(run))
         work.progress.end()
@@ -174,7 +174,7 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @YES
 def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable: bool, purge: bool, sure: bool) -> None:
     """Uninstall a federation from its hosts and delete the resources that were created for it."""
-    how = ConnectionOptions.asking(ask_become_pass)
+    how = ConnectionOptions.from_prompt(ask_become_pass)
     with reported(as_json) as progress:
         lifecycle.destroy(
             home_of(name),

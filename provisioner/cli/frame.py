@@ -148,7 +148,7 @@ class ConnectionOptions:
     """IDs of the preflight checks to skip."""
 
     @classmethod
-    def asking(cls, ask_become_pass: bool, **more: Any) -> "ConnectionOptions":
+    def from_prompt(cls, ask_become_pass: bool, **more: Any) -> "ConnectionOptions":
         """Create the options, prompting for the sudo password if requested."""
         return cls(password=sudo_password(ask_become_pass), **more)
 

@@ -41,7 +41,7 @@ def os_update(
     ask_become_pass: bool,
 ) -> None:
     """Update the OS packages on every host. Updates masters one at a time, then workers in batches."""
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
         done = work.finish(run, _update(run, reboot, batch, drain_timeout, digest, dry_run=dry_run, as_json=as_json))
         if done is None:

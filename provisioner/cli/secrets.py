@@ -28,7 +28,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 
     Exits with 1 if any Secret is encrypted with a key other than the first.
     """
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         run = work.run()
         keys = [key.name for key in read_keys(work.home.pki)]
         found = work.finish(run, _count_secrets(run, keys[0]))
@@ -56,7 +56,7 @@ def rotate_key(name: str, rollback: bool, dry_run: bool, digest: str, as_json: b
 
     If interrupted, run the same command to resume. Older snapshots need the old key, so it is kept on this machine.
     """
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
         target = work.finish(run, _rotate(run, digest, back=rollback, dry_run=dry_run, as_json=as_json))
         if target:

@@ -62,7 +62,7 @@ KEEP = click.option(
 def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
     """Back up etcd to a verified, encrypted snapshot. It is stored on this machine, and in S3 if a bucket is given."""
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
         taken = work.finish(run, take_snapshot(run, keep=keep))
         if bucket is not None:
@@ -85,7 +85,7 @@ def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool,
 def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
     """List the snapshots on this machine, on the hosts and in S3, oldest first."""
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=verify) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=verify) as work:
         run = with_etcd(work.run())
         if not verify:
             for one in work.finish(run, list_snapshots(run, bucket)):
@@ -121,7 +121,7 @@ def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, 
     timer.
     """
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
         done = work.finish(run, collect_snapshots(run, keep=keep, bucket=bucket))
         said = f"Collected {len(done.fetched)} snapshots" + (

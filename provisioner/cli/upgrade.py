@@ -88,7 +88,7 @@ def upgrade(
     """
     if sum(map(bool, (release, file, back))) > 1:
         raise click.UsageError("--to, --from and --back are mutually exclusive")
-    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
         kept, temporary = read_kept(work.home), False
         if back:

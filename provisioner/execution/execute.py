@@ -48,8 +48,8 @@ async def execute_plan(
         plan: The plan to execute.
         steps: The step for each action ID of the plan.
         ledger: Receives an entry before and after each action.
-        tell: Also receives each entry, e.g. to log it on the host.
-        at_once: Maximum number of concurrent actions.
+        on_entry: Also receives each entry, e.g. to log it on the host.
+        concurrency: Maximum number of concurrent actions.
 
     Raises:
         ProvisionError: The single failure, or SeveralHostsError. Raised after all running actions have finished.

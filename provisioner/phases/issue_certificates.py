@@ -47,11 +47,11 @@ def hosts_with_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> s
     shared = [*(f"{entry.path}.key" for entry in catalogue.AUTHORITIES), encryption_config.FILE, LIST, PUBLIC_FILE]
     if any(not (pki / name).exists() for name in shared):
         return set()
-    lacking = set()
+    incomplete = set()
     for entry, host, stem in _leaves(spec, pki):
         if host and _reason(spec, entry, host, stem, pki, now):
-            lacking.add(host.name)
-    return {host.name for host in spec.hosts} - lacking
+            incomplete.add(host.name)
+    return {host.name for host in spec.hosts} - incomplete
 
 
 def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:

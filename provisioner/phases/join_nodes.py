@@ -161,6 +161,6 @@ async def _missing(client: ApiClient, spec: ClusterSpec) -> dict[str, dict[str, 
         wanted = {vouching.LABEL: vouching.address_label(*host.addresses)}
         if host.has(Role.CONTROL_PLANE):
             wanted[CONTROL_PLANE_LABEL] = ""
-        if lacking := {key: value for key, value in wanted.items() if have.get(host.name, {}).get(key) != value}:
-            found[host.name] = lacking
+        if incomplete := {key: value for key, value in wanted.items() if have.get(host.name, {}).get(key) != value}:
+            found[host.name] = incomplete
     return found

@@ -40,9 +40,9 @@ async def require_dead(
         HostUnreachableError: A key or bastion problem prevents contacting a host.
     """
     said = await login_responses(run, hosts)
-    silent = [name for name in said if not said[name]]
+    unresponsive = [name for name in said if not said[name]]
     said |= dict.fromkeys(
-        await _reporting(run, silent), "it does not respond to SSH, but its kubelet reports to the API"
+        await _reporting(run, unresponsive), "it does not respond to SSH, but its kubelet reports to the API"
     )
     if alive := [name for name in said if said[name]]:
         raise InventoryError(

@@ -78,9 +78,9 @@ def read_page(name: str, text: str) -> Runbook:
     sections = _sections(name, lines)
     if missing := [section for section in SECTIONS if not sections.get(section, "").strip()]:
         raise InvalidRunbookError(f"{name}: there is no text under {', '.join(f'## {section}' for section in missing)}")
-    if strange := [section for section in sections if section and section not in SECTIONS]:
+    if unexpected := [section for section in sections if section and section not in SECTIONS]:
         raise InvalidRunbookError(
-            f"{name}: {', '.join(strange)} is not a runbook section; the sections are {', '.join(SECTIONS)}"
+            f"{name}: {', '.join(unexpected)} is not a runbook section; the sections are {', '.join(SECTIONS)}"
         )
     needs = _needs(name, sections[""])
     mitigation = tuple(_blocks(name, sections["Mitigation"]))

@@ -21,7 +21,7 @@ from federation.placement.scaling_schedules import change, due
 
 FOLDER = pathlib.Path(__file__).parents[2] / "federation" / "examples"
 EXAMPLES = {path.name: list(yaml.safe_load_all(path.read_text())) for path in sorted(FOLDER.glob("*.yaml"))}
-OURS = [
+FEDERATION_DOCUMENTS = [
     pytest.param(document, id=f"{name}-{number}")
     for name, documents in EXAMPLES.items()
     for number, document in enumerate(documents)
@@ -52,7 +52,7 @@ def test_every_example_starts_with_a_comment() -> None:
         assert path.read_text().startswith("# "), path.name
 
 
-@pytest.mark.parametrize("document", OURS)
+@pytest.mark.parametrize("document", FEDERATION_DOCUMENTS)
 def test_documents_are_valid(document: dict[str, Any]) -> None:
     resource = kind_of(document)
     resource.complete(document)

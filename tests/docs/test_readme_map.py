@@ -9,12 +9,12 @@ import pytest
 ROOT = pathlib.Path(__file__).parents[2]
 READMES = [ROOT / "README.md", *sorted(ROOT.glob("*/README.md"))]
 TEXTS = {str(path.relative_to(ROOT)): path.read_text() for path in READMES}
-ROOMS = "inventory|provisioner|playbooks|cluster|federation|tests"
+PACKAGES = "inventory|provisioner|playbooks|cluster|federation|tests"
 SYMBOLS = sorted(
     {(name, *found) for name, text in TEXTS.items() for found in re.findall(r"`([\w/]+\.py)::(\w+)`", text)}
 )
 FILES = sorted(
-    {(name, path) for name, text in TEXTS.items() for path in re.findall(rf"`((?:{ROOMS})/[\w./*-]*)`", text)}
+    {(name, path) for name, text in TEXTS.items() for path in re.findall(rf"`((?:{PACKAGES})/[\w./*-]*)`", text)}
 )
 
 

@@ -136,7 +136,7 @@ def test_node_partitioned_from_the_masters(cluster: Operator) -> None:
         began = time.monotonic()
         eventually(lambda: condition(cluster, NODE, "Ready") == "Unknown", "the node is given up", timeout=GRACE + 30)
         print(f"given up after {time.monotonic() - began:.1f} s")
-        assert time.monotonic() - began > GRACE - 15, "a short silence is no reason"
+        assert time.monotonic() - began > GRACE - 15, "the node must not be marked unreachable before the grace period"
         eventually(
             lambda: (
                 sum(p["spec"]["nodeName"] != NODE and p["status"]["phase"] == "Running" for p in pods(cluster, "moves"))

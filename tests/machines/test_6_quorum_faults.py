@@ -123,12 +123,12 @@ def test_temporary_loss_of_quorum(cluster: Operator) -> None:
                 began = time.monotonic()
                 done = run(
                     [cluster.kubectl_binary, f"--kubeconfig={cluster.kubeconfig}", f"--server=https://{one}:6443",
-                     "create", "configmap", "nobody", "--from-literal=a=b"], timeout=90,
+                     "create", "configmap", "no-quorum", "--from-literal=a=b"], timeout=90,
                 )  # fmt: skip
                 assert done.code != 0, "a write without a quorum"
                 print(f"{one}: refused after {time.monotonic() - began:.1f} s: {done.err.strip()[-160:]}")
         eventually(lambda: writes.since(3), "writes go on by themselves", timeout=60)
 
     assert_no_writes_lost("no quorum for a while", writes)
-    cluster.kubectl("delete", "configmap", "nobody", "--ignore-not-found")
+    cluster.kubectl("delete", "configmap", "no-quorum", "--ignore-not-found")
     until_well(cluster)

@@ -76,8 +76,8 @@ def test_short_lived_certificates_are_renewed_under_load_without_restarts(cluste
             for number in hosts
         }
         for number, files in short.items():
-            ours = {path: pem for path, pem in files.items() if not path.startswith(LEFT_TO_OPERATORS)}
-            on_host(cluster, number, put(ours), address=hosts[number])
+            self_renewed = {path: pem for path, pem in files.items() if not path.startswith(LEFT_TO_OPERATORS)}
+            on_host(cluster, number, put(self_renewed), address=hosts[number])
         before = {number: started(cluster, number, address) for number, address in hosts.items()}
         begun, asked, refused = time.monotonic(), 0, []
         with writing(cluster.kubeconfig, rate=5) as writes:

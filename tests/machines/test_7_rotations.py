@@ -73,7 +73,7 @@ def test_ca_rotation_invalidates_a_stolen_ca_key(cluster: Operator, tmp_path: pa
     stolen = {name: on_host(cluster, 1, f"cat /etc/kubernetes/pki/{name}").encode() for name in ("ca.crt", "ca.key")}
     thief = issue_key_pair(
         load_authority(stolen["ca.crt"], stolen["ca.key"]),
-        CertificateContent("somebody", ("system:masters",), usages=(Usage.CLIENT,)), now=dt.datetime.now(dt.UTC),
+        CertificateContent("intruder", ("system:masters",), usages=(Usage.CLIENT,)), now=dt.datetime.now(dt.UTC),
     )  # fmt: skip
     (tmp_path / "thief.crt").write_bytes(thief.certificate_pem)
     (tmp_path / "thief.key").write_bytes(thief.key_pem)

@@ -101,9 +101,11 @@ async def customers(addresses: Sequence[str], authority: pathlib.Path) -> AsyncI
             return type(error).__name__
 
     async def shop(address: str, keeps: bool) -> None:
-        patience = aiohttp.ClientTimeout(total=20)
+        request_timeout = aiohttp.ClientTimeout(total=20)
         connector = aiohttp.TCPConnector(limit=1, force_close=not keeps, ssl=trusted)
-        async with aiohttp.ClientSession(connector=connector, headers={"Host": HOST}, timeout=patience) as session:
+        async with aiohttp.ClientSession(
+            connector=connector, headers={"Host": HOST}, timeout=request_timeout
+        ) as session:
             while True:
                 if not (said := await ask(session, address)).startswith("200"):
                     results[f"first try: {said}"] += 1

@@ -34,8 +34,8 @@ async def read_host_certificates(run: Run) -> list[ProvisionError]:
     except ProvisionError as error:
         failures = failures_in(error)
     except TimeoutError:
-        silent = [host for host in run.spec.hosts if host.name not in run.transports]
-        failures = [_unreachable_error(host) for host in silent]
+        unresponsive = [host for host in run.spec.hosts if host.name not in run.transports]
+        failures = [_unreachable_error(host) for host in unresponsive]
     await gather_facts(run, _reachable_hosts(run))
     return failures
 
@@ -57,13 +57,13 @@ async def renew_due(run: Run) -> int:
         raise_together(failures, len(run.spec.hosts))
     served = run.narrowed(reachable)
     fresh = hosts_with_certificates(served.spec, run.home.pki, now)
-    lacking = [host for host in served.spec.hosts if host.name not in fresh]
+    incomplete = [host for host in served.spec.hosts if host.name not in fresh]
     async with locked_hosts(run, reachable):
         with run.progress.phase("Issue certificates"):
             issued = await asyncio.to_thread(issue_certificates, served.spec, run.home.pki, now)
-        if lacking:
+        if incomplete:
             with run.progress.phase(INSTALL_FILES):
-                await write_files(run, lacking)
+                await write_files(run, incomplete)
     refresh_kubeconfig(run)
     if failures and pending_certificates(run.spec, run.home.pki, now):
         raise_together(failures, len(run.spec.hosts))

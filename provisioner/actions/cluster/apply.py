@@ -274,9 +274,9 @@ class _Applying:
         )
 
     async def _push_bundle(self) -> None:
-        if lacking := needing_release(self._run.spec, self._refreshed_state()):
+        if incomplete := needing_release(self._run.spec, self._refreshed_state()):
             with self._run.progress.phase(Phase.PUSH_BUNDLE):
-                await push_bundle(self._run, self._bundle, lacking)
+                await push_bundle(self._run, self._bundle, incomplete)
 
     async def _configure_hosts(self) -> None:
         if unready := needing_files(self._run.spec, self._refreshed_state()):

@@ -24,7 +24,7 @@ async def planned_network(run: Run, record: ClusterRecord) -> tuple[Change, ...]
         return ()
     await asyncio.to_thread(run.provider.require_quota, run.spec.hosts)
     left = await asyncio.to_thread(run.provider.missing_network)
-    changes = [Change(NETWORK, f"create {thing.name}") for thing in left]
+    changes = [Change(NETWORK, f"create {resource.name}") for resource in left]
     if record.cloud and not await asyncio.to_thread(run.provider.admits, record.cloud.admin_cidrs):
         changes.append(Change(NETWORK, admin_access_message(record.cloud.admin_cidrs)))
     return tuple(changes)
@@ -56,12 +56,14 @@ async def record_with_endpoints(home: ClusterHome, record: ClusterRecord, progre
     assert isinstance(machines, CloudMachines)  # noqa: S101 - the record has cloud settings
     with progress.phase(NETWORK):
         await asyncio.to_thread(machines.require_quota, spec.hosts)
-        there = await machines.make_network(spec.hosts, progress.line)
+        existing = await machines.make_network(spec.hosts, progress.line)
         await asyncio.to_thread(machines.admit, record.cloud.admin_cidrs, progress.line)
-    addresses = {host.name: there[f"address/{host.name}"] for host in spec.masters if f"address/{host.name}" in there}
+    addresses = {
+        host.name: existing[f"address/{host.name}"] for host in spec.masters if f"address/{host.name}" in existing
+    }
     settings = dataclasses.replace(
         record.cloud,
-        load_balancer=there["load-balancer"].address if "load-balancer" in there else "",
+        load_balancer=existing["load-balancer"].address if "load-balancer" in existing else "",
         addresses={name: found.address for name, found in addresses.items()},
         is_prepared=True,
     )

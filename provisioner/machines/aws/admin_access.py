@@ -23,12 +23,12 @@ class AccessDiff(NamedTuple):
 
 
 def admin_access_diffs(
-    session: Session, there: Mapping[str, ExistingResource], admins: Collection[str], inside: str
+    session: Session, existing: Mapping[str, ExistingResource], admins: Collection[str], inside: str
 ) -> Iterator[AccessDiff]:
     """
     Yield the rule changes per group and port. `inside`, the cluster network, always reaches the API. Raises CloudError.
     """
-    groups = {which: there[f"group/{which}"].id for which, _ in _ADMIN_PORTS if f"rules/{which}" in there}
+    groups = {which: existing[f"group/{which}"].id for which, _ in _ADMIN_PORTS if f"rules/{which}" in existing}
     if not groups:
         return
     with translate_errors("read security group rules"):

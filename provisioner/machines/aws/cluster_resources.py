@@ -47,7 +47,7 @@ _FRAGMENTS = {"protocol": "icmp", "ports": (3, 4), "from_networks": (ANYWHERE,)}
 
 def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudResource]:
     """Return the resources that must exist before any instance."""
-    things = [
+    cloud_resources = [
         *(() if settings.given else _own_network(settings)),
         *(
             CloudResource(f"group/{name}", {"cluster": spec.name})
@@ -57,7 +57,7 @@ def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudR
         CloudResource("key"),
     ]
     if settings.control_role == MADE:
-        things += [
+        cloud_resources += [
             CloudResource("role"),
             CloudResource("role-policy"),
             CloudResource("profile"),
@@ -65,31 +65,31 @@ def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudR
         ]
     masters = spec.masters
     if settings.is_public:
-        things += [CloudResource(f"address/{host.name}") for host in masters]
+        cloud_resources += [CloudResource(f"address/{host.name}") for host in masters]
     if has_load_balancer(spec.provider, settings, len(masters)):
-        things += [
+        cloud_resources += [
             CloudResource("load-balancer", {"public": settings.is_public, "zones": settings.zones}),
             CloudResource("targets", {"port": API_PORT}),
             CloudResource("listener", {"port": API_PORT}),
             *(CloudResource(f"registered/{host.address}", {"port": API_PORT}) for host in masters),
         ]
     if settings.dns_name:
-        things.append(CloudResource("name", {"name": settings.dns_name}))
-    return things
+        cloud_resources.append(CloudResource("name", {"name": settings.dns_name}))
+    return cloud_resources
 
 
 def _own_network(settings: CloudSettings) -> list[CloudResource]:
     parts = zone_networks(settings)
-    things = [
+    cloud_resources = [
         CloudResource("vpc", {"network": settings.network}),
         *(CloudResource(f"subnet/{zone}", {"zone": zone, "network": part}) for zone, part in parts.items()),
     ]
     if settings.way_out == InternetAccess.NONE:
-        return things
-    things += [CloudResource("gateway"), CloudResource("gateway-attached"), CloudResource("way-out")]
+        return cloud_resources
+    cloud_resources += [CloudResource("gateway"), CloudResource("gateway-attached"), CloudResource("way-out")]
     if settings.way_out == InternetAccess.NAT:
-        things += nat.nat_things(settings.zones[0], nat_network(settings))
-    return things
+        cloud_resources += nat.nat_resources(settings.zones[0], nat_network(settings))
+    return cloud_resources
 
 
 def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:
@@ -116,13 +116,13 @@ def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) ->
         "etcd_gib": etcd_gib,
         "user_data": user_data(host.name, identity, _etcd_disk() if etcd_gib else ""),
     }
-    things = [CloudResource(f"machine/{host.name}", made)]
+    cloud_resources = [CloudResource(f"machine/{host.name}", made)]
     if settings.is_public and host.serves_api:
-        things.append(CloudResource(f"address-of/{host.name}"))
+        cloud_resources.append(CloudResource(f"address-of/{host.name}"))
     if settings.control_role and host.has(Role.CONTROL_PLANE):
         profile = "" if settings.control_role == MADE else settings.control_role
-        things.append(CloudResource(f"role-of/{host.name}", {"profile": profile}))
-    return things
+        cloud_resources.append(CloudResource(f"role-of/{host.name}", {"profile": profile}))
+    return cloud_resources
 
 
 @functools.cache

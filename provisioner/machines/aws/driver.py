@@ -65,7 +65,7 @@ class AwsDriver:
                 found |= observe_given(self._session, machines)
         return found
 
-    def make(self, thing: CloudResource, existing: Existing, token: str) -> ExistingResource:
+    def make(self, resource: CloudResource, existing: Existing, token: str) -> ExistingResource:
         calls: dict[str, Call] = {
             "vpc": self._vpc,
             "gateway": self._gateway,
@@ -83,40 +83,40 @@ class AwsDriver:
             "machine": self._machine,
             "address-of": self._associate,
             "name": lambda _, existing, __: make_name(self._session, self._dns_name, existing),
-            "role": lambda thing, _, __: self._identities.role(self._tags(thing)),
+            "role": lambda resource, _, __: self._identities.role(self._tags(resource)),
             "role-policy": lambda _, __, ___: self._identities.policy(),
-            "profile": lambda thing, _, __: self._identities.profile(self._tags(thing)),
+            "profile": lambda resource, _, __: self._identities.profile(self._tags(resource)),
             "role-in-profile": lambda _, __, ___: self._identities.join(),
-            "role-of": lambda thing, existing, _: self._identities.attach(thing, existing),
+            "role-of": lambda resource, existing, _: self._identities.attach(resource, existing),
         }
-        with translate_errors(f"create {thing.name}"):
-            if thing.kind in nat.KINDS:
-                tags = self._tagged(thing) if thing.kind in nat.RESOURCES else []
-                return nat.make_nat(self._session, thing, existing, token, tags)
-            return calls[thing.kind](thing, existing, token)
+        with translate_errors(f"create {resource.name}"):
+            if resource.kind in nat.KINDS:
+                tags = self._tagged(resource) if resource.kind in nat.RESOURCES else []
+                return nat.make_nat(self._session, resource, existing, token, tags)
+            return calls[resource.kind](resource, existing, token)
 
-    def _tags(self, thing: CloudResource) -> list[dict[str, str]]:
+    def _tags(self, resource: CloudResource) -> list[dict[str, str]]:
         tags = {
-            "Name": f"{self._cluster} {thing.name}",
+            "Name": f"{self._cluster} {resource.name}",
             CLUSTER_TAG: self._cluster_id,
-            THING_TAG: thing.name,
+            THING_TAG: resource.name,
         }
-        if thing.name == "group/members":  # the only group in which controllers may open ports
+        if resource.name == "group/members":  # the only group in which controllers may open ports
             tags[f"kubernetes.io/cluster/{self._cluster}"] = "owned"
         return [{"Key": key, "Value": value} for key, value in tags.items()]
 
-    def _tagged(self, thing: CloudResource, *more: str) -> list[dict[str, Any]]:
-        kinds = (_RESOURCES[thing.kind], *more)
-        return [{"ResourceType": kind, "Tags": self._tags(thing)} for kind in kinds]
+    def _tagged(self, resource: CloudResource, *more: str) -> list[dict[str, Any]]:
+        kinds = (_RESOURCES[resource.kind], *more)
+        return [{"ResourceType": kind, "Tags": self._tags(resource)} for kind in kinds]
 
     # --- creation ---
 
-    def _vpc(self, thing: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._ec2.create_vpc(CidrBlock=thing.settings["network"], TagSpecifications=self._tagged(thing))
+    def _vpc(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
+        made = self._ec2.create_vpc(CidrBlock=resource.settings["network"], TagSpecifications=self._tagged(resource))
         return ExistingResource(made["Vpc"]["VpcId"])
 
-    def _gateway(self, thing: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._ec2.create_internet_gateway(TagSpecifications=self._tagged(thing))
+    def _gateway(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
+        made = self._ec2.create_internet_gateway(TagSpecifications=self._tagged(resource))
         return ExistingResource(made["InternetGateway"]["InternetGatewayId"])
 
     def _attach_gateway(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
@@ -132,29 +132,29 @@ class AwsDriver:
         self._ec2.create_route(RouteTableId=table, DestinationCidrBlock="0.0.0.0/0", **through)
         return ExistingResource(table)
 
-    def _subnet(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
+    def _subnet(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         made = self._ec2.create_subnet(
             VpcId=existing["vpc"].id,
-            AvailabilityZone=thing.settings["zone"],
-            CidrBlock=thing.settings["network"],
-            TagSpecifications=self._tagged(thing),
+            AvailabilityZone=resource.settings["zone"],
+            CidrBlock=resource.settings["network"],
+            TagSpecifications=self._tagged(resource),
         )
         return ExistingResource(made["Subnet"]["SubnetId"])
 
-    def _group(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        which = thing.name.partition("/")[2]
+    def _group(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
+        which = resource.name.partition("/")[2]
         made = self._ec2.create_security_group(
             GroupName=f"hanse-{self._cluster}-{which}",
             Description=f"Hanse cluster {self._cluster}: {which}",
             VpcId=existing["vpc"].id,
-            TagSpecifications=self._tagged(thing),
+            TagSpecifications=self._tagged(resource),
         )
         return ExistingResource(made["GroupId"])
 
-    def _rules(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        group = existing[f"group/{thing.name.partition('/')[2]}"].id
+    def _rules(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
+        group = existing[f"group/{resource.name.partition('/')[2]}"].id
         permissions = []
-        for rule in thing.settings["rules"]:
+        for rule in resource.settings["rules"]:
             one: dict[str, Any] = {"IpProtocol": rule["protocol"]}
             if "ports" in rule:
                 one["FromPort"], one["ToPort"] = rule["ports"]
@@ -166,59 +166,59 @@ class AwsDriver:
         self._ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=permissions)
         return ExistingResource(group)
 
-    def _key_pair(self, thing: CloudResource, _there: Existing, _token: str) -> ExistingResource:
+    def _key_pair(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
         name = f"hanse-{self._cluster}-{self._cluster_id[:8]}"
         public = self._key.with_suffix(".pub").read_bytes()
-        self._ec2.import_key_pair(KeyName=name, PublicKeyMaterial=public, TagSpecifications=self._tagged(thing))
+        self._ec2.import_key_pair(KeyName=name, PublicKeyMaterial=public, TagSpecifications=self._tagged(resource))
         return ExistingResource(name)
 
-    def _address(self, thing: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._ec2.allocate_address(Domain="vpc", TagSpecifications=self._tagged(thing))
+    def _address(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
+        made = self._ec2.allocate_address(Domain="vpc", TagSpecifications=self._tagged(resource))
         return ExistingResource(made["AllocationId"], address=made["PublicIp"])
 
-    def _load_balancer(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
+    def _load_balancer(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         made = self._elb.create_load_balancer(
             Name=own_name(self._cluster_id),
             Type="network",
-            Scheme="internet-facing" if thing.settings["public"] else "internal",
-            Subnets=[existing[f"subnet/{zone}"].id for zone in thing.settings["zones"]],
+            Scheme="internet-facing" if resource.settings["public"] else "internal",
+            Subnets=[existing[f"subnet/{zone}"].id for zone in resource.settings["zones"]],
             SecurityGroups=[existing["group/entry"].id],
-            Tags=self._tags(thing),
+            Tags=self._tags(resource),
         )["LoadBalancers"][0]
         return ExistingResource(made["LoadBalancerArn"], address=made["DNSName"])
 
-    def _targets(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
+    def _targets(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         """Create a target group of IP addresses, which are known before the instances exist."""
         made = self._elb.create_target_group(
             Name=own_name(self._cluster_id),
             Protocol="TCP",
-            Port=thing.settings["port"],
+            Port=resource.settings["port"],
             VpcId=existing["vpc"].id,
             TargetType="ip",
             HealthCheckProtocol="HTTPS",
             HealthCheckPath="/readyz",
             HealthCheckIntervalSeconds=10,
-            Tags=self._tags(thing),
+            Tags=self._tags(resource),
         )
         return ExistingResource(made["TargetGroups"][0]["TargetGroupArn"])
 
-    def _register(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        target = {"Id": thing.name.partition("/")[2], "Port": thing.settings["port"]}
+    def _register(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
+        target = {"Id": resource.name.partition("/")[2], "Port": resource.settings["port"]}
         self._elb.register_targets(TargetGroupArn=existing["targets"].id, Targets=[target])
         return existing["targets"]
 
-    def _listener(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
+    def _listener(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         made = self._elb.create_listener(
             LoadBalancerArn=existing["load-balancer"].id,
             Protocol="TCP",
-            Port=thing.settings["port"],
+            Port=resource.settings["port"],
             DefaultActions=[{"Type": "forward", "TargetGroupArn": existing["targets"].id}],
-            Tags=self._tags(thing),
+            Tags=self._tags(resource),
         )
         return ExistingResource(made["Listeners"][0]["ListenerArn"])
 
-    def _machine(self, thing: CloudResource, existing: Existing, token: str) -> ExistingResource:
-        wanted = thing.settings
+    def _machine(self, resource: CloudResource, existing: Existing, token: str) -> ExistingResource:
+        wanted = resource.settings
         interface = {
             "DeviceIndex": 0,
             "SubnetId": existing[f"subnet/{wanted['zone']}"].id,
@@ -240,7 +240,7 @@ class AwsDriver:
             # Pods are one hop farther away, so they cannot reach the metadata service.
             MetadataOptions={"HttpTokens": "required", "HttpPutResponseHopLimit": 1},
             BlockDeviceMappings=self._disks(wanted["image"], wanted["gib"], wanted["etcd_gib"]),
-            TagSpecifications=self._tagged(thing, "volume"),
+            TagSpecifications=self._tagged(resource, "volume"),
         )["Instances"][0]
         return ExistingResource(made["InstanceId"], "pending")
 
@@ -257,8 +257,8 @@ class AwsDriver:
             for device, size in sizes.items()
         ]
 
-    def _associate(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        host = thing.name.partition("/")[2]
+    def _associate(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
+        host = resource.name.partition("/")[2]
         address = existing[f"address/{host}"]
         made = self._ec2.associate_address(AllocationId=address.id, InstanceId=existing[f"machine/{host}"].id)
         return ExistingResource(made["AssociationId"], address=address.address)
@@ -277,8 +277,8 @@ class AwsDriver:
         for diff in admin_access_diffs(self._session, existing, networks, self._network):
             apply_access_diff(self._session, diff)
 
-    def monthly_cost(self, things: Sequence[CloudResource]) -> str:
-        return monthly_cost(things)
+    def monthly_cost(self, cloud_resources: Sequence[CloudResource]) -> str:
+        return monthly_cost(cloud_resources)
 
     # --- deletion ---
 
@@ -326,8 +326,8 @@ class AwsDriver:
         if known:
             self._ec2.revoke_security_group_ingress(GroupId=group, IpPermissions=known)
 
-    def shortages(self, things: Sequence[CloudResource]) -> Sequence[str]:
-        return find_shortages(self._session, things)
+    def shortages(self, cloud_resources: Sequence[CloudResource]) -> Sequence[str]:
+        return find_shortages(self._session, cloud_resources)
 
     # --- resources created by controllers in the cluster ---
 

@@ -51,10 +51,10 @@ class Identities:
         self._iam.add_role_to_instance_profile(InstanceProfileName=self._name, RoleName=self._name)
         return ExistingResource(self._name)
 
-    def attach(self, thing: CloudResource, there: Mapping[str, ExistingResource]) -> ExistingResource:
+    def attach(self, resource: CloudResource, existing: Mapping[str, ExistingResource]) -> ExistingResource:
         """Attach the profile to a master, retrying until the instance runs and IAM has propagated the profile."""
-        machine = there[f"machine/{thing.name.partition('/')[2]}"].id
-        profile = {"Name": thing.settings["profile"] or self._name}
+        machine = existing[f"machine/{resource.name.partition('/')[2]}"].id
+        profile = {"Name": resource.settings["profile"] or self._name}
         deadline = time.monotonic() + PROPAGATION_TIMEOUT
         while True:
             try:

@@ -19,7 +19,7 @@ _ANYWHERE = "0.0.0.0/0"
 Tags = list[dict[str, Any]]
 
 
-def nat_things(zone: str, network: str) -> list[CloudResource]:
+def nat_resources(zone: str, network: str) -> list[CloudResource]:
     """Return the NAT resources. `network` is a CIDR that no other subnet uses."""
     return [CloudResource(kind, {"zone": zone, "network": network} if kind == "nat-subnet" else {}) for kind in KINDS]
 
@@ -40,25 +40,25 @@ def observe_nat(session: Session, filters: list[dict[str, Any]]) -> dict[str, Ex
 
 
 def make_nat(
-    session: Session, thing: CloudResource, existing: Mapping[str, ExistingResource], token: str, tags: Tags
+    session: Session, resource: CloudResource, existing: Mapping[str, ExistingResource], token: str, tags: Tags
 ) -> ExistingResource:
     ec2 = session.ec2
-    if thing.kind == "nat-subnet":
-        placed = {"AvailabilityZone": thing.settings["zone"], "CidrBlock": thing.settings["network"]}
+    if resource.kind == "nat-subnet":
+        placed = {"AvailabilityZone": resource.settings["zone"], "CidrBlock": resource.settings["network"]}
         made = ec2.create_subnet(VpcId=existing["vpc"].id, TagSpecifications=tags, **placed)
         return ExistingResource(made["Subnet"]["SubnetId"])
-    if thing.kind == "nat-table":
+    if resource.kind == "nat-table":
         return ExistingResource(
             ec2.create_route_table(VpcId=existing["vpc"].id, TagSpecifications=tags)["RouteTable"]["RouteTableId"]
         )
-    if thing.kind == "nat-table-way":
+    if resource.kind == "nat-table-way":
         table = existing["nat-table"].id
         ec2.create_route(RouteTableId=table, DestinationCidrBlock=_ANYWHERE, GatewayId=existing["gateway"].id)
         return ExistingResource(table)
-    if thing.kind == "nat-table-of":
+    if resource.kind == "nat-table-of":
         made = ec2.associate_route_table(RouteTableId=existing["nat-table"].id, SubnetId=existing["nat-subnet"].id)
         return ExistingResource(made["AssociationId"])
-    if thing.kind == "nat-address":
+    if resource.kind == "nat-address":
         return ExistingResource(ec2.allocate_address(Domain="vpc", TagSpecifications=tags)["AllocationId"])
     made = ec2.create_nat_gateway(
         ClientToken=token,

@@ -31,10 +31,14 @@ def shortages(needed: Mapping[Quota, int], used: Mapping[Quota, int], allowed: M
     ]
 
 
-def find_shortages(session: Session, things: Sequence[CloudResource]) -> list[str]:
+def find_shortages(session: Session, cloud_resources: Sequence[CloudResource]) -> list[str]:
     """Check the quotas for creating the given resources. Raises CloudError."""
-    types = [thing.settings["type"] for thing in things if thing.kind == "machine" and not thing.settings["spot"]]
-    kinds = [thing.kind for thing in things]
+    types = [
+        resource.settings["type"]
+        for resource in cloud_resources
+        if resource.kind == "machine" and not resource.settings["spot"]
+    ]
+    kinds = [resource.kind for resource in cloud_resources]
     addresses = kinds.count("address") + kinds.count("nat-address")
     needed = {VPCS: kinds.count("vpc"), ADDRESSES: addresses, CPUS: len(types)}
     allowed = {quota: limit for quota, need in needed.items() if need and (limit := _limit(session, quota)) is not None}

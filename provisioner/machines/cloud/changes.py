@@ -7,7 +7,11 @@ from provisioner.machines.cloud.driver import TERMINATING_STATES, CloudResource,
 
 def missing(wanted: Sequence[CloudResource], existing: Mapping[str, ExistingResource]) -> list[CloudResource]:
     """Return the missing resources in the order of `wanted`. A terminating machine counts as missing."""
-    return [thing for thing in wanted if thing.name not in existing or existing[thing.name].state in TERMINATING_STATES]
+    return [
+        resource
+        for resource in wanted
+        if resource.name not in existing or existing[resource.name].state in TERMINATING_STATES
+    ]
 
 
 def removal_order(names: Sequence[str], kinds: Sequence[str]) -> list[list[str]]:

@@ -21,25 +21,25 @@ def volume_cost(gib: int) -> str:
     return f"{gib * prices['disk_a_gib_month']:.2f} {prices['currency']} per month"
 
 
-def monthly_cost(things: Sequence[CloudResource]) -> str:
+def monthly_cost(cloud_resources: Sequence[CloudResource]) -> str:
     """Describe the total monthly cost and what it excludes, or return "" if nothing has a cost."""
     prices = _prices()
     hours, unknown = prices["hours_a_month"], set()
     machines = addresses = balancers = gateways = disks = 0.0
-    for thing in things:
-        if thing.kind == "machine":
-            kind = thing.settings["type"]
+    for resource in cloud_resources:
+        if resource.kind == "machine":
+            kind = resource.settings["type"]
             unknown |= {kind} - prices["machine_an_hour"].keys()
             machines += prices["machine_an_hour"].get(kind, 0) * hours
-            disks += (thing.settings["gib"] + thing.settings.get("etcd_gib", 0)) * prices["disk_a_gib_month"]
-            addresses += prices["public_address_an_hour"] * hours * thing.settings.get("has_public_address", True)
-        elif thing.kind == "nat":
+            disks += (resource.settings["gib"] + resource.settings.get("etcd_gib", 0)) * prices["disk_a_gib_month"]
+            addresses += prices["public_address_an_hour"] * hours * resource.settings.get("has_public_address", True)
+        elif resource.kind == "nat":
             gateways += prices["nat_an_hour"] * hours
-        elif thing.kind == "nat-address":
+        elif resource.kind == "nat-address":
             addresses += prices["public_address_an_hour"] * hours
-        elif thing.kind == "load-balancer":
+        elif resource.kind == "load-balancer":
             balancers += prices["load_balancer_an_hour"] * hours
-            addresses += prices["public_address_an_hour"] * hours * len(thing.settings["zones"])
+            addresses += prices["public_address_an_hour"] * hours * len(resource.settings["zones"])
     total = machines + addresses + balancers + gateways + disks
     if not total:
         return ""

@@ -102,7 +102,7 @@ class CloudDriver(Protocol):
     def observe(self) -> dict[str, ExistingResource]:
         """Return the resources with this cluster's tag, by name. Raises CloudError."""
 
-    def make(self, thing: CloudResource, existing: Mapping[str, ExistingResource], token: str) -> ExistingResource:
+    def make(self, resource: CloudResource, existing: Mapping[str, ExistingResource], token: str) -> ExistingResource:
         """Create a resource. Idempotent for the same token, if the cloud supports tokens. Raises CloudError."""
 
     def admits(self, networks: Collection[str], existing: Mapping[str, ExistingResource]) -> bool:
@@ -117,10 +117,10 @@ class CloudDriver(Protocol):
     def start(self, machine: str) -> None:
         """Start a stopped machine by ID. Raises CloudError."""
 
-    def monthly_cost(self, things: Sequence[CloudResource]) -> str:
+    def monthly_cost(self, cloud_resources: Sequence[CloudResource]) -> str:
         """Describe the total monthly cost and what it excludes, or return "" if there is none. Raises CloudError."""
 
-    def shortages(self, things: Sequence[CloudResource]) -> Sequence[str]:
+    def shortages(self, cloud_resources: Sequence[CloudResource]) -> Sequence[str]:
         """Return a message for each account quota that creating these resources would exceed. Raises CloudError."""
 
     def leftovers(self, existing: Mapping[str, ExistingResource]) -> Sequence[Leftover]:

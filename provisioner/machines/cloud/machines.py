@@ -108,7 +108,7 @@ class CloudMachines:
 
     def wanted(self, hosts: Sequence[HostSpec]) -> list[CloudResource]:
         """Return all resources that these hosts need, without calling the cloud."""
-        return [*self._network, *(thing for host in hosts for thing in self._machine(host, ""))]
+        return [*self._network, *(resource for host in hosts for resource in self._machine(host, ""))]
 
     def monthly_cost(self, hosts: Sequence[HostSpec]) -> str:
         """Return the driver's cost estimate. Raises CloudError."""
@@ -128,7 +128,7 @@ class CloudMachines:
         running = [
             host for host in hosts if self._state(existing.get(f"{MACHINE}/{host.name}")) is MachineState.RUNNING
         ]
-        theirs = [thing for host in running for thing in self._machine(host, "") if thing.kind != MACHINE]
+        theirs = [resource for host in running for resource in self._machine(host, "") if resource.kind != MACHINE]
         return await self._make([*self._network, *theirs], report)
 
     def admits(self, networks: Collection[str]) -> bool:
@@ -146,7 +146,7 @@ class CloudMachines:
 
     async def create(self, hosts: Sequence[HostSpec], report: Report) -> None:
         require_ssh()
-        machines = [thing for host in hosts for thing in self._machine(host, self._identity(host))]
+        machines = [resource for host in hosts for resource in self._machine(host, self._identity(host))]
         await self._make([*self._network, *machines], report)
         await self._wait_running([host.name for host in hosts])
 
@@ -168,29 +168,36 @@ class CloudMachines:
         """
         ensure_operator_key(self._home.ssh_key)
         # Creating a machine can be repeated, because its token makes the call idempotent.
-        existing = await self._observe_until_visible({thing.name for thing in wanted if thing.kind != MACHINE})
+        existing = await self._observe_until_visible({resource.name for resource in wanted if resource.kind != MACHINE})
         for kind in self._driver.kinds:
-            todo = [thing for thing in missing(wanted, existing) if thing.kind == kind]
+            todo = [resource for resource in missing(wanted, existing) if resource.kind == kind]
             if todo and kind == MACHINE:  # a terminating machine still holds its address
-                shown = await self._wait_machines([thing.name for thing in todo], lambda state: state != "leaving")
-                existing |= {thing.name: shown[thing.name] for thing in todo if thing.name in shown}
+                shown = await self._wait_machines(
+                    [resource.name for resource in todo], lambda state: state != "leaving"
+                )
+                existing |= {resource.name: shown[resource.name] for resource in todo if resource.name in shown}
                 todo = missing(todo, existing)  # a machine from a killed run may be visible by now
             if not todo:
                 continue
             known = self._entries().keys()
-            tokens = {thing.name: self._journal_token(thing, existing) for thing in todo}
+            tokens = {resource.name: self._journal_token(resource, existing) for resource in todo}
             made = await asyncio.gather(
-                *(asyncio.to_thread(self._make_one, thing, existing, tokens[thing.name], report) for thing in todo),
+                *(
+                    asyncio.to_thread(self._make_one, resource, existing, tokens[resource.name], report)
+                    for resource in todo
+                ),
                 return_exceptions=True,
             )
-            denied = {thing.name for thing, one in zip(todo, made, strict=True) if isinstance(one, DeniedError)}
+            denied = {resource.name for resource, one in zip(todo, made, strict=True) if isinstance(one, DeniedError)}
             for name in denied - known:
                 self._journal.record_removal("cloud", name)
             self._raise_failures(todo, made)
             if any(isinstance(one, SpentTokenError) for one in made):
                 return await self._make(wanted, report)
             existing |= {
-                thing.name: one for thing, one in zip(todo, made, strict=True) if isinstance(one, ExistingResource)
+                resource.name: one
+                for resource, one in zip(todo, made, strict=True)
+                if isinstance(one, ExistingResource)
             }
         return existing
 
@@ -200,10 +207,12 @@ class CloudMachines:
 
         Tokens of machines that were terminated unnoticed are also discarded, without raising.
         """
-        for thing, one in zip(todo, made, strict=True):
+        for resource, one in zip(todo, made, strict=True):
             if isinstance(one, SpentTokenError):
-                self._journal.record_removal("cloud", thing.name)
-        no_capacity = {thing.name: one for thing, one in zip(todo, made, strict=True) if isinstance(one, CapacityError)}
+                self._journal.record_removal("cloud", resource.name)
+        no_capacity = {
+            resource.name: one for resource, one in zip(todo, made, strict=True) if isinstance(one, CapacityError)
+        }
         for name in no_capacity:
             self._journal.record_removal("cloud", name)
         for one in made:
@@ -223,36 +232,36 @@ class CloudMachines:
                 next_step="Request higher quotas in Service Quotas, or delete unneeded resources, then run again.",
             )
 
-    def _journal_token(self, thing: CloudResource, existing: Mapping[str, ExistingResource]) -> str:
+    def _journal_token(self, resource: CloudResource, existing: Mapping[str, ExistingResource]) -> str:
         """
         Journal a resource and return its token: that of an interrupted call, or a new one if that resource was deleted.
 
         A deleted machine with a different token is the predecessor, which an eventually consistent cloud still lists
         instead of the requested one.
         """
-        known, ended = self._entries().get(thing.name), existing.get(thing.name)
+        known, ended = self._entries().get(resource.name), existing.get(resource.name)
         if known and ended and ended.token in ("", known.before):
-            self._journal.record_removal("cloud", thing.name)
+            self._journal.record_removal("cloud", resource.name)
             known = None
         token = known.before if known else uuid.uuid4().hex
-        self._journal.record_creation("cloud", thing.name, token)
+        self._journal.record_creation("cloud", resource.name, token)
         return token
 
     def _make_one(
-        self, thing: CloudResource, existing: Mapping[str, ExistingResource], token: str, report: Report
+        self, resource: CloudResource, existing: Mapping[str, ExistingResource], token: str, report: Report
     ) -> ExistingResource:
-        report(f"create {thing.name}")
+        report(f"create {resource.name}")
         deadline = time.monotonic() + self._visibility_timeout
         while True:
-            self._reach(f"make {thing.name}")
+            self._reach(f"make {resource.name}")
             try:
-                made = self._driver.make(thing, existing, token)
+                made = self._driver.make(resource, existing, token)
             except (NotYetError, InUseError):  # a dependency is not visible yet, or the address is not free yet
                 if time.monotonic() > deadline:
                     raise
                 time.sleep(self._poll_interval)
             else:
-                self._reach(f"made {thing.name}")
+                self._reach(f"made {resource.name}")
                 return made
 
     async def _observe_until_visible(self, names: Set[str]) -> dict[str, ExistingResource]:

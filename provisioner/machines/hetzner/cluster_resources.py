@@ -21,19 +21,21 @@ def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudR
     """Return the resources that must exist before any server."""
     parts = tuple(zone_networks(settings).values())
     serves_names = spec.federation is not None and spec.federation.serves_zone
-    things = [
+    cloud_resources = [
         CloudResource("key"),
         CloudResource("network", {"network": settings.network, "parts": parts, "region": settings.region}),
         CloudResource("firewall", {"sources": settings.admin_cidrs, "serves_names": serves_names}),
     ]
     masters = spec.masters
     if settings.is_public:
-        things += [CloudResource(f"address/{host.name}", {"zone": host.labels[ZONE_LABEL]}) for host in masters]
+        cloud_resources += [
+            CloudResource(f"address/{host.name}", {"zone": host.labels[ZONE_LABEL]}) for host in masters
+        ]
     if has_load_balancer(spec.provider, settings, len(masters)):
-        things.append(
+        cloud_resources.append(
             CloudResource("load-balancer", {"zone": settings.zones[0], "public": settings.is_public, "port": API_PORT})
         )
-    return things
+    return cloud_resources
 
 
 def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:

@@ -60,18 +60,18 @@ class HetznerDriver:
                         found[f"attached/{one.name}"] = ExistingResource(str(one.id))
         return found
 
-    def _labels(self, thing: CloudResource) -> dict[str, str]:
+    def _labels(self, resource: CloudResource) -> dict[str, str]:
         """
         Return a resource's labels. Values cannot contain slashes, so they become underscores, which names never
         contain.
         """
-        return {CLUSTER_LABEL: self._cluster_id, THING_LABEL: thing.name.replace("/", "_")}
+        return {CLUSTER_LABEL: self._cluster_id, THING_LABEL: resource.name.replace("/", "_")}
 
     # --- creation ---
 
-    def make(self, thing: CloudResource, existing: Existing, token: str) -> ExistingResource:
-        if thing.kind == "attached":
-            return self._attach(thing, existing)
+    def make(self, resource: CloudResource, existing: Existing, token: str) -> ExistingResource:
+        if resource.kind == "attached":
+            return self._attach(resource, existing)
         calls: dict[str, Callable[[CloudResource, Existing, str], Any]] = {
             "key": self._ssh_key,
             "network": self._network,
@@ -80,57 +80,57 @@ class HetznerDriver:
             "load-balancer": self._load_balancer,
             "machine": self._machine,
         }
-        name = thing.name.partition("/")[2] if thing.kind == "machine" else self._name(thing)
-        with translate_errors(f"create {thing.name}"):
+        name = resource.name.partition("/")[2] if resource.kind == "machine" else self._name(resource)
+        with translate_errors(f"create {resource.name}"):
             try:
-                return _found(thing.kind, calls[thing.kind](thing, existing, name))
+                return _found(resource.kind, calls[resource.kind](resource, existing, name))
             except Exception as error:
                 if code_of(error) != "uniqueness_error":
                     raise
-                made = getattr(self._client, _CLIENTS[thing.kind]).get_by_name(name)
+                made = getattr(self._client, _CLIENTS[resource.kind]).get_by_name(name)
                 if made is None or (made.labels or {}).get(CLUSTER_LABEL) != self._cluster_id:
                     raise
-                return _found(thing.kind, made)
+                return _found(resource.kind, made)
 
-    def _name(self, thing: CloudResource) -> str:
-        return f"hanse-{self._cluster}-{thing.name.replace('/', '-')}"
+    def _name(self, resource: CloudResource) -> str:
+        return f"hanse-{self._cluster}-{resource.name.replace('/', '-')}"
 
-    def _ssh_key(self, thing: CloudResource, _there: Existing, name: str) -> Any:
+    def _ssh_key(self, resource: CloudResource, _there: Existing, name: str) -> Any:
         public = self._key.with_suffix(".pub").read_text().strip()
-        return self._client.ssh_keys.create(name=name, public_key=public, labels=self._labels(thing))
+        return self._client.ssh_keys.create(name=name, public_key=public, labels=self._labels(resource))
 
-    def _network(self, thing: CloudResource, _there: Existing, name: str) -> Any:
+    def _network(self, resource: CloudResource, _there: Existing, name: str) -> Any:
         from hcloud.networks import NetworkSubnet
 
-        region = thing.settings["region"]
-        parts = [NetworkSubnet(ip_range=part, type="cloud", network_zone=region) for part in thing.settings["parts"]]
+        region = resource.settings["region"]
+        parts = [NetworkSubnet(ip_range=part, type="cloud", network_zone=region) for part in resource.settings["parts"]]
         return self._client.networks.create(
-            name=name, ip_range=thing.settings["network"], subnets=parts, labels=self._labels(thing)
+            name=name, ip_range=resource.settings["network"], subnets=parts, labels=self._labels(resource)
         )
 
-    def _firewall(self, thing: CloudResource, _there: Existing, name: str) -> Any:
+    def _firewall(self, resource: CloudResource, _there: Existing, name: str) -> Any:
         from hcloud.firewalls import FirewallRule
 
-        sources = list(thing.settings["sources"])
+        sources = list(resource.settings["sources"])
         rules = [
             FirewallRule(direction="in", protocol="tcp", port=str(port), source_ips=sources)
             for port in (ADMIN_PORTS if sources else ())
         ]
-        if thing.settings["serves_names"]:
+        if resource.settings["serves_names"]:
             world = ["0.0.0.0/0", "::/0"]
             rules += [FirewallRule(direction="in", protocol=p, port="53", source_ips=world) for p in ("tcp", "udp")]
         # A firewall without rules blocks all inbound traffic; having no firewall allows all of it.
-        return self._client.firewalls.create(name=name, rules=rules, labels=self._labels(thing)).firewall
+        return self._client.firewalls.create(name=name, rules=rules, labels=self._labels(resource)).firewall
 
-    def _address(self, thing: CloudResource, _there: Existing, name: str) -> Any:
+    def _address(self, resource: CloudResource, _there: Existing, name: str) -> Any:
         from hcloud.locations import Location
 
-        place = Location(name=thing.settings["zone"])
+        place = Location(name=resource.settings["zone"])
         return self._client.primary_ips.create(
-            type="ipv4", name=name, location=place, auto_delete=False, labels=self._labels(thing)
+            type="ipv4", name=name, location=place, auto_delete=False, labels=self._labels(resource)
         ).primary_ip
 
-    def _load_balancer(self, thing: CloudResource, existing: Existing, name: str) -> Any:
+    def _load_balancer(self, resource: CloudResource, existing: Existing, name: str) -> Any:
         from hcloud.load_balancer_types import LoadBalancerType
         from hcloud.load_balancers import (
             LoadBalancerAlgorithm,
@@ -143,7 +143,7 @@ class HetznerDriver:
         from hcloud.locations import Location
         from hcloud.networks import Network
 
-        port = thing.settings["port"]
+        port = resource.settings["port"]
         check = LoadBalancerHealthCheck(
             protocol="http",
             port=port,
@@ -157,21 +157,21 @@ class HetznerDriver:
             name=name,
             load_balancer_type=LoadBalancerType(name=BALANCER),
             algorithm=LoadBalancerAlgorithm(type="round_robin"),
-            location=Location(name=thing.settings["zone"]),
+            location=Location(name=resource.settings["zone"]),
             services=[
                 LoadBalancerService(
                     protocol="tcp", listen_port=port, destination_port=port, proxyprotocol=False, health_check=check
                 )
             ],
             targets=[LoadBalancerTarget(type="label_selector", label_selector=masters, use_private_ip=True)],
-            public_interface=thing.settings["public"],
+            public_interface=resource.settings["public"],
             network=Network(id=int(existing["network"].id)),
-            labels=self._labels(thing),
+            labels=self._labels(resource),
         )
         made.action.wait_until_finished()
         return self._client.load_balancers.get_by_id(made.load_balancer.id)  # reload to get the assigned addresses
 
-    def _machine(self, thing: CloudResource, existing: Existing, name: str) -> Any:
+    def _machine(self, resource: CloudResource, existing: Existing, name: str) -> Any:
         from hcloud.firewalls import Firewall
         from hcloud.images import Image
         from hcloud.locations import Location
@@ -180,7 +180,7 @@ class HetznerDriver:
         from hcloud.servers import ServerCreatePublicNetwork
         from hcloud.ssh_keys import SSHKey
 
-        wanted, address = thing.settings, existing.get(f"address/{name}")
+        wanted, address = resource.settings, existing.get(f"address/{name}")
         made = self._client.servers.create(
             name=name,
             server_type=ServerType(name=wanted["type"]),
@@ -189,7 +189,7 @@ class HetznerDriver:
             ssh_keys=[SSHKey(id=int(existing["key"].id))],
             firewalls=[Firewall(id=int(existing["firewall"].id))],
             user_data=wanted["user_data"],
-            labels=self._labels(thing) | ({MASTER_LABEL: "yes"} if wanted["serves_api"] else {}),
+            labels=self._labels(resource) | ({MASTER_LABEL: "yes"} if wanted["serves_api"] else {}),
             public_net=ServerCreatePublicNetwork(
                 ipv4=PrimaryIP(id=int(address.id)) if address else None, enable_ipv6=False
             ),
@@ -198,14 +198,14 @@ class HetznerDriver:
         made.action.wait_until_finished()
         return self._client.servers.get_by_id(made.server.id)
 
-    def _attach(self, thing: CloudResource, existing: Existing) -> ExistingResource:
+    def _attach(self, resource: CloudResource, existing: Existing) -> ExistingResource:
         from hcloud.networks import Network
         from hcloud.servers import Server
 
-        server = existing[f"machine/{thing.name.partition('/')[2]}"].id
-        with translate_errors(f"create {thing.name}"):
+        server = existing[f"machine/{resource.name.partition('/')[2]}"].id
+        with translate_errors(f"create {resource.name}"):
             self._client.servers.attach_to_network(
-                Server(id=int(server)), Network(id=int(existing["network"].id)), ip=thing.settings["address"]
+                Server(id=int(server)), Network(id=int(existing["network"].id)), ip=resource.settings["address"]
             ).wait_until_finished()
         return ExistingResource(server)
 
@@ -286,12 +286,12 @@ class HetznerDriver:
 
     # --- costs and limits ---
 
-    def shortages(self, things: Sequence[CloudResource]) -> Sequence[str]:
+    def shortages(self, cloud_resources: Sequence[CloudResource]) -> Sequence[str]:
         """Return nothing: Hetzner does not expose account limits, and only rejects requests that exceed them."""
         return ()
 
-    def monthly_cost(self, things: Sequence[CloudResource]) -> str:
-        kinds = [thing.settings["type"] for thing in things if thing.kind == "machine"]
+    def monthly_cost(self, cloud_resources: Sequence[CloudResource]) -> str:
+        kinds = [resource.settings["type"] for resource in cloud_resources if resource.kind == "machine"]
         with translate_errors("read prices"):
             prices = {one.name: monthly_price(one) for one in self._client.server_types.get_all()}
         if unknown := sorted({*kinds} - prices.keys()):

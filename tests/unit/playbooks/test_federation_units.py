@@ -30,9 +30,9 @@ def command(unit: str, served: ZoneSettings, **keys: str) -> list[str]:
         lookup=lambda _, path: pathlib.Path(path).read_text(),
         **yaml.safe_load((TEMPLATES.parent / "defaults" / "main.yml").read_text()),
     )
-    whole = text.replace("\\\n", " ")
-    [line] = [line for line in whole.splitlines() if line.startswith("ExecStart=")]
-    assert "\n\n[Install]" in whole
+    joined = text.replace("\\\n", " ")
+    [line] = [line for line in joined.splitlines() if line.startswith("ExecStart=")]
+    assert "\n\n[Install]" in joined
     return shlex.split(line.removeprefix("ExecStart="))
 
 

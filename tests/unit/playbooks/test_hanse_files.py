@@ -82,7 +82,7 @@ def test_secret_is_written_and_reported_without_its_content(module: ModuleType, 
 
 
 def test_obsolete_files_are_removed_and_unmanaged_files_are_kept(module: ModuleType, tmp_path: pathlib.Path) -> None:
-    managed, unmanaged = tmp_path / "d/ours", tmp_path / "d/theirs"
+    managed, unmanaged = tmp_path / "d/managed", tmp_path / "d/unmanaged"
     install(module, state(directories=[{"path": str(tmp_path / "d")}], files=[{"path": str(managed), "content": "1"}]))
     unmanaged.write_text("2")
 

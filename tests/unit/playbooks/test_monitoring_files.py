@@ -61,7 +61,7 @@ def test_every_target_is_scraped_over_tls_with_the_job_names_of_stock_dashboards
     jobs = scraped()
     own = {"ca_file": "ca.crt", "cert_file": "prometheus.crt", "key_file": "prometheus.key"}
     [pods] = [job for job in jobs if job["job_name"] == "kubernetes-pods"]
-    assert pods["tls_config"] == {"insecure_skip_verify": True}, "strangers do not see Prometheus' certificate"
+    assert pods["tls_config"] == {"insecure_skip_verify": True}, "Pods must not receive Prometheus' client certificate"
     for job in jobs:
         if job is pods:
             continue

@@ -33,7 +33,7 @@ async def test_waiting_hosts_form_one_batch() -> None:
 
 async def test_a_host_that_fails_stops_no_other() -> None:
     async def do(hosts: Sequence[HostSpec]) -> None:
-        raise HostUnfitError("disk full", why="no room", next_step="Make some.", host="b")
+        raise HostUnfitError("disk full", why="no space left", next_step="Free some space.", host="b")
 
     work = Batcher(do)
     results = await asyncio.gather(*(work.take(host) for host in HOSTS), return_exceptions=True)

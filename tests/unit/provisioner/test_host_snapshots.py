@@ -61,7 +61,7 @@ def test_age_of_the_newest_snapshot_is_reported(
     told = freshness(found, 15, NOW)
     assert said in told.said
     assert len(told.warnings) == len(warnings)
-    assert all(part in whole for part, whole in zip(warnings, told.warnings, strict=True))
+    assert all(part in warning for part, warning in zip(warnings, told.warnings, strict=True))
 
 
 def test_no_warning_if_snapshots_are_disabled() -> None:

@@ -112,16 +112,16 @@ def test_partial_files_of_a_killed_run_are_removed_on_the_next_lock(tmp_path: pa
     home = ClusterHome(tmp_path, "dev")
     keys = home.pki / "hosts" / "dev-1"
     keys.mkdir(parents=True)
-    half, whole = keys / ".scheduler.crt.jyaqvr8w", keys / "scheduler.crt"
+    partial, complete = keys / ".scheduler.crt.jyaqvr8w", keys / "scheduler.crt"
     machine = home.machines / "dev-1" / ".profile.abcdefgh"
     machine.parent.mkdir(parents=True)
-    for path in (half, whole, machine):
+    for path in (partial, complete, machine):
         path.write_text("x")
 
     with home.lock():
         pass
 
-    assert [path.exists() for path in (half, whole, machine)] == [False, True, True]
+    assert [path.exists() for path in (partial, complete, machine)] == [False, True, True]
 
 
 def test_a_record_is_read_as_it_was_written(tmp_path: pathlib.Path) -> None:

@@ -6,13 +6,14 @@ import json
 import pytest
 from rich.console import Console
 
+from provisioner.phase_titles import INSTALL_FILES
 from provisioner.progress import JsonProgress, LiveProgress, PlainProgress, Progress
 
 
 def report_sample_run(progress: Progress) -> None:
     with progress.phase("Push the bundle"):
         progress.line("has release abc", "dev-1")
-    with pytest.raises(ValueError, match="bad"), progress.phase("Lay down files"):
+    with pytest.raises(ValueError, match="bad"), progress.phase(INSTALL_FILES):
         raise ValueError("bad")
     progress.line("all is said")
 
@@ -25,7 +26,7 @@ def test_terminal_shows_phase_results_and_keeps_messages_outside_phases() -> Non
     shown = out.getvalue()
     assert "✓" in shown
     assert "✗" in shown
-    assert "Lay down files" in shown
+    assert "Install files" in shown
     assert "all is said" in shown
 
 

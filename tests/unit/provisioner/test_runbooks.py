@@ -69,7 +69,7 @@ def test_runbook_is_parsed() -> None:
     assert found.needs == {"PLACE": "the folder, with or without a slash", "NAME": ""}
     assert [block.purpose for block in found.mitigation] == [Purpose.PROBE, Purpose.ROLLBACK, Purpose.DO, Purpose.GATE]
     assert found.mitigation[1].about == "Make it again."
-    assert found.mitigation[3].patience == 1
+    assert found.mitigation[3].timeout == 1
     assert found.rehearsed_by == ("tests/unit/provisioner/test_runbooks.py::test_nothing",)
 
 

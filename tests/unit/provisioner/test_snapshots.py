@@ -88,7 +88,7 @@ def test_excluded_hosts_are_not_restored() -> None:
     spec = local_cluster("dev", 3, "10.89.0.0/24", "/key")
     left = without_hosts(spec, ["dev-2", "dev-3"])
     assert {action.host for action in plan_restore(left, "a.snapshot", "one")} == {"", "dev-1"}
-    with pytest.raises(InventoryError, match=r"dev-9 is no host"):
+    with pytest.raises(InventoryError, match=r"dev-9 is not a host"):
         without_hosts(spec, ["dev-9"])
     with pytest.raises(InventoryError, match=r"restore-on-new-hosts"):
         without_hosts(spec, ["dev-1", "dev-2", "dev-3"])

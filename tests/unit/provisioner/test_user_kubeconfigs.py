@@ -47,7 +47,7 @@ def test_credentials_are_removed_from_every_file_they_were_merged_into(
 
     assert contexts(files[0]) == ["other"]
     assert contexts(files[1]) == []
-    assert contexts(home.kubeconfig) == ["hanse-dev"], "the cluster's own file is no user's"
+    assert contexts(home.kubeconfig) == ["hanse-dev"], "the cluster's own file is not changed"
 
 
 def test_relative_path_is_resolved_when_it_is_recorded(
@@ -80,7 +80,7 @@ def test_all_files_follow_a_new_address_and_deleted_ones_stay_deleted(
 def test_corrupt_file_is_reported_and_does_not_block_the_others(
     home: ClusterHome, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    files = [tmp_path / "broken", tmp_path / "whole"]
+    files = [tmp_path / "broken", tmp_path / "intact"]
     for path in files:
         monkeypatch.setenv("KUBECONFIG", str(path))
         user_kubeconfigs.merge_login(home)
