@@ -50,8 +50,7 @@ class PodSetup:
         Create whatever is missing.
 
         Raises SetupFailed, NodeFull if the pod must be rejected, or ContainerRuntimeError or ApiError if
-                the runtime or API is
-        unavailable.
+        the runtime or API is unavailable.
         """
         node = self._node
         snapshot: Mapping[Reference, Object | None] = {}

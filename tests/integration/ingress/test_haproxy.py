@@ -119,7 +119,7 @@ async def test_commands_reach_only_the_selected_worker(front: Front, tmp_path: P
 
         async def servers(generation: int, seconds: float) -> str:
             async with socket.worker(f"generation-{generation}", seconds) as worker:
-                return await worker.ask("show servers state")
+                return await worker.query("show servers state")
 
         with pytest.raises(RuntimeRefused, match="no worker of"):
             await servers(number + 1, 0)

@@ -9,7 +9,7 @@ from tests.fakes import virtual_time
 
 def test_backoff_grows_and_trigger_interrupts_it() -> None:
     async def play() -> list[float]:
-        loop, attempts, times = asyncio.get_running_loop(), SyncTrigger(gather=0.0), [0.0]
+        loop, attempts, times = asyncio.get_running_loop(), SyncTrigger(debounce=0.0), [0.0]
         attempts.trigger_sync()
         loop.call_later(35.0, attempts.trigger_sync)
         for _ in range(6):

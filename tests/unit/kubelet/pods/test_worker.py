@@ -32,9 +32,9 @@ async def test_unexpected_error_is_logged_and_retried(
     async def fail(*_: Any) -> None:
         raise TypeError("unexpected failure")
 
-    monkeypatch.setattr(PodWorker, "_pass", fail)
+    monkeypatch.setattr(PodWorker, "_sync", fail)
     tried = worker(tmp_path)
-    waits = [await tried._turn() for _ in range(6)]
+    waits = [await tried._step() for _ in range(6)]
     assert waits == [RETRY_SECONDS, 4.0, 8.0, 16.0, MAX_RETRY_SECONDS, MAX_RETRY_SECONDS]
     assert "unexpected failure" in caplog.text
 
@@ -72,8 +72,8 @@ async def test_pod_over_volume_limit_fails(tmp_path: Path, monkeypatch: pytest.M
     refused = worker(tmp_path)
     refused.pod["spec"]["hostNetwork"] = True
     monkeypatch.setattr(refused.node.volumes, "set_up", refuse)
-    await refused._turn()
-    await refused._turn()
+    await refused._step()
+    await refused._step()
     assert (refused.last_status["phase"], refused.last_status["reason"]) == ("Failed", "VolumeAttachmentLimitExceeded")
     assert refused.last_status["message"].startswith("Pod was rejected: Node has reached its volume attachment limit")
     assert refused.has_ended
