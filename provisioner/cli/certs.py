@@ -100,7 +100,7 @@ def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
 @JSON
 def schedule(name: str, remove: bool, as_json: bool) -> None:
     """
-    Run `certs rotate --due` on this machine twice a day, using systemd or cron.
+    Schedule automatic certificate renewal. Runs `certs rotate --due` here twice a day, using systemd or cron.
 
     Hosts automatically renew certificates signed by the cluster CA. Certificates of etcd and the front proxy need this
     timer, because their CA keys exist only on this machine. The command runs once immediately, without a terminal, as
@@ -132,7 +132,7 @@ def rotate_ca(
     name: str, until: str | None, rollback: bool, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool
 ) -> None:
     """
-    Rotate every CA and the service account signing key in stages, without downtime.
+    Rotate all CAs in stages, without downtime. Also rotates the ServiceAccount signing key.
 
     trust: both the old and new CAs are trusted. sign: the new CAs sign. drop: the old CAs are no longer trusted.
     retire: tokens signed with the old key are no longer accepted. Each stage ends with a health gate. --rollback

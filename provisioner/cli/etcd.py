@@ -52,7 +52,7 @@ for command in (snapshot, snapshots, collect):
 @ASK_BECOME_PASS
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Show the health, size, lag and alarms of every member. Read-only."""
+    """Show each member's health, size, lag and alarms. Read-only."""
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         run = with_etcd(work.run())
         members = work.finish(run, read_members(run))
@@ -187,7 +187,7 @@ def restore_elsewhere(
     skipped: tuple[str, ...],
 ) -> None:
     """
-    Rebuild a cluster on new hosts after losing all of them.
+    Rebuild a lost cluster on new hosts.
 
     Uses a snapshot and the cluster state stored on this machine. Machines that Hanse created are deleted and
     re-created.
@@ -221,7 +221,7 @@ def restore_elsewhere(
 @JSON
 @ASK_BECOME_PASS
 def defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Defragment the members one at a time to free disk space. Clears NOSPACE alarms."""
+    """Defragment the members one at a time. Frees disk space and clears NOSPACE alarms."""
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
         freed = work.finish(run, defragment_etcd(run))

@@ -50,7 +50,7 @@ federation.add_command(certs)
 federation.add_command(
     click.Group(
         "etcd",
-        help="Manage etcd of a multi-host federation: health, backup (snapshots) and restore.",
+        help="Manage etcd: health, backup and restore. Only multi-host federations use etcd.",
         commands=[command for name, command in etcd.commands.items() if name != "restore-on-new-hosts"],
     )
 )
@@ -77,7 +77,7 @@ def init(
     **given: Any,
 ) -> None:
     """
-    Install a federation's control plane on hosts, or reconcile it with its inventory. Safe to run repeatedly.
+    Install or reconcile a federation's control plane. Safe to run repeatedly.
 
     If any DNS provider option is given, the options replace all previous DNS provider settings.
     """
@@ -173,7 +173,7 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @PURGE
 @YES
 def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable: bool, purge: bool, sure: bool) -> None:
-    """Uninstall a federation from its hosts and delete the resources that were created for it."""
+    """Uninstall a federation from its hosts. Also deletes the resources that were created for it."""
     how = ConnectionOptions.from_prompt(ask_become_pass)
     with reported(as_json) as progress:
         lifecycle.destroy(

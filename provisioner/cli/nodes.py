@@ -136,7 +136,7 @@ def remove(
     ask_become_pass: bool,
 ) -> None:
     """
-    Remove hosts: evict their Pods, clean the hosts and delete their Nodes.
+    Drain and remove hosts. Evicts their Pods, cleans the hosts and deletes their Nodes.
 
     Masters are removed two at a time, and leave etcd first.
     """

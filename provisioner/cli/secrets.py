@@ -52,7 +52,7 @@ async def _count_secrets(run: Run, wanted: str) -> KeyUsage:
 @ASK_BECOME_PASS
 def rotate_key(name: str, rollback: bool, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
     """
-    Re-encrypt every Secret with a new key and remove the old key, without downtime.
+    Rotate the encryption key, without downtime. Re-encrypts every Secret and removes the old key.
 
     If interrupted, run the same command to resume. Older snapshots need the old key, so it is kept on this machine.
     """

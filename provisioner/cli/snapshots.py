@@ -83,7 +83,7 @@ def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool,
 @JSON
 @ASK_BECOME_PASS
 def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
-    """List the snapshots on this machine, on the hosts and in S3, oldest first."""
+    """List snapshots, oldest first. Includes those on this machine, on the hosts and in S3."""
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=verify) as work:
         run = with_etcd(work.run())
@@ -115,7 +115,7 @@ def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: b
 @ASK_BECOME_PASS
 def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
     """
-    Copy the hosts' automatic snapshots to this machine and to S3.
+    Download the hosts' automatic snapshots. They are stored on this machine, and in S3 if a bucket is given.
 
     Snapshots that are not collected are lost with the hosts. Each is decrypted to verify it. Meant to be run from a
     timer.

@@ -176,7 +176,7 @@ def bundle() -> None:
 )
 @JSON
 def export(file: Path, architectures: tuple[str, ...], inventory: Path | None, as_json: bool) -> None:
-    """Export the installed release to one file that contains everything the hosts need."""
+    """Export the installed release to one file. The file contains everything the hosts need."""
     with reported(as_json) as progress:
         components = load_cluster(read_inventory(inventory).text, str(inventory)).components if inventory else ()
         wanted = set(map(Architecture, architectures))
