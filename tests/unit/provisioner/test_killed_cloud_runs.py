@@ -6,6 +6,8 @@ import pathlib
 from collections.abc import Mapping
 from typing import Any
 
+import pytest
+
 from inventory.sources.cloud import MADE, CloudSettings, cloud_cluster
 from inventory.topology import with_changes
 from provisioner.machines.aws.cluster_resources import KINDS, machine_resources, network_resources
@@ -58,7 +60,10 @@ class MemoryCloud:
         return ()
 
 
-def test_each_resource_exists_once_wherever_runs_were_killed(tmp_path: pathlib.Path) -> None:
+def test_each_resource_exists_once_wherever_runs_were_killed(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("provisioner.machines.cloud.machines.require_ssh", lambda: None)  # no host is contacted
     cloud: Any = MemoryCloud()
     home = ClusterHome(tmp_path, "prod")
     home.make()

@@ -207,7 +207,9 @@ def test_cloned_hosts_are_found(spec: ClusterSpec) -> None:
         (Reach("dev-1", "dev-2", full_mtu=False), "fleet.mtu", "do not reach dev-2"),
     ],
 )
-def test_connectivity_problems_between_hosts_are_reported(spec: ClusterSpec, reach: Reach, check: str, message: str) -> None:
+def test_connectivity_problems_between_hosts_are_reported(
+    spec: ClusterSpec, reach: Reach, check: str, message: str
+) -> None:
     (found,) = run_checks(Fleet(spec, (subject(spec, 0), subject(spec, 1)), (reach,)))
     assert (found.check, found.host) == (check, "dev-1")
     assert message in found.why
@@ -253,6 +255,7 @@ def test_examining_this_machine_returns_all_data_that_the_checks_need(spec: Clus
     assert all(result.why for result in found)
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="ping needs root for its raw socket")
 def test_probes_tell_open_ports_from_closed_ones() -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
