@@ -86,7 +86,7 @@ async def test_match_conditions_decide_whether_the_webhook_is_called(etcd_url: s
         assert len(hook.asked) == 1
         broken = {**change, "matchConditions": [{"expression": "request.extra.gone == ['a']"}], "failurePolicy": "Deny"}
         flags(tmp_path, hook, **broken)
-        api.server.files.look()
+        api.server.files.poll()
         assert (await get(api, "/api"))[0] == 403
 
 
@@ -103,7 +103,7 @@ async def test_changed_authorizer_chain_is_reloaded(etcd_url: str, tmp_path: Pat
             assert (await get(api, "/api/v1/services"))[0] == 200
         hook.answer = lambda asked: {**asked, "status": {"denied": True}}
         flags(tmp_path, hook, timeout="2s")
-        api.server.files.look()
+        api.server.files.poll()
         assert (await get(api, "/api/v1/services"))[0] == 403
         await api.call("DELETE", f"{path}/alice")
 

@@ -250,7 +250,7 @@ async def test_apiserver_started_later_serves_stored_custom_resources(
         assert kind is not None
         entry = kind.cache.get("default", "a")
         assert entry is not None
-        assert json.loads(kind.whole(entry)) == made
+        assert json.loads(kind.encode(entry)) == made
         # The server has no history from before its start, so a watch from there must restart.
         with pytest.raises(TooOldError):
             kind.cache.changes_since(1)

@@ -83,13 +83,13 @@ async def test_keys_rotate_online_and_a_no_op_write_re_encrypts(etcd_url: str, t
         path = f"{core}/secrets/login"
         await api.call("POST", f"{core}/secrets", a_secret("login"))
         write_config(config, secretbox(("one", 1), ("two", 2)))
-        api.server.files.look()
+        api.server.files.poll()
         found = (await api.call("GET", path))[1]
         same = (await api.call("PUT", path, found))[1]
         assert same["metadata"]["resourceVersion"] == found["metadata"]["resourceVersion"]
 
         write_config(config, secretbox(("two", 2), ("one", 1)))
-        api.server.files.look()
+        api.server.files.poll()
         assert (await api.call("PUT", f"{path}?dryRun=All", found))[0] == 200
         assert (await stored(api, "secrets/rotated/login")).startswith(b"k8s:enc:secretbox:v1:one:")
         rewritten = (await api.call("PUT", path, found))[1]
@@ -99,7 +99,7 @@ async def test_keys_rotate_online_and_a_no_op_write_re_encrypts(etcd_url: str, t
         assert again["metadata"]["resourceVersion"] == rewritten["metadata"]["resourceVersion"]
 
         config.write_text("kind: EncryptionConfiguration\napiVersion: v1\n")
-        api.server.files.look()
+        api.server.files.poll()
         assert (await api.call("GET", path))[0] == 200  # an invalid file is ignored
         await api.call("DELETE", path)
 
@@ -134,7 +134,7 @@ async def test_lost_key_makes_only_its_objects_unreadable(etcd_url: str, tmp_pat
         assert (await api.call("GET", f"{core}/configmaps"))[0] == 200
         # Restoring the key makes the object readable again.
         write_config(second, secretbox(("new", 2), ("old", 1)))
-        api.server.files.look()
+        api.server.files.poll()
         assert {s["metadata"]["name"] for s in (await api.call("GET", f"{core}/secrets"))[1]["items"]} >= {
             "login",
             "fresh",

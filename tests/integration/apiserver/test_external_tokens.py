@@ -196,7 +196,7 @@ async def test_changed_authentication_configuration_is_reloaded(etcd_url: str, t
         assert await authenticated_name(api, token) == "oidc:alice"
         rule = [{"expression": "claims.team == 'blue'", "message": "wrong team"}]
         config(tmp_path, given, claimValidationRules=rule)
-        api.server.files.look()
+        api.server.files.poll()
         assert await authenticated_name(api, token) == "401"
         assert await authenticated_name(api, given.token(team="blue")) == "oidc:alice"
 

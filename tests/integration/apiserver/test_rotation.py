@@ -76,7 +76,7 @@ async def test_new_client_ca_replaces_the_old_one(etcd_url: str, tmp_path: Path)
             await status_with_certificate(server, tmp_path, "new"),
         ) == (200, 0)
         write(tmp_path, "ca", new_ca)
-        server.files.look()
+        server.files.poll()
         assert (
             await status_with_certificate(server, tmp_path, "old"),
             await status_with_certificate(server, tmp_path, "new"),
@@ -94,7 +94,7 @@ async def test_new_connections_see_the_new_serving_certificate(api: Api) -> None
     directory = Path(api.server.serving[0]).parent
     (directory / "apiserver.crt").unlink()
     serving_certificate.serving_files(api.server.options, "10.96.0.1")
-    api.server.files.look()
+    api.server.files.poll()
     context = ssl.create_default_context(cafile=api.server.serving[0])
     headers = {"Authorization": f"Bearer {TOKEN}"}
     async with (
@@ -107,6 +107,6 @@ async def test_new_connections_see_the_new_serving_certificate(api: Api) -> None
 
 async def test_token_removed_from_the_file_is_rejected(api: Api) -> None:
     rewrite_tokens(api, 'other,bob,2,"system:masters"\n')
-    api.server.files.look()
+    api.server.files.poll()
     assert (await api.call("GET", "/version"))[0] == 401
     assert (await api.call("GET", "/version", Authorization="Bearer other"))[0] == 200

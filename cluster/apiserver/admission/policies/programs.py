@@ -86,12 +86,12 @@ class Policy:
 
 
 def _once(variable: Variable, evaluation: Evaluation, variables: dict[str, Any]) -> Callable[[], Any]:
-    compile_error: EvaluationError | None = None
+    failure: EvaluationError | None = None
 
     def make() -> Any:
-        nonlocal compile_error
-        if compile_error is not None:
-            raise compile_error
+        nonlocal failure
+        if failure is not None:
+            raise failure
         program = variable.expression.program
         if program is None:
             why = f'composited variable "{variable.name}" fails to compile: {variable.expression.compile_error}'
@@ -101,8 +101,8 @@ def _once(variable: Variable, evaluation: Evaluation, variables: dict[str, Any])
         except CostExceededError:
             raise
         except CelError as error:
-            compile_error = EvaluationError(f'composited variable "{variable.name}" fails to evaluate: {error}')
-            raise compile_error from None
+            failure = EvaluationError(f'composited variable "{variable.name}" fails to evaluate: {error}')
+            raise failure from None
 
     return make
 

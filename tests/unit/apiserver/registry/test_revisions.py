@@ -40,6 +40,6 @@ def test_only_data_created_without_whitespace_can_be_patched(data: dict[str, Any
 
     refused = [str(error.field) for error in validate_update(REVISIONS, patched, old)]
 
-    assert orjson.loads(KIND.whole(entry))["data"] == data
+    assert orjson.loads(KIND.encode(entry))["data"] == data
     assert validate_update(REVISIONS, again, old) == []
     assert refused == (["data"] if separators[0] == ", " and data else [])
