@@ -25,7 +25,7 @@ class FieldError:
         return f"{place}{where}: {self.message}" if where else f"{place}{self.message}"
 
 
-class DescriptionError(Exception):
+class InvalidInventoryError(Exception):
     """
     An invalid inventory, with all of its validation errors.
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from inventory import fields, topology
-from inventory.faults import DescriptionError, FieldError, Path, did_you_mean, not_allowed
+from inventory.faults import FieldError, InvalidInventoryError, Path, did_you_mean, not_allowed
 from inventory.fields import Field
 from inventory.model import (
     BgpRouter,
@@ -94,7 +94,7 @@ def load_cluster(
             for f in errors
             for p in [document.place(f.path)]
         ]
-        raise DescriptionError(source, sorted(placed, key=lambda fault: (fault.line, fault.column)))
+        raise InvalidInventoryError(source, sorted(placed, key=lambda fault: (fault.line, fault.column)))
     assert spec is not None  # noqa: S101 - without errors, the spec was built
     return spec
 

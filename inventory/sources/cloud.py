@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from inventory import topology
-from inventory.faults import DescriptionError, FieldError
+from inventory.faults import FieldError, InvalidInventoryError
 from inventory.model import (
     CloudAccess,
     ClusterSpec,
@@ -184,7 +184,7 @@ def cloud_cluster(
         *_validate_network(machines, settings),
     ]
     if errors:
-        raise DescriptionError("command line", errors)
+        raise InvalidInventoryError("command line", errors)
     networks = {zone: ipaddress.ip_network(text) for zone, text in zone_networks(settings).items()}
     first = settings.given.first_host if settings.given else FIRST_HOST
     zones = {
@@ -220,7 +220,7 @@ def cloud_cluster(
     else:
         spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
     if errors := validate(spec):
-        raise DescriptionError("command line", errors)
+        raise InvalidInventoryError("command line", errors)
     return spec
 
 

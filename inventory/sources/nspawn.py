@@ -8,7 +8,7 @@ import ipaddress
 from collections.abc import Mapping, Sequence
 
 from inventory import topology
-from inventory.faults import DescriptionError
+from inventory.faults import InvalidInventoryError
 from inventory.model import (
     ClusterSpec,
     ControlPlaneSettings,
@@ -60,7 +60,7 @@ def local_cluster(
     network = network or NetworkSettings()
     errors = topology.validate_counts(machines, masters, etcd_members)
     if errors:
-        raise DescriptionError("command line", errors)
+        raise InvalidInventoryError("command line", errors)
     subnets = [subnet if one.version == 4 else ipv6_subnet(subnet) for one in network.service_networks]
     spec = ClusterSpec(
         name=name,
@@ -75,7 +75,7 @@ def local_cluster(
 def local_federation(name: str, machines: int, subnet: str, key: str, settings: FederationSettings) -> ClusterSpec:
     """Build the spec of a federation's control plane on local machines. Arguments and errors match `local_cluster`."""
     if errors := topology.validate_federation_size(machines):
-        raise DescriptionError("command line", errors)
+        raise InvalidInventoryError("command line", errors)
     address = _last_address(subnet) if machines > 1 else ""
     spec = ClusterSpec(
         name=name,
@@ -121,5 +121,5 @@ def _last_address(subnet: str) -> str:
 
 def _checked(spec: ClusterSpec) -> ClusterSpec:
     if errors := validate(spec):
-        raise DescriptionError("command line", errors)
+        raise InvalidInventoryError("command line", errors)
     return spec

@@ -10,7 +10,7 @@ import yaml
 
 from cluster.settings import REGION_LABEL, ZONE_LABEL
 from inventory import topology
-from inventory.faults import DescriptionError
+from inventory.faults import InvalidInventoryError
 from inventory.load import load_cluster, section_faults
 from inventory.model import (
     ClusterSpec,
@@ -176,7 +176,7 @@ def _logs(known: ClusterRecord | None, options: ClusterOptions) -> LogSettings:
     if options.logs is None:
         return known.logs if known else LogSettings()
     if errors := section_faults("logs", {"to": options.logs.to}):
-        raise DescriptionError("command line", errors)
+        raise InvalidInventoryError("command line", errors)
     return options.logs
 
 
@@ -197,7 +197,7 @@ def _dns_zone(home: ClusterHome, known: ClusterRecord | None, options: ClusterOp
                 next_step="Specify one, e.g. --dns-zone=fed.example.com.",
             )
         if errors := validate_zone(wanted):
-            raise DescriptionError("command line", errors)
+            raise InvalidInventoryError("command line", errors)
         return wanted
     if wanted and wanted != known.dns_zone:
         raise InventoryError(
@@ -402,7 +402,7 @@ def _networks(service_cidr: str, pod_cidr: str) -> NetworkSettings:
     """Build the network settings. Raises DescriptionError for an invalid CIDR."""
     given = {"service_cidr": service_cidr, "pod_cidr": pod_cidr}
     if errors := section_faults("network", given):
-        raise DescriptionError("command line", errors)
+        raise InvalidInventoryError("command line", errors)
     default = NetworkSettings()
     return NetworkSettings(service_cidr=service_cidr or default.service_cidr, pod_cidr=pod_cidr or default.pod_cidr)
 

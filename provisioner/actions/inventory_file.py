@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster import text_file
-from inventory.faults import DescriptionError, FieldError
+from inventory.faults import FieldError, InvalidInventoryError
 from inventory.model import ClusterSpec, Provider
 from inventory.yaml_tree import MAX_BYTES, parse
 from provisioner.state import ClusterHome, ClusterRecord
@@ -44,11 +44,11 @@ def read_inventory(path: Path) -> InventoryFile:
         with path.open("rb") as file:
             data = file.read(MAX_BYTES + 1)
     except OSError as error:
-        raise DescriptionError(str(path), [FieldError((), f"cannot read the file: {error.strerror}")]) from error
+        raise InvalidInventoryError(str(path), [FieldError((), f"cannot read the file: {error.strerror}")]) from error
     try:
         return InventoryFile(text_file.decode(data), str(path.absolute()))
     except text_file.TextError as error:
-        raise DescriptionError(str(path), [FieldError((), error.why, error.line, 1)]) from error
+        raise InvalidInventoryError(str(path), [FieldError((), error.why, error.line, 1)]) from error
 
 
 def shown(source: str) -> str:

@@ -33,7 +33,7 @@ from cluster.cli_support.options import (
     SKIP as SKIP,
 )
 from cluster.shell_quoting import shell_command
-from inventory.faults import DescriptionError
+from inventory.faults import InvalidInventoryError
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
 from provisioner.actions.inventory_file import InventoryFile, home_for, read_inventory
 from provisioner.errors import InventoryError, ProvisionError
@@ -211,7 +211,7 @@ def reported(as_json: bool) -> Iterator[Progress]:
     try:
         with _progress(as_json) as progress:
             yield progress
-    except* (ProvisionError, DescriptionError) as group:
+    except* (ProvisionError, InvalidInventoryError) as group:
         failures = list(_leaves(group))
         for error in failures:
             _print_failure(error, as_json)
@@ -307,7 +307,7 @@ def _exit_code(error: Exception) -> int:
 def _print_failure(error: Exception, as_json: bool) -> None:
     if not as_json:
         click.echo(f"Error: {error}", err=True)
-    elif isinstance(error, DescriptionError):
+    elif isinstance(error, InvalidInventoryError):
         faults = [
             {"path": list(f.path), "message": f.message, "line": f.line, "column": f.column} for f in error.faults
         ]

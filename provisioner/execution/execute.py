@@ -38,7 +38,7 @@ async def execute_plan(
     steps: Mapping[str, Step],
     ledger: Ledger,
     *,
-    tell: EntryCallback = ignore_entry,
+    on_entry: EntryCallback = ignore_entry,
     concurrency: int = MAX_CONCURRENT_HOSTS,
 ) -> tuple[Action, ...]:
     """
@@ -65,7 +65,7 @@ async def execute_plan(
             if not all([await ends[need] for need in action.after]):
                 raise _NotReachedError
             async with slots:
-                changed = await _perform(action, steps[action.id], ledger, tell)
+                changed = await _perform(action, steps[action.id], ledger, on_entry)
         except BaseException:
             end.set_result(False)
             raise
@@ -85,13 +85,13 @@ async def execute_plan(
     return tuple(action for action, result in zip(plan, results, strict=True) if result is True)
 
 
-async def _perform(action: Action, step: Step, ledger: Ledger, tell: EntryCallback) -> bool:
+async def _perform(action: Action, step: Step, ledger: Ledger, on_entry: EntryCallback) -> bool:
     """Perform an action unless it is already done, and return whether it was performed."""
     reach(f"before {action.id}")
     if await step.done():
-        await tell(ledger.write("held-already", action=action.id, host=action.host, what=action.what))
+        await on_entry(ledger.write("held-already", action=action.id, host=action.host, what=action.what))
         return False
-    await tell(ledger.write("begun", action=action.id, host=action.host, what=action.what))
+    await on_entry(ledger.write("begun", action=action.id, host=action.host, what=action.what))
     reach(f"begun {action.id}")
     try:
         await retry_on_connection_loss(step.do, step.done)
@@ -104,8 +104,8 @@ async def _perform(action: Action, step: Step, ledger: Ledger, tell: EntryCallba
                 host=action.host,
             )
     except ProvisionError as error:
-        await tell(ledger.write("failed", action=action.id, host=action.host, what=action.what, why=str(error)))
+        await on_entry(ledger.write("failed", action=action.id, host=action.host, what=action.what, why=str(error)))
         raise
-    await tell(ledger.write("done", action=action.id, host=action.host, what=action.what))
+    await on_entry(ledger.write("done", action=action.id, host=action.host, what=action.what))
     reach(f"after {action.id}")
     return True

@@ -254,9 +254,9 @@ async def _changes(figures: Figures, keeper: HaproxyManager, traffic: Traffic, h
     traffic = replace(traffic, endpoints=endpoints)
     began = time.perf_counter()
     while True:
-        if not (applied := await keeper.apply(traffic)).again_after:
+        if not (applied := await keeper.apply(traffic)).retry_after:
             break
-        await asyncio.sleep(applied.again_after)
+        await asyncio.sleep(applied.retry_after)
     figures.add(f"HAProxy: {INGRESSES} Ingresses x {PATHS} paths from nothing", time.perf_counter() - began, "s")
     figures.add(f"HAProxy: {INGRESSES} Ingresses x {PATHS} paths, reloads", keeper.reloads, "reloads")
     changes = []

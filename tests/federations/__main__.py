@@ -11,7 +11,7 @@ import json
 import pathlib
 import sys
 
-from tests.federations.chaos.run import PATIENCE, play, run, steps_of
+from tests.federations.chaos.run import CONVERGENCE_TIMEOUT, play, run, steps_of
 from tests.federations.chaos.schedule import Step
 from tests.federations.chaos.shrink import shrink
 
@@ -23,7 +23,7 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=0, help="round to begin with")
     parser.add_argument("--seconds", type=float, default=3.0, help="length of a round's trouble")
     parser.add_argument(
-        "--patience", type=float, default=PATIENCE, help="seconds to become right; more on a busy machine"
+        "--patience", type=float, default=CONVERGENCE_TIMEOUT, help="seconds to become right; more on a busy machine"
     )
     parser.add_argument("--shrink", action="store_true", help="look for the fewest steps of round --first that fail")
     parser.add_argument("--replay", type=pathlib.Path, help="a JSON list of steps")
@@ -42,7 +42,7 @@ def main() -> int:
                 given.rounds,
                 seconds=given.seconds,
                 first=given.first,
-                patience=given.patience,
+                timeout=given.timeout,
                 workloads=True,
             )
         )

@@ -142,16 +142,16 @@ class StubbedSite:
         """Install the stubs for the duration of the block, in this process and its children."""
         perform = execute._perform
 
-        async def performed(action: Action, step: Step, ledger: Ledger, tell: EntryCallback) -> bool:
+        async def performed(action: Action, step: Step, ledger: Ledger, on_entry: EntryCallback) -> bool:
             here = step if _ON_THIS_SIDE.fullmatch(action.id) else self._written_down(action.id)
-            return await perform(action, here, ledger, tell)
+            return await perform(action, here, ledger, on_entry)
 
         api = asyncio.run(_api())
         with pytest.MonkeyPatch.context() as patched:
             patched.setenv("HANSE_HOME", str(self._folder))
             patched.setenv("KUBECONFIG", str(self._folder / "kubeconfig"))
             patched.setattr(execute, "_perform", performed)
-            patched.setattr(connect, "ReconnectingTransport", lambda first, dial, tell: first)
+            patched.setattr(connect, "ReconnectingTransport", lambda first, dial, on_entry: first)
             patched.setattr(rotate_ca, "wait_settled", _pass_gate)
             patched.setattr(rotate_key, "_wait_read", _pass_gate)
             patched.setattr(rotate_key, "are_written", lambda *_: True)

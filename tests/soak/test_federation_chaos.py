@@ -4,12 +4,12 @@ import os
 
 import pytest
 
-from tests.federations.chaos.run import PATIENCE, run
+from tests.federations.chaos.run import CONVERGENCE_TIMEOUT, run
 
 ROUNDS = int(os.environ.get("HANSE_CHAOS_ROUNDS", "200"))
 SEED = int(os.environ.get("HANSE_CHAOS_SEED", "1"))
 FIRST = int(os.environ.get("HANSE_CHAOS_FIRST", "0"))
-SECONDS = float(os.environ.get("HANSE_CHAOS_PATIENCE", PATIENCE))
+SECONDS = float(os.environ.get("HANSE_CHAOS_PATIENCE", CONVERGENCE_TIMEOUT))
 """The convergence timeout per round. Raise it on a busy machine; passing rounds do not wait for it."""
 
 

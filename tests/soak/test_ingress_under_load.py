@@ -43,12 +43,12 @@ def route(value: str) -> Route:
 async def test_thirty_reloads_lose_no_request(front: Front) -> None:
     async with pods("one", "two") as made:
         traffic = Traffic((front.listener,), (route("0"),), endpoints={WEB: tuple(pod.endpoint for pod in made)})
-        await front.keeper.apply(traffic)
-        before = front.keeper.reloads
+        await front.manager.apply(traffic)
+        before = front.manager.reloads
         async with load(f"http://127.0.0.1:{front.port}/") as results:
-            while front.keeper.reloads < before + 30:
-                again = await front.keeper.apply(replace(traffic, routes=(route(str(front.keeper.reloads)),)))
-                await asyncio.sleep(again.again_after)
+            while front.manager.reloads < before + 30:
+                again = await front.manager.apply(replace(traffic, routes=(route(str(front.manager.reloads)),)))
+                await asyncio.sleep(again.retry_after)
         print(dict(results))
         assert set(results) <= {"new 200", "kept 200"}
 
@@ -65,17 +65,17 @@ async def load_after(front: Front) -> AsyncIterator[Counter[str]]:
     old = pods("old")
     (last,) = await old.__aenter__()
     traffic = Traffic((front.listener,), (route("0"),), endpoints={WEB: (last.endpoint,)})
-    await front.keeper.apply(traffic)
+    await front.manager.apply(traffic)
     async with load(f"http://127.0.0.1:{front.port}/") as results:
         began = time.monotonic()
         while time.monotonic() - began < 30:
             following = pods("following")
             (pod,) = await following.__aenter__()
-            await front.keeper.set_endpoints(WEB, (pod.endpoint, last.endpoint))
+            await front.manager.set_endpoints(WEB, (pod.endpoint, last.endpoint))
             await asyncio.sleep(1)
             ending = asyncio.create_task(old.__aexit__(None, None, None))
             await asyncio.sleep(0.2)
-            await front.keeper.set_endpoints(WEB, (pod.endpoint,))
+            await front.manager.set_endpoints(WEB, (pod.endpoint,))
             await ending
             old, last = following, pod
         yield results
@@ -91,10 +91,10 @@ async def test_thousand_ingresses_from_cold_start(front: Front) -> None:
         ]
         endpoints = {share.target: (one.endpoint,) for each in routes for share in each.shares}
         began = time.monotonic()
-        await front.keeper.apply(Traffic((front.listener,), tuple(routes), endpoints=endpoints))  # type: ignore[arg-type]
-        print(f"{time.monotonic() - began:.2f} s, {front.keeper.reloads} reloads")
+        await front.manager.apply(Traffic((front.listener,), tuple(routes), endpoints=endpoints))  # type: ignore[arg-type]
+        print(f"{time.monotonic() - began:.2f} s, {front.manager.reloads} reloads")
         assert (await front.get("host-999")).startswith("one")
         began = time.monotonic()
-        await front.keeper.set_endpoints(ServicePort("shop", "web-7", "80"), ())
+        await front.manager.set_endpoints(ServicePort("shop", "web-7", "80"), ())
         print(f"{time.monotonic() - began:.4f} s for new endpoints")
         assert await front.get("host-7") == "503"

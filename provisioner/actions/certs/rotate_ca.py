@@ -78,7 +78,7 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
         await asyncio.to_thread(begin, run.spec, run.home.pki, dt.datetime.now(dt.UTC), new_rotation=new_rotation)
         work = _Rotating(run, back=back, dead=dead)
         with run.progress.phase("Rotate the CAs"), ledger.running(f"rotate to stage {stages[-1]}" if stages else ""):
-            await execute_plan(plan, work.steps(stages), ledger, tell=log_actions(run))
+            await execute_plan(plan, work.steps(stages), ledger, on_entry=log_actions(run))
     if read_progress(run.home.pki) in (Progress(Stage.RETIRE), Progress(Stage.START, back=True)):
         end(run.home.pki)
     return plan

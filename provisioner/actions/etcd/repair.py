@@ -42,7 +42,7 @@ async def repair_etcd(run: Run, plan: ActionPlan) -> None:
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, reached):
         with run.progress.phase("Repair etcd"), ledger.running("repair etcd"):
-            await execute_plan(plan, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
 
 
 async def _member_space(run: Run, host: HostSpec) -> MemberSpace:

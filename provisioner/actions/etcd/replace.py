@@ -92,7 +92,7 @@ async def replace_member(run: Run, record: ClusterRecord, plan: ActionPlan, quor
     steps = _Replacing(run, host, quorum.ids.get(name, "")).steps()
     async with locked_hosts(run, reached):
         with run.progress.phase("Replace an etcd member"), ledger.running(f"replace {name}"):
-            await execute_plan(plan, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
 
 
 def _member_host(spec: ClusterSpec, name: str) -> HostSpec:

@@ -152,7 +152,7 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, hosts):
         with run.progress.phase("Restore etcd"), ledger.running(f"restore {snapshot.name}"):
-            await execute_plan(plan, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
     if release:
         await asyncio.to_thread(keep_release, run.home, release)
     _note(run).unlink()

@@ -64,7 +64,7 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
         for host in new:
             steps |= Joining(run, bundle, host, client, locks, install=together.take).steps()
         with run.progress.phase("Add nodes"), ledger.running(f"add {', '.join(host.name for host in new)}"):
-            await execute_plan(plan, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
     return plan
 
 

@@ -127,7 +127,7 @@ async def change_control_plane(run: Run, then: Run, plan: Plan, *, drain_timeout
         )
         names = ", ".join(host.name for host in (*change.coming, *change.going))
         with run.progress.phase("Change masters"), ledger.running(f"{change.verb} {names}"):
-            await execute_plan(plan.actions, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan.actions, steps, ledger, on_entry=log_actions(run))
 
 
 async def forget_hosts(run: Run, names: Sequence[str]) -> None:

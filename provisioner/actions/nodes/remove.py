@@ -44,7 +44,7 @@ async def remove_nodes(
         for host in going:
             steps |= Leaving(run, host, names, client, drain_timeout).steps()
         with run.progress.phase("Remove nodes"), ledger.running(f"remove {', '.join(host.name for host in going)}"):
-            await execute_plan(plan, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
     run.home.write_record(record)
     for host in going:
         forget_configured(run.home, host.name)

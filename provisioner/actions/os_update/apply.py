@@ -82,7 +82,7 @@ async def update_os(
             run.progress.phase("Update the operating system"),
             ledger.running(f"update packages on {len(found)} hosts"),
         ):
-            await execute_plan(plan, work.steps(), ledger, tell=log_actions(run))
+            await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
     return plan
 
 

@@ -74,7 +74,7 @@ async def rotate_key(run: Run, plan: ActionPlan, target: str) -> None:
     async with locked_hosts(run), admin_client(run) as client:
         work = _Rotating(run, client, target)
         with run.progress.phase("Rotate the Secret encryption key"), ledger.running("rotate the Secret encryption key"):
-            await execute_plan(plan, work.steps(), ledger, tell=log_actions(run))
+            await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
 
 
 def masters_of(run: Run) -> list[HostSpec]:

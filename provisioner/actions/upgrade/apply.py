@@ -98,7 +98,7 @@ async def upgrade(run: Run, bundle: Bundle, way: Way) -> ActionPlan:
         begin_upgrade(run.home, bundle, back=way.back)
         with run.progress.phase("Upgrade"), ledger.running(f"upgrade to {bundle.digest}"):
             try:
-                await execute_plan(plan, work.steps(), ledger, tell=log_actions(run))
+                await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
             except ProvisionError as failure:
                 await _go_back(run, bundle.digest, client, before, ledger, failure, etcd_apart=apart)
         if not any(action.id == "pause" for action in plan):
@@ -241,14 +241,14 @@ async def _roll_back(
     etcd_apart: bool,
 ) -> None:
     """The last that was upgraded first. Raises what kept it from going back."""
-    tell = log_actions(run)
+    on_entry = log_actions(run)
     with run.progress.phase("Roll back"):
         for host in reversed(changed):
             old = unpacked_bundle(run.home, before[host.name])
-            await tell(ledger.write("begun", action=f"{host.name}/roll back", host=host.name, what="roll back"))
+            await on_entry(ledger.write("begun", action=f"{host.name}/roll back", host=host.name, what="roll back"))
             work = UpgradeSteps(run, old, client, etcd_apart=etcd_apart)
             await work.upgrade(host)
             await work.gate(host)
-            await tell(
+            await on_entry(
                 ledger.write("done", action=f"{host.name}/roll back", host=host.name, what=f"runs {old.digest} again")
             )

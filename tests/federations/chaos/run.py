@@ -1,4 +1,4 @@
-"""Rounds of chaos: change and break, heal, and wait until everything is as it must be."""
+"""Runs chaos rounds: make changes and inject faults, recover, and wait for the invariants to hold."""
 
 import asyncio
 import tempfile
@@ -15,7 +15,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from tests.fakes.member.peculiarities import Peculiarities
-from tests.federations.chaos.judge import Judge, meddle
+from tests.federations.chaos.invariants import InvariantChecker, meddle
 from tests.federations.chaos.operator import confirm_deletions
 from tests.federations.chaos.schedule import MEMBERS, NAMESPACE, Step, is_trouble, schedule
 from tests.federations.chaos.trouble import Trouble
@@ -23,30 +23,30 @@ from tests.federations.chaos.user import User
 from tests.federations.chaos.workloads import STEPS, Workloads, workload_steps
 from tests.federations.world import START_SECONDS, World, wait_ready, world
 
-PATIENCE = 30.0
-"""Seconds from healing until everything must be right."""
+CONVERGENCE_TIMEOUT = 30.0
+"""Seconds after recovery within which the invariants must hold."""
 JOB_SECONDS = 1.0
 SETTLED = 0.3
-"""Seconds that everything has to stay right."""
+"""Seconds for which the invariants must keep holding."""
 
 
 @dataclass
 class Report:
     rounds: int = 0
     findings: list[str] = field(default_factory=list)
-    """Each begins with the seed and round that it was found in."""
+    """Each starts with the seed and round in which it was found."""
     converged: list[float] = field(default_factory=list)
-    """Seconds from healing, by round."""
+    """Seconds from recovery to convergence, per round."""
     changes: Counter[str] = field(default_factory=Counter)
     troubles: Counter[str] = field(default_factory=Counter)
     workloads: Counter[str] = field(default_factory=Counter)
-    """What happened to autoscalers and Jobs."""
+    """Counts of autoscaler and Job events."""
     writes: Counter[str] = field(default_factory=Counter)
-    """In members, by verb."""
+    """Writes to members, by verb."""
     confirmed: int = 0
-    """How often somebody had to say yes to many deletions."""
+    """How often mass deletions had to be confirmed."""
     logs: str = ""
-    """When something was found: the end of the controller manager's, and all Placements."""
+    """After a finding: the end of the controller manager's log, and all Placements."""
 
     def lines(self) -> list[str]:
         took = sorted(self.converged) or [0.0]
@@ -66,44 +66,44 @@ async def run(
     *,
     seconds: float = 3.0,
     first: int = 0,
-    patience: float = PATIENCE,
+    converge_seconds: float = CONVERGENCE_TIMEOUT,
     workloads: bool = False,
 ) -> Report:
     """
-    Rounds `first` to `first + rounds - 1` of a seed, in one federation; it ends with the first finding.
+    Run rounds `first` to `first + rounds - 1` of a seed in one federation, stopping at the first finding.
 
-    `workloads`: autoscalers, Jobs and drained clusters besides.
+    `workloads` adds autoscalers, Jobs and drained clusters.
     """
     numbered = [
         (number, steps_of(seed, number, seconds=seconds, workloads=workloads))
         for number in range(first, first + rounds)
     ]
-    return await play(numbered, f"seed {seed}", patience)
+    return await play(numbered, f"seed {seed}", converge_seconds)
 
 
 def steps_of(seed: int, number: int, *, seconds: float, workloads: bool) -> list[Step]:
-    """Of one round, in the order of time."""
+    """Return the steps of one round in time order."""
     more = workload_steps(seed, number, seconds=seconds) if workloads else []
     return sorted([*schedule(seed, number, seconds=seconds), *more], key=lambda step: step.at)
 
 
 async def play(
-    rounds: Sequence[tuple[int, Sequence[Step]]], name: str = "replay", patience: float = PATIENCE
+    rounds: Sequence[tuple[int, Sequence[Step]]], name: str = "replay", converge_seconds: float = CONVERGENCE_TIMEOUT
 ) -> Report:
-    """Given schedules, with their numbers."""
+    """Run the given numbered schedules."""
     report = Report()
     with tempfile.TemporaryDirectory(prefix="chaos-") as home:
         async with world(Path(home)) as federation:
             for member in MEMBERS:
                 await federation.add(member, Peculiarities(job_seconds=JOB_SECONDS))
-            judge, user, trouble = Judge(federation), User(federation.api), Trouble(federation)
+            checker, user, trouble = InvariantChecker(federation), User(federation.api), Trouble(federation)
             workloads = Workloads(federation)
-            judge.settle()
-            await federation.wait_phase(*MEMBERS, seconds=max(START_SECONDS, patience))
+            checker.settle()
+            await federation.wait_phase(*MEMBERS, seconds=max(START_SECONDS, converge_seconds))
             namespace: Object = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
             await federation.api.create(NAMESPACES, namespace)
             for number, steps in rounds:
-                found = await _round(federation, steps, judge, user, trouble, workloads, report, patience)
+                found = await _round(federation, steps, checker, user, trouble, workloads, report, converge_seconds)
                 report.rounds += 1
                 if found:
                     report.findings += [f"{name} round {number}: {one}" for one in found]
@@ -134,15 +134,15 @@ async def _evidence(federation: World) -> str:
 async def _round(
     federation: World,
     steps: Sequence[Step],
-    judge: Judge,
+    checker: InvariantChecker,
     user: User,
     trouble: Trouble,
     workloads: Workloads,
     report: Report,
-    patience: float,
+    converge_seconds: float,
 ) -> list[str]:
-    """What is wrong at its end."""
-    judge.begin_round()
+    """Run one round and return the violations at its end."""
+    checker.begin_round()
     user.touched.clear()
     workloads.drained.clear()
     began = time.monotonic()
@@ -153,7 +153,7 @@ async def _round(
         elif step.what in ("drift", "steal"):
             member, value, steal = step.details["member"], step.details["value"], step.what == "steal"
             if meddle(federation.members[member], step.target, value, steal=steal) and steal:
-                judge.stolen.add((member, step.target))
+                checker.stolen.add((member, step.target))
         elif step.what in STEPS:
             report.workloads[step.what] += 1
             await workloads.do(step)
@@ -164,20 +164,20 @@ async def _round(
     healed = time.monotonic()
     await wait_ready(federation.api, federation.apiserver)
     await workloads.heal()
-    found = await user.faults()
+    found = await user.violations()
     if found:
         return found
     while True:
         try:
             report.confirmed += await confirm_deletions(federation)
-            found = [*await judge.faults(), *await workloads.faults()]
+            found = [*await checker.violations(), *await workloads.violations()]
         except ApiError as error:
             found = [f"the federation's API does not answer: {error}"]
-        if not found or time.monotonic() - healed > patience:
+        if not found or time.monotonic() - healed > converge_seconds:
             break
         await asyncio.sleep(0.1)
     report.converged.append(time.monotonic() - healed)
     if not found:
         await asyncio.sleep(SETTLED)
-        found = [f"not for long: {one}" for one in [*await judge.faults(), *await workloads.faults()]]
-    return found or await judge.needless_deletions(user.touched, workloads.drained)
+        found = [f"not for long: {one}" for one in [*await checker.violations(), *await workloads.violations()]]
+    return found or await checker.needless_deletions(user.touched, workloads.drained)

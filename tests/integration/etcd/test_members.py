@@ -60,11 +60,11 @@ async def test_original_endpoint_can_be_removed_after_endpoint_list_update(etcd:
         await traffic.begin()
         await traffic.wait_for_event(time.monotonic(), 5)
         file.write_text("ETCD_SERVERS=\n")
-        server.files.look()
+        server.files.poll()
         await traffic.wait_for_event(time.monotonic(), 5)
         write_list(file, *(member.url for member in others))
 
-        server.files.look()
+        server.files.poll()
         listed = await etcdctl(first.url, "member", "list")
         leaving = next(line.partition(",")[0] for line in listed.splitlines() if first.url in line)
         await etcdctl(others[0].url, "member", "remove", leaving)

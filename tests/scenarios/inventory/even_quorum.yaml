@@ -6,4 +6,4 @@ inventory: |
     - {name: c, address: 192.0.2.3, roles: [etcd]}
     - {name: d, address: 192.0.2.4, roles: [etcd]}
 faults:
-  - "1:1: hosts: 4 etcd members are an even number: they survive the loss of 1, as 3 do; use 3 or 5"
+  - "1:1: hosts: 4 etcd members are an even number: they tolerate the loss of 1, the same as 3; use 3 or 5"

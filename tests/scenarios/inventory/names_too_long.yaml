@@ -4,4 +4,4 @@ inventory: |
     - {name: a-name-of-52-characters.eu-central-1.compute.interna, address: 192.0.2.1}
     - {name: a-name-of-53-characters.eu-central-1.compute.internal, address: 192.0.2.2}
 faults:
-  - "3:6: hosts[1].name: 53 characters are more than the 52 that a Node's certificate holds"
+  - "3:6: hosts[1].name: the name has 53 characters, but a Node's certificate allows at most 52"

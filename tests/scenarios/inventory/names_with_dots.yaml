@@ -6,6 +6,6 @@ inventory: |
     - {name: m1.example.com., address: 192.0.2.3}
     - {name: m1.-example.com, address: 192.0.2.4}
 faults:
-  - '3:6: hosts[1].name: "m1..example.com" is not allowed; write lower-case letters, digits and hyphens, in parts between dots, 63 characters in all'
-  - '4:6: hosts[2].name: "m1.example.com." is not allowed; write lower-case letters, digits and hyphens, in parts between dots, 63 characters in all'
-  - '5:6: hosts[3].name: "m1.-example.com" is not allowed; write lower-case letters, digits and hyphens, in parts between dots, 63 characters in all'
+  - '3:6: hosts[1].name: "m1..example.com" is not allowed; expected dot-separated labels of lower-case letters, digits and hyphens, at most 63 characters in total'
+  - '4:6: hosts[2].name: "m1.example.com." is not allowed; expected dot-separated labels of lower-case letters, digits and hyphens, at most 63 characters in total'
+  - '5:6: hosts[3].name: "m1.-example.com" is not allowed; expected dot-separated labels of lower-case letters, digits and hyphens, at most 63 characters in total'

@@ -4,4 +4,4 @@ inventory: |
   name: b
   hosts: [{name: a, address: 192.0.2.1}]
 faults:
-  - "2:1: name: the key stands here a second time"
+  - "2:1: name: duplicate key"

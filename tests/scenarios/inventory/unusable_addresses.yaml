@@ -7,4 +7,4 @@ inventory: |
   control_plane: {virtual_address: "2001:db8::9"}
 faults:
   - '3:15: hosts[1].address: "2001:db8::1" is already the address of hosts[0]'
-  - "5:17: control_plane.virtual_address: 2001:db8::9 is not IPv4; masters can hold no other"
+  - "5:17: control_plane.virtual_address: 2001:db8::9 is not IPv4; the virtual address must be IPv4"

@@ -8,7 +8,7 @@ import tarfile
 
 import pytest
 
-from inventory.faults import DescriptionError
+from inventory.faults import InvalidInventoryError
 from inventory.load import load_cluster
 from provisioner.bundle.architectures import Architecture, architecture_of
 from provisioner.bundle.errors import DownloadError
@@ -65,5 +65,5 @@ def test_missing_architecture_is_named(tmp_path):
 
 @pytest.mark.parametrize(("name", "version"), [("containerd", "1.7.24"), ("runc", "1.1.15"), ("runc", "latest")])
 def test_unsupported_version_is_rejected_offline(name, version):
-    with pytest.raises(DescriptionError, match="not older than that"):
+    with pytest.raises(InvalidInventoryError, match="not older than that"):
         build(name, PROGRAM, version=version)

@@ -5,7 +5,7 @@ import ipaddress
 
 import pytest
 
-from inventory.faults import DescriptionError
+from inventory.faults import InvalidInventoryError
 from inventory.model import ClusterSpec, Role
 from inventory.sources.cloud import CloudSettings, cloud_cluster, zone_networks
 
@@ -59,5 +59,5 @@ def test_private_cluster_needs_no_bastion_or_public_address() -> None:
     ],
 )
 def test_invalid_settings_are_rejected(machines: int, changes: dict[str, object], said: str) -> None:
-    with pytest.raises(DescriptionError, match=said):
+    with pytest.raises(InvalidInventoryError, match=said):
         described(machines, **changes)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from inventory.faults import DescriptionError
+from inventory.faults import InvalidInventoryError
 from inventory.load import load_cluster
 from inventory.model import FederationSettings, Role, ZoneSettings
 from inventory.sources.nspawn import local_cluster, local_federation
@@ -27,13 +27,13 @@ def test_single_host_uses_an_embedded_store() -> None:
 
 @pytest.mark.parametrize(("machines", "why"), [(2, "an even number"), (4, "an even number"), (7, "use 1, 3 or 5")])
 def test_other_sizes_are_rejected(machines: int, why: str) -> None:
-    with pytest.raises(DescriptionError, match=f"a federation cannot have {machines} hosts: .*{why}"):
+    with pytest.raises(InvalidInventoryError, match=f"a federation cannot have {machines} hosts: .*{why}"):
         local_federation("prod", machines, "10.89.4.0/24", "/key", ZONE)
 
 
 @pytest.mark.parametrize("zone", ["", "com", "-x.example.com", "a..b", "x" * 64 + ".com", ".".join(["abcdefghi"] * 30)])
 def test_invalid_zone_is_rejected(zone: str) -> None:
-    with pytest.raises(DescriptionError, match="is not a valid DNS zone"):
+    with pytest.raises(InvalidInventoryError, match="is not a valid DNS zone"):
         local_federation("prod", 1, "10.89.4.0/24", "/key", FederationSettings(zone=zone))
 
 
@@ -51,13 +51,13 @@ def test_hosts_are_not_name_servers_for_an_external_zone() -> None:
     ],
 )
 def test_settings_that_are_unsafe_in_a_unit_are_rejected(served: ZoneSettings, why: str) -> None:
-    with pytest.raises(DescriptionError, match=why):
+    with pytest.raises(InvalidInventoryError, match=why):
         local_federation("p", 1, "10.89.4.0/24", "/key", FederationSettings(zone="fed.example.com", served=served))
 
 
 def test_inventory_must_not_specify_roles() -> None:
     text = "hosts: [{name: a, address: 192.0.2.1, roles: [master]}]"
-    with pytest.raises(DescriptionError, match="all hosts of a federation have the same roles"):
+    with pytest.raises(InvalidInventoryError, match="all hosts of a federation have the same roles"):
         load_cluster(text, "f", federation=ZONE)
 
 
@@ -67,9 +67,9 @@ def test_inventory_can_specify_a_virtual_address() -> None:
     spec = load_cluster(text, "f", federation=ZONE)
     assert spec.api_endpoint == "https://192.0.2.9:6443"
     assert all(host.has(Role.API_ADDRESS) for host in spec.hosts)
-    with pytest.raises(DescriptionError, match=r"192\.0\.2\.2 is a host's address"):
+    with pytest.raises(InvalidInventoryError, match=r"192\.0\.2\.2 is a host's address"):
         load_cluster(text.replace("192.0.2.9", "192.0.2.2"), "f", federation=ZONE)
-    with pytest.raises(DescriptionError, match="requires more than one host"):
+    with pytest.raises(InvalidInventoryError, match="requires more than one host"):
         load_cluster(
             text.replace("- {name: h2, address: 192.0.2.2}\n- {name: h3, address: 192.0.2.3}\n", ""),
             "f",
@@ -80,5 +80,5 @@ def test_inventory_can_specify_a_virtual_address() -> None:
 def test_local_machines_of_a_cluster_can_be_in_a_region() -> None:
     spec = local_cluster("east", 2, "10.89.4.0/24", "/key", labels={"topology.kubernetes.io/region": "east"})
     assert [dict(host.labels) for host in spec.hosts] == [{"topology.kubernetes.io/region": "east"}] * 2
-    with pytest.raises(DescriptionError, match="is not a valid label value"):
+    with pytest.raises(InvalidInventoryError, match="is not a valid label value"):
         local_cluster("east", 1, "10.89.4.0/24", "/key", labels={"topology.kubernetes.io/region": "no no"})

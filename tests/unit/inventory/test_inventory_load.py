@@ -5,7 +5,7 @@ import pathlib
 import pytest
 
 from cluster import settings
-from inventory.faults import DescriptionError
+from inventory.faults import InvalidInventoryError
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec, PodNetwork, Role
 from inventory.yaml_tree import MAX_BYTES
@@ -17,7 +17,7 @@ SCENARIOS = sorted((ROOT / "tests" / "scenarios" / "inventory").glob("*.yaml"))
 
 
 def faults_of(text: str) -> list[str]:
-    with pytest.raises(DescriptionError) as caught:
+    with pytest.raises(InvalidInventoryError) as caught:
         load_cluster(text, "file.yaml")
     return [str(fault) for fault in caught.value.faults]
 

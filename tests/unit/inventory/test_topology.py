@@ -3,7 +3,7 @@
 import pytest
 
 from inventory import topology
-from inventory.faults import DescriptionError
+from inventory.faults import InvalidInventoryError
 from inventory.model import Role
 from inventory.sources.nspawn import local_cluster
 
@@ -42,7 +42,7 @@ def test_etcd_member_count_is_always_odd(machines: int, masters: int | None) -> 
     ],
 )
 def test_invalid_counts_are_rejected(machines: int, masters: int | None, members: int | None, said: str) -> None:
-    with pytest.raises(DescriptionError, match=said):
+    with pytest.raises(InvalidInventoryError, match=said):
         local_cluster("dev", machines, "10.89.0.0/24", "/key", masters=masters, etcd_members=members)
 
 

@@ -7,7 +7,7 @@ import socket
 import pytest
 from click.testing import CliRunner, Result
 
-from inventory.faults import DescriptionError
+from inventory.faults import InvalidInventoryError
 from provisioner.actions.describe import ClusterOptions, describe_options
 from provisioner.actions.inventory_file import choose_name, read_inventory
 from provisioner.cli import provision
@@ -79,9 +79,9 @@ def test_binary_file_is_reported_with_its_line(tmp_path: pathlib.Path) -> None:
     file = tmp_path / "hosts.yaml"
     file.write_bytes(b"hosts:\n  # Gr\xfc\xdfe\n")
 
-    with pytest.raises(DescriptionError, match=f"^{file}:2:1: byte 0xfc is not valid UTF-8"):
+    with pytest.raises(InvalidInventoryError, match=f"^{file}:2:1: byte 0xfc is not valid UTF-8"):
         read_inventory(file)
-    with pytest.raises(DescriptionError, match="cannot be read: No such file"):
+    with pytest.raises(InvalidInventoryError, match="cannot be read: No such file"):
         read_inventory(tmp_path / "none.yaml")
 
 
