@@ -43,7 +43,7 @@ def read_document(text: bytes, source: str, base: Path) -> Document:
     if found is None:
         raise KubeconfigError(f"{source}: the file is empty. Regenerate the kubeconfig.")
     if not isinstance(found, dict):
-        raise KubeconfigError(f"{source}: not a kubeconfig: expected a mapping, got {type(found).__name__}.")
+        raise KubeconfigError(f"{source}: not a kubeconfig: the document is a {type(found).__name__}, not a mapping.")
     return Document(found, source, base)
 
 

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from cluster.generated_files import missing_generated
-from provisioner.bundle import build
+from provisioner.bundle import build, services
 from provisioner.bundle.errors import BundleBuildError
 
 ROOT = pathlib.Path(__file__).parents[3]
@@ -43,7 +43,7 @@ def test_control_plane_reports_missing_files_and_fix(copied: pathlib.Path) -> No
 
 
 def test_bundle_is_not_built_without_generated_files(copied: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(build, "_own_packages", lambda: [copied])
+    monkeypatch.setattr(services, "own_packages", lambda: [copied])
 
     with pytest.raises(BundleBuildError, match=r"api/generated is missing.*pip install"):
         build.ensure_bundle(copied.parent / "cache", lambda step: pytest.fail(step))

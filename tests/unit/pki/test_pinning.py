@@ -18,7 +18,7 @@ def test_only_pinned_certificates_of_bundle_are_trusted() -> None:
         pinned(OTHER, [pin])
     with pytest.raises(PkiError, match="none of the presented CAs"):
         pinned(TRUSTED, [])
-    with pytest.raises(PkiError, match="no PEM"):
+    with pytest.raises(PkiError, match="not valid PEM"):
         pinned(b"<html>", [pin])
 
 

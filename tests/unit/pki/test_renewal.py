@@ -45,7 +45,7 @@ def test_corrupt_certificate_raises_value_error(authority: Authority, cut: int) 
     lines = issue_key_pair(authority, CONTENT, now=NOW).certificate_pem.decode().splitlines()
     short = "\n".join([lines[0], "".join(lines[1:-1])[:cut], lines[-1]])
 
-    with pytest.raises(ValueError, match="damaged"):
+    with pytest.raises(ValueError, match="corrupt"):
         read_validity(short.encode())
     with pytest.raises(ValueError, match="not a PEM certificate"):
         read_validity(b"junk")

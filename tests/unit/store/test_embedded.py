@@ -203,7 +203,7 @@ async def test_reserve_is_released_when_disk_is_full(path: Path) -> None:
     assert path.with_name("store.db-reserve").stat().st_size < Reserve.SIZE
     await store._call(lambda _: connection.execute("PRAGMA max_page_count = 100000").fetchall())
     assert (await store.delete(taken[0])).deleted == 1
-    store._writer._looked_for_space = 0.0
+    store._writer._space_checked_at = 0.0
     await put(store, b"/again")
     assert path.with_name("store.db-reserve").exists()
     await store.close()
