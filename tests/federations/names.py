@@ -1,4 +1,4 @@
-"""A federation under test with its name server: a web application in every member, and whoever asks for it."""
+"""A test federation with its name server, a web application in every member, and a DNS client."""
 
 import asyncio
 import contextlib
@@ -30,7 +30,7 @@ WEB = f"web.shop.fed.svc.{ZONE}"
 
 
 def address(at: int) -> str:
-    """Of the load balancer in member number `at`."""
+    """Return the load balancer address of member number `at`."""
     return f"192.0.2.{at + 1}"
 
 
@@ -40,11 +40,11 @@ class Names:
     port: int
 
     async def ask(self, name: str = WEB, rtype: str = "A", *, client: str = "") -> list[str]:
-        """Addresses, or the rcode's name; NODATA where there is a name without addresses. `client`: a subnet of ECS."""
+        """Return the addresses, the rcode name, or NODATA. `client` is an ECS subnet."""
         return (await self.reply(name, rtype, client=client))[0]
 
     async def reply(self, name: str = WEB, rtype: str = "A", *, client: str = "") -> tuple[list[str], int]:
-        """And the TTL."""
+        """Return the result of `ask` and the TTL."""
         query = dns.message.make_query(name, rtype)
         if client:
             network, _, length = client.partition("/")
@@ -61,7 +61,7 @@ class Names:
         return ["NODATA" if code == "NOERROR" else code], 0
 
     async def until(self, wanted: list[str], name: str = WEB, *, seconds: float = TIMEOUT, client: str = "") -> None:
-        """Raises AssertionError, with what is answered instead."""
+        """Wait for the expected response. Raises AssertionError with the actual one."""
         found: list[str] = []
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -71,7 +71,7 @@ class Names:
         raise AssertionError(f"{name} is {found}, not {wanted}, after {seconds:g} s")
 
     def endpoints(self, member: str, *, ready: bool, name: str = "web") -> None:
-        """Make those of the Service ready there, or not."""
+        """Set the readiness of the Service's endpoints in a member."""
         found = self.world.members[member]
         for kind in (resources.ENDPOINT_SLICES, resources.ENDPOINTS):
             for obj in found.objects(kind, "shop"):
@@ -79,7 +79,7 @@ class Names:
                     found.put(kind, _ready(obj, ready=ready))
 
     async def policy(self, **spec: Any) -> None:
-        """In place of the one of before."""
+        """Create or replace the DNSPolicy."""
         wanted: Object = {
             "apiVersion": DNS_POLICIES.api_version,
             "kind": "DNSPolicy",
@@ -93,7 +93,7 @@ class Names:
             await self.world.api.create(DNS_POLICIES, wanted)
 
     async def place(self, member: str, region: str, *zones: str) -> None:
-        """Where the member says it is."""
+        """Set a member's region and zones."""
         patch = {"spec": {"region": region, "zones": list(zones)}}
         await self.world.api.patch(CLUSTERS, member, patch)
 
@@ -113,7 +113,7 @@ def _ready(obj: Object, *, ready: bool) -> Object:
 async def named_world(
     home: Path, members: int, *, behaves: dict[str, Peculiarities] | None = None
 ) -> AsyncIterator[Names]:
-    """Members m0, m1, … are Ready, and the name of Service shop/web is answered with all of them."""
+    """Yield a federation whose members m0, m1, … are Ready and are all published for Service shop/web."""
     odd = behaves or {}
     wanted = {f"m{at}": odd.get(f"m{at}", Peculiarities()) for at in range(members)}
     for at, one in enumerate(wanted.values()):

@@ -1,4 +1,4 @@
-"""A TCP proxy that can be cut: what a network between two parts of a federation does."""
+"""A TCP proxy that simulates network failures between two components of a federation."""
 
 import asyncio
 import contextlib
@@ -7,18 +7,20 @@ from typing import Self
 
 CHUNK = 256 * 1024
 PASS, REFUSE, SWALLOW = "pass", "refuse", "swallow"
-"""Let through; break every connection; take connections and bytes, and bring none of them anywhere."""
+"""Modes: forward traffic, reset every connection, or accept connections and drop all data."""
 
 
 class Proxy:
-    """Serves while entered, at a port of its own that stays the same."""
+    """Serves on a fixed port of its own while the context is entered."""
 
     def __init__(self, target: int, *, loss: float = 0.0, retransmission: float = 0.2, seed: int = 0) -> None:
         """
+        Create a proxy.
+
         Args:
             target: Port on loopback.
-            loss: Share of chunks whose packet is lost, each way; they come `retransmission` seconds later, doubled
-                with each further loss, as TCP brings them.
+            loss: Fraction of chunks lost in each direction. They arrive `retransmission` seconds late, doubled per
+        loss.
         """
         self._target = target
         self._loss = loss
@@ -45,7 +47,7 @@ class Proxy:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def turn(self, mode: str) -> None:
-        """To PASS, REFUSE or SWALLOW. Connections that were swallowed break when the network is whole again."""
+        """Switch to PASS, REFUSE or SWALLOW. Swallowed connections are reset when the network recovers."""
         if mode == REFUSE or (self._mode == SWALLOW and mode == PASS):
             self._break_all()
         self._mode = mode
@@ -66,7 +68,7 @@ class Proxy:
         try:
             await self._pass_on(reader, writer)
         except (OSError, asyncio.CancelledError):
-            pass  # broken off by a side, by `turn` or at the end: what a proxy is for
+            pass  # closed by a peer, by `turn` or at shutdown, all of which are expected
         finally:
             self._open.discard(writer)
             writer.transport.abort()

@@ -1,8 +1,8 @@
 """
-A whole federation under test: its apiserver and its controller manager as processes, members as fakes in this one.
+A test federation: the API server and controller manager as subprocesses, and fake members in this process.
 
-Between all of them are proxies that can be cut. Used by the federation's benchmark, its chaos and its tests of members
-that are not like ours.
+All connections go through proxies that can be cut. Used by the benchmark, the chaos tests and the tests of non-Hanse
+members.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ START_SECONDS = 90.0
 class World:
     home: Path
     api: ApiClient
-    """An administrator's, straight to the federation's apiserver."""
+    """An administrator's client that bypasses the proxies."""
     apiserver: Server
     manager: Server
     to_api: Proxy
@@ -49,7 +49,7 @@ class World:
     async def add(
         self, name: str, behaves: Peculiarities | None = None, *, loss: float = 0.0, **labels: str
     ) -> FakeMember:
-        """A new member, behind a proxy. It is registered as an old token of a user would: without a login of ours."""
+        """Add a member behind a proxy. It is registered with a static token instead of a federation ServiceAccount."""
         member = await self._stack.enter_async_context(FakeMember(name, behaves))
         proxy = await self._stack.enter_async_context(Proxy(_port(member.url), loss=loss))
         self.members[name], self.to_members[name] = member, proxy
@@ -61,14 +61,14 @@ class World:
         return {one["metadata"]["name"]: (one.get("status") or {}).get("phase", "") for one in found["items"]}
 
     async def wait_phase(self, *names: str, phase: str = "Ready", seconds: float = START_SECONDS) -> None:
-        """Raises TimeoutError."""
+        """Wait until the members reach a phase. Raises TimeoutError."""
         async with asyncio.timeout(seconds):
             while True:
                 began = time.perf_counter()
                 phases = await self.phases()
                 if all(phases.get(name) == phase for name in names):
                     return
-                # A hundred Clusters are a megabyte: looking is not to be what the federation works on.
+                # A hundred Clusters are a megabyte, so back off to keep polling from dominating the load.
                 await asyncio.sleep(max(0.05, 10 * (time.perf_counter() - began)))
 
     async def start_manager(self) -> None:
@@ -80,7 +80,7 @@ class World:
 
 
 async def wait_ready(api: ApiClient, server: Server) -> None:
-    """Raises TimeoutError; RuntimeError when the process has ended."""
+    """Wait for the API server. Raises TimeoutError, or RuntimeError if the process exits."""
     async with asyncio.timeout(START_SECONDS):
         while True:
             with contextlib.suppress(ApiError):
@@ -92,7 +92,7 @@ async def wait_ready(api: ApiClient, server: Server) -> None:
 
 
 async def register(api: ApiClient, name: str, url: str, labels: Mapping[str, str]) -> None:
-    """A Cluster and the Secret with a kubeconfig for it."""
+    """Create a Cluster and the Secret with its kubeconfig."""
     described = {
         "current-context": "m",
         "contexts": [{"name": "m", "context": {"cluster": "m", "user": "m"}}],
@@ -121,12 +121,12 @@ async def world(
     home: Path, members: int = 0, behaves: Mapping[str, Peculiarities] | None = None, *, flags: tuple[str, ...] = ()
 ) -> AsyncIterator[World]:
     """
-    One that runs, with members m0, m1, … that are registered and may still be Pending.
+    Yield a running federation with members m0, m1, … that are registered and may still be Pending.
 
     Args:
         home: An empty directory.
-        behaves: Peculiar members by name, also of names beyond `members`.
-        flags: Of the controller manager, besides.
+        behaves: Peculiarities by member name. Additional names create additional members.
+        flags: Additional controller manager flags.
     """
     [port] = free_ports(1)
     (home / "tokens.csv").write_text(f'{TOKEN},admin,1,"system:masters"\n')
@@ -188,7 +188,7 @@ async def _make_system_namespace(api: ApiClient) -> None:
 
 
 async def stop(server: Server) -> None:
-    """As a host's init would."""
+    """Stop a server as an init system would."""
     server.signal(signal.SIGCONT)
     server.signal(signal.SIGTERM)
     if server.process is not None:

@@ -1,4 +1,4 @@
-"""What the person does who looks after the federation: says yes to deletions that wait because they are many."""
+"""Simulates the operator, who confirms deletions that the mass-deletion guard blocks."""
 
 from cluster.machinery.objects import Object
 from federation.api.resources import CLUSTERS
@@ -8,10 +8,9 @@ from tests.federations.world import World
 
 async def confirm_deletions(federation: World) -> int:
     """
-    To how many clusters yes was said now. Policies that change every second go far over the brake's measure.
+    Confirm blocked deletions and return the number of clusters. Policies that change every second exceed the guard.
 
-    A federation that takes its store to be older than its members is not helped: here that is a fault of its own.
-    Raises ApiError.
+    A stale-store quarantine is not confirmed, because in these tests it indicates a bug. Raises ApiError.
     """
     said = 0
     for cluster in (await federation.api.list(CLUSTERS))["items"]:

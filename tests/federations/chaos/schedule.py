@@ -1,7 +1,7 @@
 """
-What happens in one round: what users do, what breaks, when. Pure; the same seed gives the same schedule.
+Generates the schedule of user actions and faults for one round. The same seed gives the same schedule.
 
-A schedule can be written as JSON, shortened by hand or by `shrink`, and played again.
+A schedule can be saved as JSON, shortened manually or by `shrink`, and replayed.
 """
 
 import random
@@ -16,9 +16,9 @@ SECRETS = ("s0", "s1")
 DEPLOYMENTS = ("d0", "d1", "d2")
 SERVICES = ("v0",)
 GROUPS = ("", "a", "b")
-"""Of the label that policies select by; the empty one is under no policy."""
+"""Values of the label that policies select. The empty value has no policy."""
 TAKEN = "c5"
-"""A name that somebody else's object has in one member."""
+"""A name that an unmanaged object has in one member."""
 TAKEN_IN = "m1"
 
 KINDS: Mapping[str, str] = {
@@ -47,12 +47,12 @@ _TROUBLE = {
 @dataclass(frozen=True)
 class Step:
     at: float
-    """Seconds from the round's beginning."""
+    """Seconds from the start of the round."""
     what: str
     target: str = ""
     """Name of an object, a policy group or a member."""
     seconds: float = 0.0
-    """Until what broke is whole again."""
+    """Duration of the fault."""
     details: Mapping[str, Any] = field(default_factory=dict)
 
     def as_json(self) -> dict[str, Any]:
@@ -64,7 +64,7 @@ def is_trouble(step: Step) -> bool:
 
 
 def schedule(seed: int, round_: int, *, seconds: float = 3.0, changes: int = 14, troubles: int = 3) -> list[Step]:
-    """The steps of one round, in the order of time."""
+    """Return the steps of one round in time order."""
     chosen = random.Random(f"federation chaos {seed} {round_}")
     steps = [_change(chosen, seconds, round_ * 1000 + at) for at in range(changes)]
     steps += [_trouble(chosen, seconds) for _ in range(chosen.randint(1, troubles))]

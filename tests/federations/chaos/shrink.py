@@ -1,4 +1,4 @@
-"""Fewer steps that still fail: halves are left out, then quarters, as long as a finding remains."""
+"""Minimizes a failing schedule by removing halves, then quarters and so on, while it still fails."""
 
 from collections.abc import Sequence
 
@@ -6,11 +6,11 @@ from tests.federations.chaos.run import play
 from tests.federations.chaos.schedule import Step
 
 TRIES = 2
-"""Times depend on the machine: a schedule counts as good after so many."""
+"""Timing varies, so a schedule counts as passing only after this many runs."""
 
 
 async def shrink(steps: Sequence[Step]) -> list[Step]:
-    """The steps themselves when they do not fail alone."""
+    """Return a minimal failing subset, or the original steps if they do not fail on their own."""
     left = list(steps)
     if not await _fails(left):
         return left

@@ -1,4 +1,4 @@
-"""What breaks, and how all of it becomes whole again."""
+"""Injects faults and recovers from them."""
 
 import asyncio
 import signal
@@ -18,13 +18,13 @@ class Trouble:
         self._world = world
         self._tasks: set[asyncio.Task[None]] = set()
         self._dying: dict[str, asyncio.subprocess.Process] = {}
-        """Processes that were sent SIGKILL, and may not have ended yet, by part."""
+        """Processes that were sent SIGKILL and may not have exited yet, by component."""
         self._starting: dict[str, asyncio.Task[None]] = {}
-        """By part; never cancelled: half a start would leave a process that nobody knows."""
+        """Start tasks by component. Never cancelled, because a partial start would leak a process."""
         self.done: Counter[str] = Counter()
 
     def begin(self, step: Step) -> None:
-        """It goes on beside what else happens, and ends by itself."""
+        """Start a fault in the background. It ends by itself."""
         self.done[step.what] += 1
         task = asyncio.create_task(self._made(step), name=f"{step.what} {step.target}")
         self._tasks.add(task)
@@ -65,7 +65,7 @@ class Trouble:
         server.signal(signal.SIGCONT)
 
     async def _run(self, part: str) -> None:
-        """Unless another trouble has started it meanwhile."""
+        """Start a component, unless another fault has already restarted it."""
         server = self._server(part)
         if server.process is not None and server.process is self._dying.get(part):
             await server.process.wait()
@@ -107,10 +107,10 @@ class Trouble:
         elif step.what == "forget":
             member.forget_history()
         else:
-            raise ValueError(f"{step.what!r} is no trouble")
+            raise ValueError(f"{step.what!r} is not a known fault")
 
     async def heal(self) -> None:
-        """Everything runs and answers when this returns, or is about to. Raises what a trouble failed with."""
+        """End all faults, so that everything is running or starting. Raises the error of any failed injection."""
         tasks, self._tasks = self._tasks, set()
         for task in tasks:
             task.cancel()

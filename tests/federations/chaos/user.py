@@ -1,7 +1,7 @@
 """
-What users do in a round, and what the federation's API may hold afterwards.
+Simulates user writes and tracks the states that the federation API may have afterwards.
 
-A write whose answer was lost may have happened or not: then both states are possible. What was acknowledged is not to
+A write whose response was lost may or may not have happened, so both states are allowed. An acknowledged write must not
 be lost.
 """
 
@@ -24,7 +24,7 @@ WRITE_SECONDS = 8.0
 _DEFINITE = (400, 403, 404, 409, 422)
 
 State = tuple[int, int, str] | None
-"""Value, replicas and group of an object; None: there is none."""
+"""The value, replicas and group of an object, or None if it does not exist."""
 
 
 def resource_of(name: str) -> Resource:
@@ -50,7 +50,7 @@ def template(name: str, value: int, replicas: int, group: str) -> Object:
 
 
 def value_of(obj: Object) -> int:
-    """What `template` was given."""
+    """Return the value that was passed to `template`."""
     if obj["kind"] == "ConfigMap":
         return int(obj["data"]["value"])
     if obj["kind"] == "Secret":
@@ -68,13 +68,13 @@ def state_of(obj: Object | None) -> State:
 
 
 class User:
-    """One at a time, so that the order of writes is that of the schedule."""
+    """Performs writes one at a time, in schedule order."""
 
     def __init__(self, api: ApiClient) -> None:
         self._api = api
         self.possible: dict[str, set[State]] = {name: {None} for name in KINDS}
         self.policies: dict[str, set[tuple[str, ...] | None]] = {}
-        """Members by group; None: no policy."""
+        """The possible members of each group. None means no policy."""
         self.done: Counter[str] = Counter()
         self.touched: set[str] = set()
         """Policy groups and objects that were changed in this round."""
@@ -97,7 +97,7 @@ class User:
             await self._write(name, wanted, self._update(resource, name, obj))
 
     async def _update(self, resource: Resource, name: str, obj: Object) -> Object:
-        """In one request, so that nothing of others is written over; labels that are left out go."""
+        """Update in one request that preserves other clients' fields and removes omitted labels."""
         metadata = obj["metadata"]
         labels = {GROUP_LABEL: None, **metadata["labels"]}
         content = {key: part for key, part in obj.items() if key not in ("apiVersion", "kind", "metadata")}
@@ -112,10 +112,10 @@ class User:
             self.possible[name].add(wanted)
 
     async def _outcome(self, doing: object) -> str:
-        """done, refused or unknown."""
+        """Return done, refused or unknown."""
         try:
             async with asyncio.timeout(WRITE_SECONDS):
-                await doing  # type: ignore[misc]  # a coroutine of the client's
+                await doing  # type: ignore[misc]  # a client coroutine
         except TimeoutError:
             outcome = "unknown"
         except ApiError as error:
@@ -163,8 +163,8 @@ class User:
             force=True,
         )
 
-    async def faults(self) -> list[str]:
-        """What of the acknowledged is not there, or is there although it cannot be; and what is there from now on."""
+    async def violations(self) -> list[str]:
+        """Return acknowledged writes that are missing and states that are impossible, then record the current state."""
         wrong = []
         for name, states in self.possible.items():
             found: Object | None = None

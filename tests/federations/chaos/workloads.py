@@ -1,8 +1,8 @@
 """
-Workloads in rounds of chaos: a Deployment whose autoscaler comes and goes, Jobs, and clusters that are drained.
+Chaos workloads: a Deployment whose autoscaler is added and removed, Jobs, and cluster drains.
 
-They have steps of their own beside those of `schedule`, by the same seed. What must be in the end is asked of the
-federation's API: what users wrote there and what came of it.
+Their steps are generated from the same seed, in addition to those of `schedule`. The expected end state is read from
+the federation API.
 """
 
 import asyncio
@@ -24,8 +24,8 @@ from tests.federations.world import World
 
 JOBS, AUTOSCALERS = named("jobs.batch"), named("horizontalpodautoscalers.autoscaling")
 SCALED, ONCE = "w0", ("j0", "j1")
-MOST = 12
-"""Replicas to which the autoscaler may go."""
+MAX_REPLICAS = 12
+"""The autoscaler's maxReplicas."""
 STEPS = {"scale": 4, "autoscaler": 3, "load": 3, "job": 4, "drain": 2}
 
 
@@ -54,10 +54,10 @@ class Workloads:
         self.drained: set[str] = set()
         """Clusters that had a taint in this round."""
         self.seen = False
-        """Whether there ever were any."""
+        """Whether any workload step has run."""
 
     async def do(self, step: Step) -> None:
-        """A write that the API does not take now is not made."""
+        """Run a step. A write that the API rejects is skipped."""
         self.seen = True
         with contextlib.suppress(ApiError, TimeoutError):
             async with asyncio.timeout(WRITE_SECONDS):
@@ -90,12 +90,12 @@ class Workloads:
             await self._api.delete(AUTOSCALERS, SCALED, namespace=NAMESPACE)
             return
         target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": SCALED}
-        spec = {"minReplicas": 1, "maxReplicas": MOST, "scaleTargetRef": target}
+        spec = {"minReplicas": 1, "maxReplicas": MAX_REPLICAS, "scaleTargetRef": target}
         kind = {"apiVersion": AUTOSCALERS.api_version, "kind": AUTOSCALERS.kind}
         await self._put(AUTOSCALERS, {**kind, "metadata": _metadata(SCALED, ""), "spec": spec})
 
     async def _run(self, name: str, details: Mapping[str, Any]) -> None:
-        """In the place of the one before."""
+        """Create a Job, replacing the previous one."""
         with contextlib.suppress(NotFound):
             await self._api.delete(JOBS, name, namespace=NAMESPACE, options={"propagationPolicy": "Background"})
         pod = {"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i:1"}]}}
@@ -113,12 +113,12 @@ class Workloads:
         await self._api.patch(CLUSTERS, cluster, {"spec": {"taints": list(taints)}}, patch_type="merge")
 
     async def heal(self) -> None:
-        """Nothing is drained any more. Raises ApiError."""
+        """Remove all drain taints. Raises ApiError."""
         for cluster in self.drained:
             await self._taint(cluster, [])
 
-    async def faults(self) -> list[str]:
-        """Raises ApiError."""
+    async def violations(self) -> list[str]:
+        """Return the invariant violations. Raises ApiError."""
         if not self.seen:
             return []
         scaled, scaler = await self._find(DEPLOYMENTS, SCALED), await self._find(AUTOSCALERS, SCALED)
@@ -132,8 +132,8 @@ class Workloads:
                 wrong.append(f"replicas: {SCALED} and its autoscaler have none")
         if scaler is not None:
             parts = {of: copy["spec"]["maxReplicas"] for of, copy in self._copies(AUTOSCALERS, SCALED)}
-            if sum(parts.values()) != MOST:
-                wrong.append(f"limits: the autoscaler has {parts}, together not {MOST}")
+            if sum(parts.values()) != MAX_REPLICAS:
+                wrong.append(f"limits: the autoscaler has {parts}, together not {MAX_REPLICAS}")
         for name in ONCE:
             job = await self._find(JOBS, name)
             wrong += self._strays(JOBS, name, job)
@@ -142,7 +142,7 @@ class Workloads:
         return wrong
 
     def _unfinished(self, name: str, job: Object) -> Iterator[str]:
-        """A part that had ended may be gone by now, with the member that was drained."""
+        """Check a Job's completions. A finished part may have been deleted with a drained member."""
         wanted, status = job["spec"]["completions"], job.get("status") or {}
         copies = list(self._copies(JOBS, name))
         done = {of: (copy.get("status") or {}).get("succeeded", 0) for of, copy in copies}
@@ -175,7 +175,7 @@ def _metadata(name: str, group: str) -> Object:
 
 
 def _decide(member: FakeMember, replicas: int) -> None:
-    """Its autoscaler looks at its Pods, where it has both."""
+    """Simulate an autoscaler decision in a member that has both the autoscaler and the Deployment."""
     scaler, scaled = member.get(AUTOSCALERS, SCALED, NAMESPACE), member.get(DEPLOYMENTS, SCALED, NAMESPACE)
     if scaler is None or scaled is None:
         return

@@ -1,7 +1,7 @@
 """
-The federation's apiserver as its placement controller sees it, without a server: objects, and news of them, come late.
+An in-memory federation API for the placement controller, with delayed watch events.
 
-Every write of a Placement tests what the real one tests. Nothing is validated: that is what makes a history cheap.
+Placement writes check the same preconditions as the real server. Nothing is validated, which keeps simulations fast.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ from federation.controllers.placement.policy_index import PolicyInformers
 from federation.controllers.templates import Change, Templates
 
 LATE = 0.05
-"""Seconds at most until a change is told."""
+"""Maximum delay of a watch event in seconds."""
 AUTOSCALERS = resources.named("horizontalpodautoscalers.autoscaling")
 JOBS = resources.named("jobs.batch")
 POLICIES = (PROPAGATION_POLICIES, CLUSTER_PROPAGATION_POLICIES, OVERRIDE_POLICIES, CLUSTER_OVERRIDE_POLICIES)
@@ -41,17 +41,17 @@ TEMPLATES = {(one.group, one.kind): one for one in (resources.DEPLOYMENTS, JOBS,
 
 
 class Collection(Informer):
-    """All objects of one resource, as they are and as an informer has heard of them."""
+    """All objects of one resource, both as stored and as an informer currently sees them."""
 
     def __init__(self, resource: Resource, chance: random.Random) -> None:
         self.resource, self._chance = resource, chance
         self.stored: dict[Key, Object] = {}
-        self._told: dict[Key, Object] = {}
-        self._hears: list[tuple[Any, Any, Any]] = []
+        self._cached: dict[Key, Object] = {}
+        self._handlers: list[tuple[Any, Any, Any]] = []
         self._last = 0.0
         self.broken_off = False
 
-    # --- as an informer
+    # Informer interface.
 
     @property
     def has_synced(self) -> bool:
@@ -65,18 +65,18 @@ class Collection(Informer):
         return not self.broken_off
 
     def get(self, key: Key) -> Object | None:
-        return self._told.get(key)
+        return self._cached.get(key)
 
     def list(self, namespace: str = "") -> list[Object]:
-        return [one for key, one in self._told.items() if namespace in ("", key.namespace)]
+        return [one for key, one in self._cached.items() if namespace in ("", key.namespace)]
 
     def add_handler(self, on_add: Any = None, on_update: Any = None, on_delete: Any = None) -> None:
-        self._hears.append((on_add, on_update, on_delete))
+        self._handlers.append((on_add, on_update, on_delete))
         if on_add is not None:
-            for one in list(self._told.values()):
+            for one in list(self._cached.values()):
                 on_add(one)
 
-    # --- as a store
+    # Store interface.
 
     def put(self, obj: Object, version: int) -> Object:
         key = key_of(obj)
@@ -87,24 +87,24 @@ class Collection(Informer):
         same = old is not None and old.get("spec") == obj.get("spec")
         metadata["generation"] = old["metadata"]["generation"] + (not same) if old is not None else 1
         made = self.stored[key] = {**obj, "metadata": metadata}
-        self._later(lambda: self._hear(key, made))
+        self._later(lambda: self._deliver(key, made))
         return made
 
     def remove(self, key: Key) -> None:
         if self.stored.pop(key, None) is not None:
-            self._later(lambda: self._hear(key, None))
+            self._later(lambda: self._deliver(key, None))
 
     def _later(self, tell: Callable[[], None]) -> None:
-        """In the order in which it happened."""
+        """Deliver an event after a delay, preserving order."""
         loop = asyncio.get_running_loop()
         self._last = max(self._last + 1e-6, loop.time() + self._chance.random() * LATE)
         loop.call_at(self._last, tell)
 
-    def _hear(self, key: Key, new: Object | None) -> None:
-        old = self._told.pop(key, None)
+    def _deliver(self, key: Key, new: Object | None) -> None:
+        old = self._cached.pop(key, None)
         if new is not None:
-            self._told[key] = new
-        for on_add, on_update, on_delete in list(self._hears):
+            self._cached[key] = new
+        for on_add, on_update, on_delete in list(self._handlers):
             if new is None:
                 if on_delete is not None and old is not None:
                     on_delete(old)
@@ -116,7 +116,7 @@ class Collection(Informer):
 
 
 class SimulatedApi:
-    """What the placement controller is given for an ApiClient."""
+    """The ApiClient replacement for the placement controller."""
 
     def __init__(self, chance: random.Random) -> None:
         self._chance, self._version = chance, 0
@@ -183,14 +183,14 @@ class SimulatedApi:
 
 
 def sources_of(api: SimulatedApi) -> PlacerSources:
-    """What a placement controller reads there."""
+    """Return the placement controller's sources for a simulated API."""
     templates: Templates = SimulatedTemplates(api)  # type: ignore[assignment]
     policies, rules = PolicyInformers(*map(api.of, POLICIES)), KindRuleIndex(api.of(KIND_RULES))
     return PlacerSources(templates, api.of(PLACEMENTS), api.of(CLUSTER_PLACEMENTS), api.of(CLUSTERS), policies, rules)
 
 
 def _tested(old: Object, patch: list[Object]) -> Object:
-    """A JSON patch that tests metadata and replaces the spec."""
+    """Apply a JSON patch that tests metadata and replaces the spec."""
     new = old
     for step in patch:
         if step["op"] == "test" and old["metadata"].get(step["path"].rpartition("/")[2]) != step["value"]:
@@ -201,7 +201,7 @@ def _tested(old: Object, patch: list[Object]) -> Object:
 
 
 class SimulatedTemplates:
-    """`federation.controllers.templates.Templates` of a few kinds."""
+    """A `federation.controllers.templates.Templates` replacement for a few kinds."""
 
     def __init__(self, api: SimulatedApi) -> None:
         self._kinds = {kind: api.of(resource) for kind, resource in TEMPLATES.items()}

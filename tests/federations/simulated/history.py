@@ -1,9 +1,8 @@
 """
-What may happen to a federation in an hour, by chance, and what must never: capacity that goes before it is replaced.
+Simulates an hour of random events and checks that capacity is never removed before it is replaced.
 
-    asyncio.run of a loop with virtual time; `run_history(seed)` raises AssertionError with what happened.
-
-Around the real placement controller; members, and what the federation hears of them, are simulated.
+Runs the real placement controller with simulated members in virtual time. `run_history(seed)` raises AssertionError
+with the event log.
 """
 
 import asyncio
@@ -34,11 +33,11 @@ NAMES = ("east", "north", "west")
 WEB, ONCE = Ref("apps", "Deployment", "default", "web"), Ref("batch", "Job", "default", "once")
 SCALER = Key("default", "web")
 LATELY = 3.0
-"""Seconds until every cluster has heard of what its user asks for."""
+"""Seconds until every cluster has received a user's change."""
 UNKNOWN = 75.0
-"""Seconds for which nobody can know that Pods have died with their machines."""
+"""Seconds for which Pods that died with their machines cannot be detected."""
 CALM = 1500.0
-"""Seconds after the last trouble until everything is as it was asked for."""
+"""Seconds after the last fault by which the desired state must be reached."""
 POD = {"spec": {"containers": [{"name": "c", "image": "web:1"}]}}
 
 
@@ -48,19 +47,19 @@ class World:
     chance: random.Random
     api: SimulatedApi
     wider: bool = False
-    """Also groups that overflow, and Jobs that are replaced."""
+    """Also use overflow groups and replaced Jobs."""
     members: dict[str, SimulatedMember] = field(default_factory=dict)
     story: list[str] = field(default_factory=list)
     wrong: list[str] = field(default_factory=list)
     asked: list[tuple[float, int]] = field(default_factory=list)
-    """Since when how many replicas were wanted."""
+    """The desired replica counts, with the time of each change."""
     _before: dict[Ref, int] = field(default_factory=dict)
 
     def tell(self, text: str) -> None:
         self.story.append(f"{asyncio.get_running_loop().time():7.1f} {text}")
 
     def fail(self, text: str) -> None:
-        """Noted, and told when the history is over: who is in a callback has nobody to raise it to."""
+        """Record a failure to raise at the end, because callbacks have no caller to raise to."""
         self.tell(f"WRONG: {text}")
         self.wrong.append(text)
 
@@ -68,16 +67,16 @@ class World:
         return sum(one.ready(ref) + one.lately_lost(ref, UNKNOWN) for one in self.members.values())
 
     def known_ready(self, ref: Ref) -> int:
-        """Those of which the federation can know."""
+        """Return the ready replicas that the federation can know about."""
         return sum(one.known_ready(ref) + one.lately_lost(ref, UNKNOWN) for one in self.members.values())
 
     def wanted(self, ref: Ref) -> int:
-        """What was asked for, as far as the placement has heard of it."""
+        """Return the desired replicas, as far as the placement controller can have observed them."""
         now = asyncio.get_running_loop().time()
         lately = [count for since, count in self.asked if since > now - LATELY]
         return min([*lately, *(count for _, count in self.asked[-1 - len(lately) :][:1])])
 
-    def judge(self, ref: Ref, what: str) -> None:
+    def check_removal(self, ref: Ref, what: str) -> None:
         if ref != WEB:
             return
         if what == "before":
@@ -86,11 +85,11 @@ class World:
         before, after, wanted = self._before[ref], self.ready(ref), self.wanted(ref)
         self.tell(f"{what}: {before} ready, then {after}, wanted are {wanted}")
         if after < min(before, wanted):
-            self.fail("Pods were taken away that were wanted")
+            self.fail("desired Pods were removed")
 
 
 def run_history(seed: int, *, wider: bool = False) -> list[str]:
-    """What happened. Raises AssertionError."""
+    """Run one simulation and return its event log. Raises AssertionError."""
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
         return runner.run(_history(seed, wider=wider))
 
@@ -109,7 +108,7 @@ async def _history(seed: int, *, wider: bool) -> list[str]:
         placing = controller.PlacementController(client, sources, now=now, clock=loop.time)
         for name in NAMES[: chance.choice((2, 3, 3))]:
             world.members[name] = SimulatedMember(
-                name, world.api, chance, lambda: format_time(now()), world.judge, chance.choice((8, 20, 20))
+                name, world.api, chance, lambda: format_time(now()), world.check_removal, chance.choice((8, 20, 20))
             )
         sources.placements.add_handler(*_links(world))
         statuses = StatusController(
@@ -131,7 +130,7 @@ async def _history(seed: int, *, wider: bool) -> list[str]:
 def _links(world: World) -> tuple[Callable[[Object], None], Callable[[Object, Object], None]]:
     def added(placement: Object) -> None:
         for member in world.members.values():
-            member.hear(placement)
+            member.on_placement(placement)
 
     def changed(old: Object, new: Object) -> None:
         if old["spec"] != new["spec"]:
@@ -142,7 +141,7 @@ def _links(world: World) -> tuple[Callable[[Object], None], Callable[[Object, Ob
 
 async def _live(world: World) -> None:
     chance = world.chance
-    await asyncio.sleep(1)  # everybody has heard of every cluster
+    await asyncio.sleep(1)  # let all informers see every cluster
     _deploy(world, chance.randint(1, 8))
     await asyncio.sleep(60)
     for _ in range(chance.randint(3, 8)):
@@ -150,7 +149,7 @@ async def _live(world: World) -> None:
         if (told := act(world)) is not None:
             world.tell(f"* {name} {told}".rstrip())
         await asyncio.sleep(chance.choice((0.5, 5, 20, 60, 120)) * chance.random())
-        await _judge_status(world)
+        await _check_status(world)
     for member in world.members.values():
         if not member.power:
             world.tell(f"* power returns to {member.name}")
@@ -160,25 +159,25 @@ async def _live(world: World) -> None:
         member.tell()
     world.tell("* nothing happens any more")
     await asyncio.sleep(CALM)
-    await _judge_status(world)
-    _judge_end(world)
-    _judge_job(world)
+    await _check_status(world)
+    _check_end_state(world)
+    _check_job(world)
 
 
-async def _judge_status(world: World) -> None:
-    """The Deployment says how many Pods are ready, as soon as the federation can know."""
+async def _check_status(world: World) -> None:
+    """Check that the Deployment reports its ready Pods as soon as the federation can know them."""
     for _ in range(4):
-        if not (wrong := _status_fault(world)):
+        if not (wrong := _status_error(world)):
             return
         await asyncio.sleep(0.5)
     world.fail(wrong)
 
 
-def _status_fault(world: World) -> str:
+def _status_error(world: World) -> str:
     spec = world.api.of(PLACEMENTS).stored[placement_key(WEB)]["spec"]
     going = {one["cluster"] for one in spec.get("tombstones") or ()}
     members = world.members.values()
-    if any(one.says_old_news or one.name in going for one in members):
+    if any(one.reports_stale_status or one.name in going for one in members):
         return ""
     told = (world.api.of(DEPLOYMENTS).stored[Key("default", "web")].get("status") or {}).get("readyReplicas", 0)
     least, most = (
@@ -188,14 +187,14 @@ def _status_fault(world: World) -> str:
     return "" if least <= told <= most else f"the status says that {told} are ready, and {least} to {most} are"
 
 
-def _judge_end(world: World) -> None:
+def _check_end_state(world: World) -> None:
     placement = world.api.of(PLACEMENTS).stored[placement_key(WEB)]
     asked = world.api.of(DEPLOYMENTS).stored[Key("default", "web")]["spec"]["replicas"]
-    spec, wanted = placement["spec"], min(world.wanted(WEB), asked)  # an autoscaler that went may have left fewer
+    spec, wanted = placement["spec"], min(world.wanted(WEB), asked)  # a deleted autoscaler may have left fewer
     autoscaled = SCALER in world.api.of(AUTOSCALERS).stored
     planned = {one["name"]: one.get("replicas") for one in spec.get("clusters") or ()}
-    if any(one.lacks_room(WEB) for name, one in world.members.items() if name in planned):
-        return  # what cannot be replaced stays
+    if any(one.lacks_capacity(WEB) for name, one in world.members.items() if name in planned):
+        return  # replicas without a replacement stay
     for part in ("evicting", "tombstones"):
         if spec.get(part):
             world.fail(f"still {part}: {spec[part]}")
@@ -208,7 +207,7 @@ def _judge_end(world: World) -> None:
         world.fail(f"{world.ready(WEB)} of {wanted} are ready in the end: {spec}")
 
 
-def _judge_job(world: World) -> None:
+def _check_job(world: World) -> None:
     job = world.api.of(JOBS).stored.get(Key("default", "once"))
     if job is not None and not (is_finished(job) and job["status"]["succeeded"] >= job["spec"]["completions"]):
         done = {one.name: one.copies[ONCE].done for one in world.members.values() if ONCE in one.copies}
@@ -221,7 +220,7 @@ def _judge_job(world: World) -> None:
             world.fail(f"the Job is complete, and only {did} of {job['spec']['completions']} Pods succeeded")
 
 
-# --- what may happen -------------------------------------------------------------------------------------------
+# Random events.
 
 
 def _deploy(world: World, replicas: int) -> None:
@@ -242,7 +241,7 @@ def _scale(world: World) -> str:
 
 
 def _job(world: World) -> str | None:
-    """One, which another may replace that has its name."""
+    """Create a Job, possibly replacing one with the same name."""
     if world.api.of(JOBS).stored and not (world.wider and world.chance.random() < 0.5):
         return None
     completions = world.chance.randint(1, 8)
@@ -253,7 +252,7 @@ def _job(world: World) -> str | None:
 
 
 def _autoscaler(world: World) -> str:
-    """One comes, or the one that is there goes."""
+    """Create the autoscaler, or delete the existing one."""
     scalers, now = world.api.of(AUTOSCALERS), asyncio.get_running_loop().time()
     if SCALER in scalers.stored:
         scalers.remove(SCALER)
@@ -269,7 +268,7 @@ def _autoscaler(world: World) -> str:
 
 
 def _load(world: World) -> str | None:
-    """What one cluster's autoscaler thinks right."""
+    """Make one cluster's autoscaler choose a replica count."""
     scaled = [one for one in world.members.values() if one.power and WEB in one.copies and one.copies[WEB].autoscaled]
     if not scaled:
         return None
@@ -290,7 +289,7 @@ def _lose_power(world: World) -> str | None:
 
 
 def _lose_nodes(world: World) -> str | None:
-    """The last cluster keeps its own."""
+    """Remove a cluster's nodes, unless it is the last cluster that has any."""
     fit = [one for one in world.members.values() if one.power and one.nodes]
     if len(fit) < 2:
         return None

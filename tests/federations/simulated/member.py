@@ -1,8 +1,7 @@
 """
-A cluster of which there is nothing but numbers: Pods that start when they like to, machines that lose power, and what
-the federation hears of both.
+A simulated cluster: Pods with random start times, machines that lose power, and the status that the federation sees.
 
-Placements tell it what to run, as `federation.controllers.member_sync` tells real ones, and it says there what it has.
+It follows Placements as `federation.controllers.member_sync` does for real members, and reports its state in them.
 """
 
 import asyncio
@@ -22,24 +21,24 @@ from tests.federations.simulated.api import SimulatedApi
 
 JOB, AUTOSCALER = "Job", "HorizontalPodAutoscaler"
 DOUBT, LOSS, RETURN = 4.0, 11.0, 2.0
-"""Seconds until the federation takes it for Suspect, for Unreachable, and for Ready again."""
+"""Seconds until the federation marks it Suspect, Unreachable, and Ready again."""
 START = 15.0
-"""Seconds without power at least."""
+"""Minimum duration of a power outage in seconds."""
 BOOT = 20.0
-"""Seconds after which a cluster that has power again knows that its Pods have died."""
+"""Seconds after power returns until the cluster detects that its Pods have died."""
 MISSED = 40.0
-"""Seconds until a cluster knows that its nodes, and with them its Pods, are gone."""
+"""Seconds until a cluster detects the loss of its nodes and their Pods."""
 SPARED = 5.0
-"""Seconds for which it keeps what was evicted while it was away."""
+"""Seconds for which it keeps copies that were evicted during an outage."""
 FACTS = 30.0
 HEARD = 2.0
-"""Seconds after which the federation knows that a Pod is ready."""
+"""Seconds until the federation sees that a Pod is ready."""
 NEVER = float("inf")
 
 
 @dataclass
 class Copy:
-    """One workload in it. Pods are the moments at which they are ready."""
+    """One workload in the cluster. Each Pod is represented by the time at which it becomes ready."""
 
     uid: str
     wanted: int = 0
@@ -50,14 +49,16 @@ class Copy:
     completions: int = 0
     done: int = 0
     scaled: int | None = None
-    """What an autoscaler decided last."""
+    """The autoscaler's latest decision."""
 
 
 class SimulatedMember:
     """
+    A simulated member cluster.
+
     Args:
-        rooms: Pods that it can run.
-        judge: told before and after whatever the federation takes away: the workload and what it is called.
+        rooms: The number of Pods that it can run.
+        check_removal: Called with the workload and a description before and after the federation removes Pods.
     """
 
     def __init__(
@@ -66,21 +67,28 @@ class SimulatedMember:
         api: SimulatedApi,
         chance: random.Random,
         now: Callable[[], str],
-        judge: Callable[[Ref, str], None],
-        rooms: int,
+        check_removal: Callable[[Ref, str], None],
+        capacity: int,
     ) -> None:
-        self.name, self.rooms, self._api, self._chance, self._now, self._judge = name, rooms, api, chance, now, judge
+        self.name, self.capacity, self._api, self._chance, self._now, self._check_removal = (
+            name,
+            capacity,
+            api,
+            chance,
+            now,
+            check_removal,
+        )
         self.copies: dict[Ref, Copy] = {}
         self.power = True
         self.succeeded: Counter[str] = Counter()
-        """Pods of Jobs, by the template's uid."""
+        """Job Pods, by template UID."""
         self.died: dict[Ref, tuple[int, float]] = {}
-        """Ready Pods that were lost with the machines, and when."""
+        """Ready Pods that were lost with the machines, and the time of the loss."""
         self._boots_until = self._dark_since = -1.0
         self._back_at = -SPARED
         self.nodes, self._idle_since = True, -MISSED - HEARD
         self._stale: dict[Ref, int] = {}
-        """What it still says of Pods that died with its machines."""
+        """The stale ready counts that it still reports for dead Pods."""
         self._phase, self._offline = "Ready", ""
         self.taints: list[Object] = []
         self.cordoned = False
@@ -89,7 +97,7 @@ class SimulatedMember:
         self.tell()
         self._each_facts()
 
-    # --- what is true
+    # Actual state.
 
     def ready(self, ref: Ref) -> int:
         now = asyncio.get_running_loop().time()
@@ -99,28 +107,28 @@ class SimulatedMember:
         return sum(one <= now for one in copy.pods)
 
     @property
-    def says_old_news(self) -> bool:
-        """It has only just died, or does not know yet that its Pods have."""
+    def reports_stale_status(self) -> bool:
+        """Whether it has only just failed, or has not yet detected that its Pods died."""
         now = asyncio.get_running_loop().time()
         if self.power:
             return self._boots_until > now - HEARD or bool(self._stale)
         return self._dark_since > now - LOSS - HEARD
 
     def known_ready(self, ref: Ref) -> int:
-        """Those that are ready for so long that the federation may know."""
+        """Return the Pods that have been ready long enough for the federation to know."""
         now, copy = asyncio.get_running_loop().time(), self.copies.get(ref)
         return sum(one <= now - HEARD for one in copy.pods) if copy is not None and self.ready(ref) else 0
 
-    def lacks_room(self, ref: Ref) -> bool:
+    def lacks_capacity(self, ref: Ref) -> bool:
         copy = self.copies.get(ref)
         return copy is not None and len(copy.pods) < copy.wanted
 
     def lately_lost(self, ref: Ref, seconds: float) -> int:
-        """Ready Pods that died so lately that nobody can know."""
+        """Return the ready Pods that died too recently to be detected."""
         count, when = self.died.get(ref, (0, -NEVER))
         return count if when + seconds > asyncio.get_running_loop().time() else 0
 
-    # --- what happens to it
+    # Events.
 
     def lose_power(self) -> None:
         now = asyncio.get_running_loop().time()
@@ -132,7 +140,7 @@ class SimulatedMember:
         self._after(LOSS, lambda: self.power or self._shows("Unreachable"))
 
     def lose_nodes(self) -> None:
-        """Its masters stay, and take a while to miss them."""
+        """Remove the nodes. The control plane stays up and takes a while to notice."""
         now = asyncio.get_running_loop().time()
         for ref, copy in self.copies.items():
             if ref not in self._stale:
@@ -146,10 +154,10 @@ class SimulatedMember:
             return
         self._stale.clear()
         for ref in self.copies:
-            self._say(ref)
+            self._report(ref)
 
     def get_nodes(self) -> None:
-        """Not before it has missed them: nobody could know that Pods have died."""
+        """Restore the nodes, but only after their loss was detected, or the dead Pods would go unnoticed."""
         left = self._idle_since + MISSED + HEARD - asyncio.get_running_loop().time()
         if left > 0:
             self._after(left, self.get_nodes)
@@ -159,10 +167,10 @@ class SimulatedMember:
             for ref, copy in self.copies.items():
                 copy.pods = []
                 self._run_pods(ref, copy)
-                self._say(ref)
+                self._report(ref)
 
     def get_power(self) -> None:
-        """Its machines take a while to start: nobody overlooks that they were away."""
+        """Restore power. The machines boot slowly enough that the outage is always detected."""
         now = asyncio.get_running_loop().time()
         if now < self._dark_since + START:
             self._after(self._dark_since + START - now, lambda: self.power or self.get_power())
@@ -179,7 +187,7 @@ class SimulatedMember:
         self._back_at = asyncio.get_running_loop().time()
         self._shows("Ready")
         for placement in list(self._api.of(PLACEMENTS).stored.values()):
-            self.hear(placement)
+            self.on_placement(placement)
 
     def _booted(self) -> None:
         if self.power and self._boots_until <= asyncio.get_running_loop().time():
@@ -187,23 +195,23 @@ class SimulatedMember:
             for ref, copy in self.copies.items():
                 copy.pods = []
                 self._run_pods(ref, copy)
-                self._say(ref)
+                self._report(ref)
 
     def autoscale(self, ref: Ref, count: int) -> None:
-        """Its autoscaler decides."""
+        """Apply an autoscaler decision."""
         copy = self.copies.get(ref)
         if self.power and copy is not None and copy.autoscaled and count != copy.wanted:
             copy.wanted, copy.scaled = count, count
             self._run_pods(ref, copy)
-            self._say(ref)
-            self._say(Ref("autoscaling", AUTOSCALER, ref.namespace, ref.name))
+            self._report(ref)
+            self._report(Ref("autoscaling", AUTOSCALER, ref.namespace, ref.name))
 
-    # --- what the federation hears of it
+    # Reporting to the federation.
 
     def tell(self) -> None:
-        """Its Cluster, as the federation's membership writes it."""
+        """Update the Cluster object, as the cluster status controller does."""
         used = self._used()
-        free = max(0, self.rooms - used) if self.nodes else 0
+        free = max(0, self.capacity - used) if self.nodes else 0
         nodes = {"total": 1, "ready": int(self.nodes)}
         status: Object = {"phase": self._phase, "nodes": nodes, "resources": {"pods": free}}
         if self._offline:
@@ -233,8 +241,8 @@ class SimulatedMember:
     def _said(self, ref: Ref) -> int:
         return self._stale.get(ref, self.ready(ref))
 
-    def _say(self, ref: Ref, found: MemberStatus | None = None) -> None:
-        """In the Placement's status."""
+    def _report(self, ref: Ref, found: MemberStatus | None = None) -> None:
+        """Update the Placement's status."""
         home = placement_key(ref)
         placement = self._api.of(placement_resource(ref)).stored.get(home)
         if placement is None or not self.power:
@@ -259,22 +267,22 @@ class SimulatedMember:
         return {"replicas": copy.wanted, "readyReplicas": self._said(ref), "observedGeneration": copy.generation}
 
     def _forget_dead(self, ref: Ref, left: int | None) -> None:
-        """What it knows to be dead is nobody's loss any more; of the rest so many are left."""
+        """Stop counting Pods known to be dead as undetected losses, and cap the rest at `left`."""
         if self.nodes or ref not in self._stale:
             self.died.pop(ref, None)
         elif left is not None and ref in self.died:
             self.died[ref] = (min(left, self.died[ref][0]), self.died[ref][1])
 
-    # --- what the federation does to it
+    # Propagation from the federation.
 
-    def hear(self, placement: Object) -> None:
-        """Of a Placement that names it."""
+    def on_placement(self, placement: Object) -> None:
+        """Handle a Placement that references this cluster."""
         template = placement["spec"]["template"]
         ref = Ref(template["apiVersion"].rpartition("/")[0], template["kind"], template["namespace"], template["name"])
         self._after(0.05 + self._chance.random(), lambda: self.look(ref))
 
     def look(self, ref: Ref) -> None:
-        """One step of what a Placement wants of it."""
+        """Run one sync step for an object."""
         now = asyncio.get_running_loop().time()
         placement = self._api.of(placement_resource(ref)).get(placement_key(ref))
         if placement is None or not self.power or self._phase == "Unreachable":
@@ -286,14 +294,14 @@ class SimulatedMember:
         for one in part.tombstones:
             if copy is not None and copy.uid == one.uid:
                 self._forget_dead(ref, None)
-                self._judge(ref, "before")
+                self._check_removal(ref, "before")
                 del self.copies[ref]
                 self.died.pop(ref, None)
                 self._stale.pop(ref, None)
                 copy = None
-                self._judge(ref, f"{self.name} deletes its copy: {one.why}")
+                self._check_removal(ref, f"{self.name} deletes its copy: {one.why}")
                 self._fill()
-            self._say(ref, MemberStatus(GONE, one.uid))
+            self._report(ref, MemberStatus(GONE, one.uid))
         if part.assignment is None:
             return
         given = part.assignment
@@ -313,34 +321,34 @@ class SimulatedMember:
         if given.replicas is not None and given.running != copy.wanted:
             copy.generation += 1
             self._forget_dead(ref, None)
-            self._judge(ref, "before")
+            self._check_removal(ref, "before")
             before, copy.wanted = copy.wanted, given.running or 0
             self._run_pods(ref, copy)
             self._forget_dead(ref, copy.wanted)
-            self._judge(ref, f"{self.name} is scaled from {before} to {copy.wanted}")
+            self._check_removal(ref, f"{self.name} is scaled from {before} to {copy.wanted}")
         elif len(copy.pods) != copy.wanted:
             self._run_pods(ref, copy)
-        self._say(ref)
+        self._report(ref)
 
-    # --- Pods
+    # Pods.
 
     def _run_pods(self, ref: Ref, copy: Copy) -> None:
         if ref.kind == AUTOSCALER:
             return
         now = asyncio.get_running_loop().time()
-        if len(copy.pods) > copy.wanted:  # who is not ready goes first
+        if len(copy.pods) > copy.wanted:  # unready Pods are removed first
             copy.pods = sorted(copy.pods)[: copy.wanted]
             if ref in self._stale:
                 self._stale[ref] = min(self._stale[ref], copy.wanted)
             self._fill()
         lacking = copy.wanted - len(copy.pods)
-        for _ in range(lacking if ref.kind == JOB else min(lacking, self.rooms - self._used())):
+        for _ in range(lacking if ref.kind == JOB else min(lacking, self.capacity - self._used())):
             seconds = self._chance.uniform(1, 20)
             copy.pods.append(now + seconds if self._boots_until <= now and self.nodes else NEVER)
-            self._after(seconds + 0.001, lambda: self._went_on(ref, copy))
+            self._after(seconds + 0.001, lambda: self._on_pod_ready(ref, copy))
 
-    def _went_on(self, ref: Ref, copy: Copy) -> None:
-        """A Pod is ready; of a Job, it has succeeded."""
+    def _on_pod_ready(self, ref: Ref, copy: Copy) -> None:
+        """Mark a Pod as ready, or as succeeded for a Job."""
         if self.copies.get(ref) is not copy or not self.power:
             return
         if ref.kind == JOB and copy.done < copy.completions:
@@ -351,14 +359,16 @@ class SimulatedMember:
             copy.pods = [one for one in copy.pods if one > now]
             copy.wanted = min(copy.wanted, copy.completions - copy.done)
             self._run_pods(ref, copy)
-        self._say(ref)
+        self._report(ref)
 
     def _used(self) -> int:
-        """Pods of Jobs need no room: one that waits for some would never end."""
+        """
+        Return the used capacity. Job Pods are excluded, because a Job that waited for capacity would never finish.
+        """
         return sum(len(one.pods) for ref, one in self.copies.items() if ref.kind != JOB)
 
     def _fill(self) -> None:
-        """Pods that found no room start where others have ended."""
+        """Start pending Pods in freed capacity."""
         for ref, copy in list(self.copies.items()):
             if len(copy.pods) < copy.wanted:
                 self._run_pods(ref, copy)

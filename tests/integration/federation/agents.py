@@ -1,4 +1,4 @@
-"""A whole federation on this host as processes of a test's own, and agents of members beside it."""
+"""Runs a federation and member agents as subprocesses of a test."""
 
 import asyncio
 import contextlib
@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 
 def call(login: ClientConfig, ask: Callable[[ApiClient], Awaitable[T]]) -> T:
-    """One thing that somebody does."""
+    """Run one API call with the given credentials."""
 
     async def done() -> T:
         async with ApiClient(login) as client:
@@ -48,7 +48,7 @@ class Federation:
     folder: pathlib.Path
 
     def federate(self, *arguments: str, code: int = 0) -> Any:
-        """What the command says in JSON; it has to end with this code."""
+        """Run `federate`, check its exit code and return its JSON output."""
         argv = [sys.executable, "-m", "federation", *arguments, "--json"]
         environment = {**os.environ, "HANSE_HOME": str(self.home)}
         done = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=60, check=False)
@@ -56,11 +56,11 @@ class Federation:
         return json.loads(done.stdout.splitlines()[-1])
 
     def call(self, ask: Callable[[ApiClient], Awaitable[T]]) -> T:
-        """One thing that its administrator does."""
+        """Run one API call as the administrator."""
         return call(load_kubeconfig(self.kubeconfig), ask)
 
     def cluster(self, name: str) -> dict[str, Any]:
-        """What is known of a member; empty when there is none."""
+        """Return a member's status, or an empty dict if it does not exist."""
         with contextlib.suppress(NotFound):
             found = self.call(lambda client: client.get(CLUSTERS, name))
             return {"name": name, **(found.get("status") or {})}
@@ -69,7 +69,7 @@ class Federation:
 
 @contextlib.contextmanager
 def federation(home: pathlib.Path, *controller_flags: str) -> Iterator[Federation]:
-    """An apiserver and a controller manager, as `federate init` would start them."""
+    """Run an API server and a controller manager as `federate init` would."""
     with federation_with_managers(home, 1, *controller_flags) as (made, _):
         yield made
 
@@ -78,7 +78,7 @@ def federation(home: pathlib.Path, *controller_flags: str) -> Iterator[Federatio
 def federation_with_managers(
     home: pathlib.Path, count: int, *flags: str
 ) -> "Iterator[tuple[Federation, list[tuple[subprocess.Popen[bytes], pathlib.Path]]]]":
-    """The same with several controller managers, each with its log."""
+    """Run an API server and several controller managers, each with its own log."""
     made, argv = _prepared(home)
     with _apiserver(made, made.url, argv["apiserver"]), contextlib.ExitStack() as stack:
         logs = [made.folder / ("manager.log" if not number else f"manager-{number}.log") for number in range(count)]
@@ -88,7 +88,7 @@ def federation_with_managers(
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """One of a federation's apiservers."""
+    """One of a federation's API servers."""
 
     url: str
     process: "subprocess.Popen[bytes]"
@@ -96,7 +96,7 @@ class Server:
 
 @contextlib.contextmanager
 def federation_of_servers(home: pathlib.Path, etcd: str, count: int) -> Iterator[tuple[Federation, list[Server]]]:
-    """Several apiservers on one etcd and one controller manager, as on hosts; the kubeconfig knows all."""
+    """Run several API servers on one etcd and one controller manager. The kubeconfig lists all servers."""
     made, argv = _prepared(home)
     urls = [made.url, *(f"https://127.0.0.1:{port}" for port in free_ports(count - 1))]
     config = json.loads(made.kubeconfig.read_text())
@@ -114,7 +114,7 @@ def federation_of_servers(home: pathlib.Path, etcd: str, count: int) -> Iterator
 
 
 def _prepared(home: pathlib.Path) -> tuple[Federation, Mapping[str, Sequence[str]]]:
-    """What is on disk before anything runs, and the arguments of each service."""
+    """Create the federation's files and return the arguments of each service."""
     [port] = free_ports(1)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("HANSE_HOME", str(home))
@@ -130,7 +130,7 @@ def _prepared(home: pathlib.Path) -> tuple[Federation, Mapping[str, Sequence[str
 
 @contextlib.contextmanager
 def _apiserver(made: Federation, at: str, argv: Sequence[str]) -> Iterator["subprocess.Popen[bytes]"]:
-    """Ready when the block begins."""
+    """Run an API server that is ready when the block starts."""
     log = made.folder / f"apiserver-{at.rpartition(':')[2]}.log"
 
     def ready() -> bool:
@@ -147,7 +147,7 @@ def _apiserver(made: Federation, at: str, argv: Sequence[str]) -> Iterator["subp
 
 @contextlib.contextmanager
 def agent(log: pathlib.Path, kubeconfig: pathlib.Path, arguments: list[str]) -> Iterator["subprocess.Popen[bytes]"]:
-    """By hand, as on a host that reaches the federation and the member."""
+    """Run an agent manually, as on a host that reaches both the federation and the member."""
     argv = (sys.executable, "-m", "federation.agent", f"--kubeconfig={kubeconfig}", *arguments)
     with process(log, *argv) as running:
         yield running

@@ -1,4 +1,4 @@
-"""A real Chromium without a window, driven over its DevTools protocol."""
+"""Drives a headless Chromium through the DevTools protocol."""
 
 import asyncio
 import base64
@@ -37,13 +37,13 @@ _FLAGS = (
 START_SECONDS = 40.0
 OPEN_SECONDS = 60.0
 _NETWORK_CHANGED = "net::ERR_NETWORK_CHANGED"
-"""Chromium drops what it loads whenever this host gets or loses an interface, and other tests make some."""
+"""Chromium aborts loads when a network interface is added or removed, which other tests do."""
 
 
 class Page:
     """
-    One tab. What the page logs as an error and what its policy forbids is kept in `complaints`, unless it holds one of
-    the words in `expected`.
+    One tab. Console errors and CSP violations are collected in `complaints`, unless they contain a string in
+    `expected`.
     """
 
     def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
@@ -80,13 +80,13 @@ class Page:
         return found
 
     async def run(self, script: str) -> Any:
-        """The value of an expression in the page, awaited."""
+        """Evaluate an expression in the page and return its awaited value."""
         told = await self.send("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
         assert "exceptionDetails" not in told, (script, told["exceptionDetails"])
         return told["result"].get("value")
 
     async def until(self, script: str, seconds: float = TIMEOUT) -> None:
-        """Until the expression is truthy."""
+        """Wait until the expression is truthy."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while not await self.run(f"Boolean({script})"):  # noqa: ASYNC110
@@ -96,7 +96,7 @@ class Page:
         raise AssertionError(f"not within {seconds} s: {script}\n{self.complaints}\n{shown}")
 
     async def open(self, url: str) -> None:
-        """With all that belongs to it."""
+        """Load a URL and its subresources."""
         async with asyncio.timeout(OPEN_SECONDS):
             while True:
                 self._dropped = False
@@ -122,7 +122,7 @@ class Page:
         await self.send("Emulation.setDeviceMetricsOverride", **metrics)
 
     async def screenshot(self) -> bytes:
-        """PNG, to look at."""
+        """Return a PNG screenshot for manual inspection."""
         return base64.b64decode((await self.send("Page.captureScreenshot", format="png"))["data"])
 
 
@@ -143,7 +143,7 @@ def _complaint(told: dict[str, Any]) -> str:
 
 @contextlib.contextmanager
 def browser(home: pathlib.Path) -> Iterator[str]:
-    """One of its own with one empty tab; the address of its DevTools."""
+    """Start a browser with one empty tab and yield its DevTools address."""
     assert CHROMIUM is not None
     home.mkdir(parents=True, exist_ok=True)
     profile, log = home / "profile", home / "chromium.log"
@@ -156,7 +156,8 @@ def browser(home: pathlib.Path) -> Iterator[str]:
         try:
             yield f"http://127.0.0.1:{port.read_text().split()[0]}"
         finally:
-            for helper in psutil.Process(running.pid).children(recursive=True):  # they would outlive it, and write on
+            # they would outlive the browser and keep writing
+            for helper in psutil.Process(running.pid).children(recursive=True):
                 with contextlib.suppress(psutil.NoSuchProcess):
                     helper.kill()
             running.kill()
@@ -164,7 +165,7 @@ def browser(home: pathlib.Path) -> Iterator[str]:
 
 @contextlib.asynccontextmanager
 async def page(address: str) -> AsyncIterator[Page]:
-    """A new tab, without what others have stored."""
+    """Yield a new tab with isolated storage."""
     async with aiohttp.ClientSession() as session:
         async with session.get(f"{address}/json/version") as answer:
             whole = (await answer.json())["webSocketDebuggerUrl"]

@@ -1,6 +1,8 @@
 """
-Who would like to have the whole zone, or to change it, without a key: signed requests that were heard on their way,
-forged, shortened, sent again, or sent at another time, to the federation's name server over real sockets.
+Sends captured, forged, truncated, replayed and mistimed TSIG requests to the federation's name server over real
+sockets.
+
+None of them may transfer or change the zone.
 """
 
 import asyncio
@@ -38,7 +40,7 @@ BEHIND_MAC = 6  # bytes: ID, error, length of other data
 
 @dataclass
 class Clock:
-    """The server's; requests are signed by it, too, so that time can pass in a test."""
+    """The server's clock. It is also used for signing, so that tests can advance time."""
 
     now: int = 1_800_000_000
 
@@ -51,7 +53,7 @@ def signed(message: dns.message.Message, now: int, key: TsigSecret = KEY) -> byt
 
 
 def request(rng: random.Random) -> dns.message.Message:
-    """A transfer, an update or a question for the serial."""
+    """Return a random transfer, update or SOA query."""
     kind = rng.choice(("AXFR", "IXFR", "UPDATE", "SOA"))
     if kind == "UPDATE":
         update = dns.update.UpdateMessage(ZONE)
@@ -66,56 +68,56 @@ def request(rng: random.Random) -> dns.message.Message:
 
 
 Attack = Callable[[random.Random, int], Iterator[bytes]]
-"""Messages, in order; the last one is the attack, those before it are what a secondary sent and somebody heard."""
+"""Yields messages in order. The last is the attack, and the earlier ones are captured legitimate requests."""
 
 
 def flipped(rng: random.Random, now: int) -> Iterator[bytes]:
-    whole = signed(request(rng), now)
-    at = rng.randrange(len(whole))
-    yield whole
-    yield whole[:at] + bytes((whole[at] ^ 1 << rng.randrange(8),)) + whole[at + 1 :]
+    message = signed(request(rng), now)
+    at = rng.randrange(len(message))
+    yield message
+    yield message[:at] + bytes((message[at] ^ 1 << rng.randrange(8),)) + message[at + 1 :]
 
 
 def unheard_and_flipped(rng: random.Random, now: int) -> Iterator[bytes]:
-    """The original was kept from arriving. A flip of a letter's case, or of the ID, would be the same message."""
-    whole = signed(request(rng), now)
-    at = rng.randrange(2, len(whole))
-    while whole[at : at + 1].isalpha():
-        at = rng.randrange(2, len(whole))
-    yield whole[:at] + bytes((whole[at] ^ 1 << rng.randrange(8),)) + whole[at + 1 :]
+    """Flip a bit in a request that never arrived. Flipping the ID or a letter's case would not change the message."""
+    message = signed(request(rng), now)
+    at = rng.randrange(2, len(message))
+    while message[at : at + 1].isalpha():
+        at = rng.randrange(2, len(message))
+    yield message[:at] + bytes((message[at] ^ 1 << rng.randrange(8),)) + message[at + 1 :]
 
 
 def replayed(rng: random.Random, now: int) -> Iterator[bytes]:
-    """Inside the time window, also under another ID, which a signature does not hold in the header."""
-    whole = signed(request(rng), now - rng.randrange(299))
-    yield whole
-    yield rng.randbytes(2) + whole[2:] if rng.random() < 0.5 else whole
+    """Replay a request within its time window, sometimes with a new header ID, which the signature does not cover."""
+    message = signed(request(rng), now - rng.randrange(299))
+    yield message
+    yield rng.randbytes(2) + message[2:] if rng.random() < 0.5 else message
 
 
 def truncated(rng: random.Random, now: int) -> Iterator[bytes]:
-    whole = signed(request(rng), now)
-    end = len(whole) - BEHIND_MAC
+    message = signed(request(rng), now)
+    end = len(message) - BEHIND_MAC
     start, kept = end - MAC, rng.randrange(MAC)
     length = start - 10 - ALGORITHM - 2  # where RDLENGTH is
-    rdlength = int.from_bytes(whole[length : length + 2], "big") - (MAC - kept)
+    rdlength = int.from_bytes(message[length : length + 2], "big") - (MAC - kept)
     yield (
-        whole[:length]
+        message[:length]
         + rdlength.to_bytes(2, "big")
-        + whole[length + 2 : start - 2]
+        + message[length + 2 : start - 2]
         + kept.to_bytes(2, "big")
-        + whole[start : start + kept]
-        + whole[end:]
+        + message[start : start + kept]
+        + message[end:]
     )
 
 
 def untimely(rng: random.Random, now: int) -> Iterator[bytes]:
-    """Signed rightly at a wrong time, or with the time changed afterwards."""
+    """Sign correctly at a wrong time, or change the time after signing."""
     if rng.random() < 0.5:
         yield signed(request(rng), now + rng.choice((-1, 1)) * rng.randrange(301, 1_000_000))
         return
-    whole = signed(request(rng), now)
-    at = len(whole) - BEHIND_MAC - MAC - 10
-    yield whole[:at] + (now + rng.randrange(1, 200)).to_bytes(6, "big") + whole[at + 6 :]
+    message = signed(request(rng), now)
+    at = len(message) - BEHIND_MAC - MAC - 10
+    yield message[:at] + (now + rng.randrange(1, 200)).to_bytes(6, "big") + message[at + 6 :]
 
 
 def other_key(rng: random.Random, now: int) -> Iterator[bytes]:
@@ -124,13 +126,13 @@ def other_key(rng: random.Random, now: int) -> Iterator[bytes]:
 
 
 def guessed(rng: random.Random, now: int) -> Iterator[bytes]:
-    whole = signed(request(rng), now)
-    end = len(whole) - BEHIND_MAC
-    yield whole[: end - MAC] + rng.choice((rng.randbytes(MAC), b"\0" * MAC)) + whole[end:]
+    message = signed(request(rng), now)
+    end = len(message) - BEHIND_MAC
+    yield message[: end - MAC] + rng.choice((rng.randbytes(MAC), b"\0" * MAC)) + message[end:]
 
 
 def grafted(rng: random.Random, now: int) -> Iterator[bytes]:
-    """The signature of one request under another."""
+    """Attach one request's signature to another."""
     heard, wanted = signed(request(rng), now), request(rng).to_wire()
     record = NAME + 10 + ALGORITHM + 10 + MAC + BEHIND_MAC
     yield heard
@@ -145,8 +147,8 @@ def unsigned(rng: random.Random, _: int) -> Iterator[bytes]:
 
 
 def garbled(rng: random.Random, now: int) -> Iterator[bytes]:
-    whole = signed(request(rng), now)
-    cut = whole[: rng.randrange(len(whole))] if rng.random() < 0.5 else whole + rng.randbytes(rng.randrange(1, 9))
+    message = signed(request(rng), now)
+    cut = message[: rng.randrange(len(message))] if rng.random() < 0.5 else message + rng.randbytes(rng.randrange(1, 9))
     yield cut
 
 
@@ -165,10 +167,10 @@ ATTACKS: tuple[Attack, ...] = (
 
 
 async def attack(count: int, seed: int) -> tuple[Counter[str], list[str]]:
-    """Attacks tried by their kind, and those that got anything but a refusal, or more bytes than were spent."""
+    """Return the attack counts by kind, and the attacks that were not rejected or were amplified."""
     rng, clock = random.Random(seed), Clock()
     keys = KeyRing([KEY], clock)
-    clock.now += 400  # what the ring refuses for having been started does not count
+    clock.now += 400  # move past the key ring's startup cutoff
     zone = FederationZone(ZONE, {f"ns1.{ZONE}": ["192.0.2.53"]})
     zone.complete(1)
     for index in range(20):
@@ -197,7 +199,7 @@ async def attack(count: int, seed: int) -> tuple[Counter[str], list[str]]:
 
 
 async def exchange(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, message: bytes) -> list[bytes]:
-    """All that is answered to a message, which may be nothing: a question behind it tells where the answers end."""
+    """Return all responses to a message, if any. A trailing query marks the end."""
     end = dns.message.make_query(f"end.{ZONE}", "A", id=0).to_wire()
     for one in (message, end):
         writer.write(len(one).to_bytes(2, "big") + one)

@@ -1,4 +1,4 @@
-"""Two federations and a person change one zone at once and crash meanwhile; no name is ever seen without records."""
+"""Two federations and an administrator change one zone concurrently, with crashes. No name may ever be seen empty."""
 
 import asyncio
 import contextlib
@@ -25,13 +25,13 @@ from federation.dns.recordsets import Group, RecordSet, Target
 from tests.integration.federation.name_servers import SECRET, ZONE
 
 NETWORKS = {"a": "192.0.2", "b": "198.51.100", "person": "203.0.113"}
-"""Whose an address is."""
+"""The address prefix of each writer."""
 CONTESTED = [f"n{at}.{ZONE}" for at in range(12)]
 STEADY = {f"steady-{uid}.{ZONE}": uid for uid in ("a", "b")}
-"""Names that change all the time and always exist."""
+"""Names that change constantly and always exist."""
 HAND = f"hand.{ZONE}"
 CRASHES, BY_HAND = 0.04, 0.1
-"""Share of turns in which a controller dies in the middle of a change; in which the person does something."""
+"""The fraction of turns with a controller crash during a change, and with a manual edit."""
 
 
 @dataclass
@@ -40,7 +40,7 @@ class Counted:
     refused: int = 0
     crashes: int = 0
     looks: int = 0
-    """At steady names."""
+    """Number of lookups of the steady names."""
     faults: list[str] = field(default_factory=list)
 
     def __str__(self) -> str:
@@ -51,7 +51,7 @@ class Counted:
 
 
 async def interleaved(port: int, changes: int, seed: int) -> Counted:
-    """`faults` tells what must not be: two owners, a foreign record touched, a moment without records."""
+    """Run the scenario. `faults` lists violations: two owners, a modified foreign record, or an empty name."""
     rng, counted = random.Random(seed), Counted()
     federations = {uid: _Federation(port, uid) for uid in ("a", "b")}
     for name, uid in STEADY.items():
@@ -61,7 +61,7 @@ async def interleaved(port: int, changes: int, seed: int) -> Counted:
     try:
         while counted.changes < changes:
             moves = [_move(rng, uid, counted.changes) for uid in federations]
-            if rng.random() < 0.3:  # both want the same name
+            if rng.random() < 0.3:  # both request the same name
                 moves[1] = (moves[0][0], moves[1][1])
             tasks = [
                 asyncio.create_task(federation.put(name, value))
@@ -94,7 +94,7 @@ async def interleaved(port: int, changes: int, seed: int) -> Counted:
 
 
 def _move(rng: random.Random, uid: str, turn: int) -> tuple[str, str]:
-    """A name and its address from now on; empty: away."""
+    """Return a name and its new address. An empty address deletes it."""
     value = f"{NETWORKS[uid]}.{1 + turn % 250}"
     if rng.random() < 0.4:
         return next(name for name, owner in STEADY.items() if owner == uid), value
@@ -109,11 +109,11 @@ class _Federation:
         self._provider = Rfc2136Provider(settings)
 
     def restarted(self) -> "_Federation":
-        """The next leader."""
+        """Return the next leader."""
         return _Federation(self._port, self._uid, self._epoch + 1)
 
     async def put(self, name: str, value: str) -> dict[str, str]:
-        """As the controller does: observe, plan, apply. Returns what was refused."""
+        """Observe, plan and apply as the controller does. Return the rejected names."""
         group: Group = {"A": RecordSet(name, "A", 5, (Target(value),))} if value else {}
         desired = {name: Desired(group, f"shop/{name.split('.')[0]}")}
         plan = plan_changes(desired, await self._provider.observe([name]), self._uid, synced=True)
@@ -138,7 +138,7 @@ async def _values(port: int, name: str, rtype: str) -> list[str]:
 
 
 async def _faults(port: int, name: str, must_be: str) -> list[str]:
-    """Of a name at rest: one owner, and values of that owner alone."""
+    """Check that a settled name has one owner and only that owner's values."""
     owners = [owner for text in await _values(port, owner_name(name), "TXT") if (owner := read_owner(text))]
     values = await _values(port, name, "A")
     if len(owners) > 1:

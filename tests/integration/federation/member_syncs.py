@@ -1,4 +1,4 @@
-"""Links to fake members, in the test's own process, at a real federation apiserver and without a placer."""
+"""Runs member syncs to fake members in the test process, against a real API server and with no placement controller."""
 
 import asyncio
 import contextlib
@@ -28,12 +28,12 @@ _NUMBERS = itertools.count()
 
 
 def fresh_name(prefix: str) -> str:
-    """Tests share a federation: what one leaves behind is nothing to the next."""
+    """Return a unique name, because tests share a federation."""
     return f"{prefix}-{next(_NUMBERS)}"
 
 
 class Links:
-    """What `linked` yields."""
+    """The test driver that `linked` yields."""
 
     def __init__(self, federation: ApiClient, members: dict[str, FakeMember]) -> None:
         self.federation, self.members = federation, members
@@ -41,7 +41,7 @@ class Links:
         self._running: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Everything that a controller manager's propagation is, but the placer."""
+        """Start all propagation components except the placement controller."""
         ready = asyncio.Event()
         self._running = asyncio.create_task(self._run(ready))
         await ready.wait()
@@ -81,10 +81,10 @@ class Links:
                 tasks.create_task(self.links[name].run())
             ready.set()
 
-    # --- what tests do -------------------------------------------------------------------------------------
+    # Test actions.
 
     async def place(self, template: Object, *clusters: str | Object, **spec: Any) -> None:
-        """Write the Placement of a template that is there: clusters by name, or as entries of spec.clusters."""
+        """Write the Placement of an existing template. Clusters are names or entries of spec.clusters."""
         named = [{"name": one} if isinstance(one, str) else one for one in clusters]
         wanted = placement_for(template, named, **spec)
         resource, key = placement_resource(ref_of(template)), placement_key(ref_of(template))
@@ -98,17 +98,17 @@ class Links:
                 continue
             return
 
-    async def bury(self, template: Object, *clusters: str, **tombstone: str) -> None:
-        """Every cluster gets a tombstone; nothing else is left in the Placement."""
+    async def add_tombstones(self, template: Object, *clusters: str, **tombstone: str) -> None:
+        """Replace the Placement's content with a tombstone for each cluster."""
         uid = template["metadata"]["uid"]
         await self.place(
             template, tombstones=[{"cluster": one, "uid": uid, "why": "Deleted", **tombstone} for one in clusters]
         )
 
-    async def told(
+    async def reported(
         self, template: Object, cluster: str, state: str, *, message: str = "", seconds: float = TIMEOUT
     ) -> Object:
-        """The entry of Placement.status.clusters[], once it says so."""
+        """Wait for the cluster's entry in Placement.status.clusters[] to reach a state, and return it."""
 
         async def look() -> Object | None:
             entry = (await entries(self.federation, template))[cluster]
@@ -120,7 +120,7 @@ class Links:
         return found
 
     async def there(self, cluster: str, resource: Resource, template: Object, **expected: Any) -> Object:
-        """The member's copy, once it is there and `expected` dotted paths (with __ for dots) have their values."""
+        """Wait until the member's copy exists and has the `expected` values (paths use __ for dots), and return it."""
         ref: Ref = ref_of(template)
 
         async def look() -> Object | None:

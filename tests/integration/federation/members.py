@@ -1,4 +1,4 @@
-"""A federation with its controllers and members, all as processes, and what tests say to them."""
+"""Helpers for tests that run a federation, its controllers and its members as processes."""
 
 import contextlib
 import sys
@@ -21,7 +21,7 @@ PATIENCE = 20.0  # seconds
 
 @contextlib.contextmanager
 def controllers(endpoint: Endpoint, *flags: str) -> Iterator[Any]:
-    """The federation's controller manager, for the length of the block."""
+    """Run the federation controller manager for the duration of the block."""
     with process(
         endpoint.home / "controllers.log",
         sys.executable,
@@ -35,7 +35,7 @@ def controllers(endpoint: Endpoint, *flags: str) -> Iterator[Any]:
 
 
 async def join_members(federation: ApiClient, kubeconfigs: dict[str, Path]) -> None:
-    """They are Ready then: what a test creates goes to all of them."""
+    """Join the members and wait until they are Ready, so that new objects reach all of them."""
     for name, kubeconfig in kubeconfigs.items():
         await join(federation, name, load_kubeconfig(kubeconfig))
     for name in kubeconfigs:
@@ -68,7 +68,7 @@ def deployment(name: str, namespace: str = "default", replicas: int = 2, image: 
 
 
 def placement_for(template: Object, clusters: list[Object], **spec: Any) -> Object:
-    """As the placer would write it; `clusters` are entries of spec.clusters."""
+    """Build a Placement as the placement controller would. `clusters` are entries of spec.clusters."""
     ref, metadata = ref_of(template), template["metadata"]
     key = placement_key(ref)
     about = {"apiVersion": template["apiVersion"], "kind": ref.kind, "name": ref.name, "uid": metadata["uid"]}
@@ -87,7 +87,7 @@ def placement_for(template: Object, clusters: list[Object], **spec: Any) -> Obje
 
 
 async def place(federation: ApiClient, template: Object, clusters: list[Object], **spec: Any) -> Object:
-    """Write the Placement of a template that is there, or write it anew."""
+    """Create or replace the Placement of an existing template."""
     wanted = placement_for(template, clusters, **spec)
     resource = placement_resource(ref_of(template))
     metadata = wanted["metadata"]
@@ -114,7 +114,7 @@ async def get(client: ApiClient, resource: Resource, name: str, namespace: str =
 
 
 async def entries(federation: ApiClient, template: Object) -> dict[str, Object]:
-    """Placement.status.clusters[] by cluster."""
+    """Return Placement.status.clusters[] by cluster."""
     ref = ref_of(template)
     key: Key = placement_key(ref)
     found = await federation.get(placement_resource(ref), key.name, namespace=key.namespace)

@@ -1,4 +1,4 @@
-"""Real name servers on loopback: with a zone of their own and keys that may change it, or following another's."""
+"""Runs real name servers on loopback, as primaries that accept signed updates or as secondaries."""
 
 import asyncio
 import base64
@@ -102,7 +102,7 @@ zone:
 
 
 def missing(server: str) -> str:
-    """Why the server cannot be run here; empty when it can."""
+    """Return why the server cannot run here, or an empty string if it can."""
     program = {"bind": "named", "knot": "knotd"}[server]
     found = shutil.which(program, path="/usr/sbin:/usr/bin:/usr/local/sbin")
     return "" if found else f"{program} is not installed: make integration installs it"
@@ -111,10 +111,9 @@ def missing(server: str) -> str:
 @contextlib.asynccontextmanager
 async def name_server(server: str, where: Path, *addresses: str) -> AsyncIterator[int]:
     """
-    The port of a running BIND or Knot that is primary of ZONE and lets KEYS change it.
+    Run BIND or Knot as the primary of ZONE, accepting updates with KEYS, and yield its port.
 
-    Args:
-        addresses: where BIND listens besides loopback.
+    `addresses` are additional listen addresses for BIND.
     """
     port = free_port()
     (where / "zone").write_text(ZONE_FILE)
@@ -142,7 +141,7 @@ async def name_server(server: str, where: Path, *addresses: str) -> AsyncIterato
 
 @contextlib.asynccontextmanager
 async def secondary_server(server: str, where: Path, primary: int, key: str) -> AsyncIterator[int]:
-    """The port of a BIND or Knot that follows ZONE of the primary at that port; it may take long until it answers."""
+    """Run BIND or Knot as a secondary of the primary at that port, and yield its port. It may be slow to respond."""
     port = free_port()
     text = {"bind": BIND_SECONDARY, "knot": KNOT_SECONDARY}[server].format(
         where=where, port=port, zone=ZONE, key=key, secret=base64.b64encode(SECRET).decode(), primary=primary

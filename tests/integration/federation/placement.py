@@ -1,4 +1,4 @@
-"""A placer beside a federation's apiserver, and members of which there is nothing but their Cluster object."""
+"""Runs a placement controller against a federation API server, with members that exist only as Cluster objects."""
 
 import asyncio
 import contextlib
@@ -42,7 +42,7 @@ from tests.integration.federation.processes import Endpoint, federation_apiserve
 
 SECONDS = 50
 TLS_FAREWELL = 0.25
-"""Seconds in which dozens of connections say good-bye before their loop ends."""
+"""Seconds for dozens of TLS connections to close before their event loop ends."""
 APIS = [
     {"groupVersion": "v1", "kinds": ["ConfigMap", "Namespace", "ResourceQuota", "Secret", "Service", "ServiceAccount"]},
     {"groupVersion": "apps/v1", "kinds": ["DaemonSet", "Deployment", "StatefulSet"]},
@@ -110,7 +110,7 @@ def config_map_ref(name: str, namespace: str = "default") -> Ref:
 
 
 def parts(placement: Object, part: str = "clusters") -> dict[str, Any]:
-    """Cluster -> replicas, or of tombstones the reason."""
+    """Return the replicas by cluster, or the reasons for tombstones."""
     found = placement["spec"].get(part) or ()
     if part == "tombstones":
         return {one["cluster"]: one["why"] for one in found}
@@ -119,7 +119,7 @@ def parts(placement: Object, part: str = "clusters") -> dict[str, Any]:
 
 @dataclass
 class Federation:
-    """What a test does to it and sees of it."""
+    """The test driver for a federation."""
 
     client: ApiClient
     isolated: bool = False
@@ -128,7 +128,7 @@ class Federation:
     _tasks: list[asyncio.Task[None]] = field(default_factory=list)
 
     async def start(self, **options: Any) -> None:
-        """The placer, as after a start of its process."""
+        """Start the placement controller with empty state."""
         made = {
             name: Informer(self.client, resource)
             for name, resource in {
@@ -173,7 +173,7 @@ class Federation:
         self._tasks = [asyncio.create_task(one) for one in runs]
 
     async def stop(self) -> None:
-        """As if it was killed."""
+        """Stop the placement controller as if it were killed."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -181,14 +181,14 @@ class Federation:
 
     async def join(self, name: str, phase: str = "Ready", apis: list[Object] | None = None, **labels: str) -> None:
         await self.client.create(CLUSTERS, cluster(name, **labels))
-        await self.tell(name, phase=phase, apis=APIS if apis is None else apis)
+        await self.set_status(name, phase=phase, apis=APIS if apis is None else apis)
 
-    async def tell(self, name: str, **status: Any) -> None:
+    async def set_status(self, name: str, **status: Any) -> None:
         await self.client.patch(CLUSTERS, name, {"status": status}, subresource="status")
 
     async def lose(self, name: str, since: str) -> None:
         offline = {"type": "Offline", "status": "True", "lastTransitionTime": since}
-        await self.tell(name, phase="Unreachable", conditions=[offline])
+        await self.set_status(name, phase="Unreachable", conditions=[offline])
 
     async def placement(self, ref: Ref) -> Object | None:
         key = placement_key(ref)
@@ -204,7 +204,7 @@ class Federation:
             return None
 
     async def placed(self, ref: Ref, right: Callable[[Object], bool] = lambda _: True) -> Object:
-        """The Placement, once it is as it should be."""
+        """Wait until the Placement satisfies the predicate, and return it."""
         found: Object | None = None
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SECONDS):
@@ -216,13 +216,13 @@ class Federation:
 
     async def gone(self, ref: Ref) -> None:
         async with asyncio.timeout(SECONDS):
-            while await self.placement(ref) is not None:  # noqa: ASYNC110 - only the server knows
+            while await self.placement(ref) is not None:  # noqa: ASYNC110 - polls the server
                 await asyncio.sleep(0.02)
 
     async def report(self, ref: Ref, entries: Mapping[str, Object]) -> None:
-        """As links do, once there is a placement."""
+        """Report member statuses as member syncs do, once the Placement exists."""
         async with asyncio.timeout(SECONDS):
-            while (found := await self.placement(ref)) is None:  # noqa: ASYNC110 - only the server knows
+            while (found := await self.placement(ref)) is None:  # noqa: ASYNC110 - polls the server
                 await asyncio.sleep(0.02)
         clusters = {one["name"]: one for one in (found.get("status") or {}).get("clusters") or ()}
         for name, entry in entries.items():
@@ -237,25 +237,26 @@ class Federation:
         )
 
     async def version(self) -> int:
-        """Of the store."""
+        """Return the store's resource version."""
         return int((await self.client.list(CLUSTERS, limit=1))["metadata"]["resourceVersion"])
 
     async def quiet(self, seconds: float = SECONDS) -> None:
-        """Until the placer has nothing to do."""
+        """Wait until the placement controller is idle."""
         placer = self.placer
         assert placer is not None
         async with asyncio.timeout(seconds):
-            while not placer.idle:  # noqa: ASYNC110 - a look from outside
+            while not placer.idle:  # noqa: ASYNC110 - there is no event to wait for
                 await asyncio.sleep(0.05)
 
     async def create(self, resource: Resource, *objects: Object) -> None:
-        """The placer knows policies when this returns: what is made next is placed by them from the start."""
+        """Create objects and wait until any policies are indexed, so that later objects use them from the start."""
         for obj in objects:
             await self.client.create(resource, obj)
         if self._tasks and self.placer is not None and resource in (PROPAGATION_POLICIES, CLUSTER_PROPAGATION_POLICIES):
             names = ["/".join(filter(None, key_of(obj))) for obj in objects]
             async with asyncio.timeout(SECONDS):
-                while any(self.placer.index.get(name) is None for name in names):  # noqa: ASYNC110 - it tells nobody
+                # there is no event to wait for
+                while any(self.placer.index.get(name) is None for name in names):  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
 
 
@@ -267,7 +268,7 @@ def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
 
 @pytest.fixture
 async def federation(endpoint: Endpoint) -> AsyncIterator[Federation]:
-    """Empty at the start of every test."""
+    """Yield a federation that is empty at the start of each test."""
     async with ApiClient.from_kubeconfig(endpoint.kubeconfig, connections=0) as client:
         made = Federation(client)
         yield made

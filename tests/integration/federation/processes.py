@@ -1,4 +1,4 @@
-"""The federation's apiserver as a process of its own, and kubectl beside it."""
+"""Runs the federation API server as a subprocess, and kubectl against it."""
 
 import contextlib
 import dataclasses
@@ -19,7 +19,7 @@ NEEDS_KUBECTL = pytest.mark.skipif(KUBECTL is None, reason="kubectl is not insta
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Endpoint:
-    """An API that runs."""
+    """A running API server."""
 
     home: pathlib.Path
     url: str
@@ -39,7 +39,7 @@ class Endpoint:
         )
 
     def did(self, *arguments: str, stdin: str = "") -> str:
-        """What kubectl says; it has to end well."""
+        """Run kubectl, require success and return its output."""
         done = self.kubectl(*arguments, stdin=stdin)
         assert done.returncode == 0, (arguments, done.stdout, done.stderr)
         return done.stdout
@@ -47,7 +47,7 @@ class Endpoint:
 
 @contextlib.contextmanager
 def federation_apiserver(home: pathlib.Path, *flags: str, port: int = 0) -> Iterator[Endpoint]:
-    """Runs while the block runs, on a store in a file. `port`: one that is free; 0 finds one."""
+    """Run an API server with a file store for the duration of the block. A `port` of 0 picks a free one."""
     home.mkdir(parents=True, exist_ok=True)
     port = port or free_ports(1)[0]
     (home / "tokens.csv").write_text(f'{TOKEN},admin,1,"system:masters"\n')

@@ -1,4 +1,4 @@
-"""Agents' certificates: renewed while they work, had again after their end, refused to whom they do not belong."""
+"""Agent certificates: renewal, recovery after expiry, and denial for the wrong cluster."""
 
 import datetime as dt
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ from tests.integration.federation.agents import Federation, agent, call, federat
 from tests.waiting import eventually
 
 LIFE = 6
-"""Seconds that a certificate is good here."""
+"""Certificate lifetime in seconds."""
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +35,7 @@ def held(member: ControlPlane, name: str) -> Credentials | None:
     return call(load_kubeconfig(member.kubeconfig), lambda client: load(client, name))
 
 
-def test_a_certificate_is_renewed_in_work_and_had_again_without_a_token_after_its_end(
+def test_certificate_is_renewed_and_recovered_after_expiry_without_a_token(
     world: Federation, member: ControlPlane, tmp_path: Path
 ) -> None:
     invited = world.federate("join", "one", "--pull")
@@ -60,9 +60,7 @@ def test_a_certificate_is_renewed_in_work_and_had_again_without_a_token_after_it
     assert "BEGIN" not in log
 
 
-def test_one_cluster_is_one_member_whoever_has_been_invited(
-    world: Federation, member: ControlPlane, tmp_path: Path
-) -> None:
+def test_one_cluster_cannot_join_under_two_names(world: Federation, member: ControlPlane, tmp_path: Path) -> None:
     eventually(lambda: world.cluster("one"), "it is a member already")
     invited = world.federate("join", "twin", "--pull")
 
@@ -78,13 +76,13 @@ def test_one_cluster_is_one_member_whoever_has_been_invited(
 
     with agent(tmp_path / "log", member.kubeconfig, invited["arguments"]):
         eventually(denied, "it is refused")
-    assert "is a member already, as one" in denied()[0]["message"]
+    assert "is already a member as one" in denied()[0]["message"]
     assert world.cluster("twin").get("phase", "Pending") == "Pending"
     said = world.federate("join", "twin", "--pull", f"--kubeconfig={member.kubeconfig}", code=1)
-    assert "is a member already, as one" in said["why"]
+    assert "is already a member as one" in said["why"]
 
 
-def test_an_agent_that_is_shown_another_ca_tells_nobody_its_token(
+def test_agent_does_not_send_its_token_to_a_server_with_another_ca(
     world: Federation, member: ControlPlane, tmp_path: Path
 ) -> None:
     invited = world.federate("join", "three", "--pull")

@@ -1,4 +1,4 @@
-"""Clusters that the federation does not reach: their agents come, are let in, are heard, and speak for nobody else."""
+"""Pull-mode members: agent bootstrap, heartbeats, propagation and authorization."""
 
 import base64
 import contextlib
@@ -38,7 +38,7 @@ def member() -> Iterator[ControlPlane]:
         yield plane
 
 
-def test_an_agent_comes_by_its_invitation_and_the_member_is_ready_with_its_facts(
+def test_agent_bootstraps_and_member_becomes_ready_with_facts(
     world: Federation, member: ControlPlane, tmp_path: Path
 ) -> None:
     invited = world.federate("join", "one", "--pull")
@@ -56,7 +56,7 @@ def test_an_agent_comes_by_its_invitation_and_the_member_is_ready_with_its_facts
     eventually(lambda: world.cluster("one").get("phase") == "Unreachable", "the member is given up")
 
 
-def test_what_is_placed_on_a_member_in_pull_mode_gets_there_and_goes_again(
+def test_objects_are_propagated_to_and_deleted_from_a_pull_mode_member(
     world: Federation, member: ControlPlane, tmp_path: Path
 ) -> None:
     invited = world.federate("join", "one", "--pull")
@@ -99,7 +99,7 @@ def states(placement: dict[str, Any]) -> dict[str, str]:
 
 @pytest.fixture(scope="module")
 def agents_login(world: Federation, member: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> ClientConfig:
-    """What somebody can do who took an agent's certificate."""
+    """Return the credentials that a stolen agent certificate gives."""
     invited = world.federate("join", "one", "--pull")
     with agent(tmp_path_factory.mktemp("agent") / "log", member.kubeconfig, invited["arguments"]):
         eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready")
@@ -108,9 +108,7 @@ def agents_login(world: Federation, member: ControlPlane, tmp_path_factory: pyte
     return held.config(world.url)
 
 
-def test_an_agent_reads_what_goes_to_members_and_of_secrets_its_own_alone(
-    world: Federation, agents_login: ClientConfig
-) -> None:
+def test_agent_reads_templates_and_only_its_own_secrets(world: Federation, agents_login: ClientConfig) -> None:
     local = {"name": "hidden", "namespace": "default", "labels": {"federation.hanse.io/local": "true"}}
     shared = {"metadata": {"name": "shared", "namespace": "default"}}
     world.call(lambda client: client.create(resources.SECRETS, {"metadata": local, "stringData": {"word": "x"}}))
@@ -198,7 +196,7 @@ def test_an_agent_reads_what_goes_to_members_and_of_secrets_its_own_alone(
     assert status("GET", f"{core}/namespaces/default/secrets/hidden", headers={"Impersonate-User": "admin"}) == 403
 
 
-def test_a_member_in_pull_mode_leaves_and_comes_back_under_another_name(
+def test_pull_mode_member_leaves_and_rejoins_under_another_name(
     world: Federation, member: ControlPlane, tmp_path: Path
 ) -> None:
     login = load_kubeconfig(member.kubeconfig)
@@ -232,10 +230,8 @@ def test_a_member_in_pull_mode_leaves_and_comes_back_under_another_name(
     assert world.cluster("again") == {}
 
 
-def test_a_member_that_another_ones_agent_reaches_is_suspected_and_not_given_up(
-    world: Federation, member: ControlPlane, tmp_path: Path
-) -> None:
-    let_all_go(world)
+def test_member_reached_by_a_peer_agent_stays_suspect(world: Federation, member: ControlPlane, tmp_path: Path) -> None:
+    remove_all_members(world)
     invited = world.federate("join", "near", "--pull")
     with agent(tmp_path / "near.log", member.kubeconfig, invited["arguments"]):
         eventually(lambda: world.cluster("near").get("phase") == "Ready", "the observer is ready")
@@ -244,8 +240,8 @@ def test_a_member_that_another_ones_agent_reaches_is_suspected_and_not_given_up(
             eventually(lambda: world.cluster("far").get("phase") == "Ready", "the other one, too")
             config = json.loads(base64.b64decode(secret(world)["data"]["kubeconfig"]))
             known = config["clusters"][0]["cluster"]
-            known["server"] = "https://127.0.0.1:1"  # as if the way there were cut
-            known.pop("extensions", None)  # that name all masters
+            known["server"] = "https://127.0.0.1:1"  # simulates a network partition
+            known.pop("extensions", None)  # they list all masters
             change = {"data": {"kubeconfig": base64.b64encode(json.dumps(config).encode()).decode()}}
             began = time.monotonic()
             world.call(lambda it: it.patch(resources.SECRETS, "cluster-far", change, namespace="federation-system"))
@@ -257,8 +253,8 @@ def test_a_member_that_another_ones_agent_reaches_is_suspected_and_not_given_up(
     world.federate("leave", "near", "--force")
 
 
-def let_all_go(world: Federation) -> None:
-    """One cluster cannot be two members, whichever tests came before."""
+def remove_all_members(world: Federation) -> None:
+    """Unregister all members, because earlier tests may have registered the same cluster."""
     for cluster in world.call(lambda it: it.list(CLUSTERS))["items"]:
         world.federate("leave", cluster["metadata"]["name"], "--force")
 
@@ -270,10 +266,10 @@ def secret(world: Federation) -> dict[str, Any]:
 CUTS = 2
 
 
-def test_a_member_that_is_cut_off_again_and_again_catches_up_and_leaves_no_residue(
+def test_repeatedly_partitioned_member_catches_up_without_leftovers(
     world: Federation, member: ControlPlane, tmp_path: Path
 ) -> None:
-    let_all_go(world)
+    remove_all_members(world)
     invited = world.federate("join", "edge", "--pull")
     login, maps = load_kubeconfig(member.kubeconfig), resources.CONFIG_MAPS
 

@@ -1,4 +1,4 @@
-"""kubectl against the federation's apiserver: it takes every kind at once, keeps it as it is, and explains its own."""
+"""kubectl against the federation API server, which stores any kind unchanged and explains its own kinds."""
 
 import json
 from collections.abc import Iterator
@@ -37,14 +37,14 @@ def federation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
         yield endpoint
 
 
-def test_the_usual_namespaces_and_the_systems_own_are_there_and_stay(federation: Endpoint) -> None:
+def test_default_and_system_namespaces_exist_and_cannot_be_deleted(federation: Endpoint) -> None:
     names = federation.did("get", "namespaces", "-o", "name").split()
     assert {"namespace/default", "namespace/kube-system", "namespace/federation-system"} <= set(names)
     refused = federation.kubectl("delete", "namespace", "federation-system")
     assert "this namespace may not be deleted" in refused.stderr
 
 
-def test_what_is_protected_is_not_deleted_nor_what_would_take_it_along(federation: Endpoint) -> None:
+def test_deletion_protection_covers_the_object_its_namespace_and_its_crd(federation: Endpoint) -> None:
     label = "federation.hanse.io/deletion-protected"
     definition = DEFINITION.replace("PLURAL", "beacons").replace("GROUP", "safe.example.com")
     federation.did("create", "-f", "-", stdin=definition)
@@ -59,10 +59,10 @@ def test_what_is_protected_is_not_deleted_nor_what_would_take_it_along(federatio
         assert f"it is protected from deletion by its label {label}; remove that first" in refused
         refused = federation.kubectl("delete", "namespace", "vault").stderr
         assert "vault/" in refused
-        assert "would go with it" in refused
+        assert "would be deleted too" in refused
         assert "is protected" in federation.kubectl("delete", name.split("/")[0], "--all", "-n", "vault").stderr
         if name.startswith("beacons"):
-            assert "would go with it" in federation.kubectl("delete", "crd", "beacons.safe.example.com").stderr
+            assert "would be deleted too" in federation.kubectl("delete", "crd", "beacons.safe.example.com").stderr
         federation.did("label", name, f"{label}-", "-n", "vault")
     federation.did("label", "namespace", "vault", f"{label}=true")
     assert "is protected from deletion" in federation.kubectl("delete", "namespace", "vault").stderr
@@ -71,12 +71,12 @@ def test_what_is_protected_is_not_deleted_nor_what_would_take_it_along(federatio
     federation.did("delete", "crd", "beacons.safe.example.com", "--wait=false")
 
 
-def test_nothing_is_made_in_a_namespace_that_is_not_there(federation: Endpoint) -> None:
+def test_create_in_a_missing_namespace_is_rejected(federation: Endpoint) -> None:
     refused = federation.kubectl("create", "configmap", "settings", "-n", "nowhere").stderr
     assert 'namespaces "nowhere" not found' in refused
 
 
-def test_templates_are_stored_as_they_are_in_a_fresh_namespace(federation: Endpoint) -> None:
+def test_templates_are_stored_unchanged(federation: Endpoint) -> None:
     federation.did("create", "namespace", "shop")
     federation.did("create", "deployment", "web", "--image=nginx", "-n", "shop")
     federation.did("create", "job", "once", "--image=nginx", "-n", "shop")
@@ -90,7 +90,7 @@ def test_templates_are_stored_as_they_are_in_a_fresh_namespace(federation: Endpo
     federation.did("delete", "job", "once", "-n", "shop")
 
 
-def test_no_quota_and_no_limits_hold_templates_back(federation: Endpoint) -> None:
+def test_quotas_and_limit_ranges_do_not_apply_to_templates(federation: Endpoint) -> None:
     federation.did("create", "namespace", "narrow")
     federation.did("create", "quota", "none", "--hard=services=0,persistentvolumeclaims=0", "-n", "narrow")
     federation.did("create", "service", "clusterip", "web", "--tcp=80:80", "-n", "narrow")
@@ -121,7 +121,7 @@ def test_clusters_are_printed_selected_and_explained(federation: Endpoint) -> No
     federation.did("delete", "clusters", "--all")
 
 
-def test_what_a_cluster_may_not_say_is_refused(federation: Endpoint) -> None:
+def test_invalid_cluster_is_rejected(federation: Endpoint) -> None:
     wrong = CLUSTER.replace("NAME", "wrong").replace("spec: {", "spec: {syncMode: Shove, ")
     refused = federation.kubectl("create", "-f", "-", stdin=wrong)
     assert 'supported values: "Push", "Pull"' in refused.stderr
@@ -130,7 +130,7 @@ def test_what_a_cluster_may_not_say_is_refused(federation: Endpoint) -> None:
     assert "the identity of a member cannot change" in other.stderr
 
 
-def test_users_define_kinds_and_not_in_the_federations_groups(federation: Endpoint) -> None:
+def test_users_can_create_crds_outside_the_federation_groups(federation: Endpoint) -> None:
     own = DEFINITION.replace("PLURAL", "lamps").replace("GROUP", "example.com")
     federation.did("apply", "-f", "-", stdin=own)
     federation.did("wait", "--for=condition=established", "crd/lamps.example.com", "--timeout=10s")
@@ -145,7 +145,7 @@ def test_users_define_kinds_and_not_in_the_federations_groups(federation: Endpoi
     federation.did("delete", "crd", "lamps.example.com", "--timeout=20s")
 
 
-def test_version_health_and_discovery_are_those_of_a_cluster(federation: Endpoint) -> None:
+def test_version_health_and_discovery_match_a_cluster(federation: Endpoint) -> None:
     assert json.loads(federation.did("version", "-o", "json"))["serverVersion"]["minor"] == "36"
     assert federation.did("get", "--raw", "/readyz") == "ok"
     services = federation.did("get", "apiservices", "-o", "name")

@@ -1,4 +1,4 @@
-"""A Service placed in two members is answered by the federation's name server, and changes with its members."""
+"""The federation's name server publishes a Service placed in two members and follows their state."""
 
 import asyncio
 import contextlib
@@ -52,7 +52,7 @@ CLUSTERS = kind("clusters", "Cluster", group="federation", namespaced=False)
 
 @dataclass
 class Members:
-    """Facts as a member's informers would hand them over."""
+    """Fake Service facts, in place of the members' informers."""
 
     known: dict[str, ServiceFacts] = field(default_factory=dict)
     calls: list[Callable[[Key], None]] = field(default_factory=list)
@@ -63,7 +63,7 @@ class Members:
     def on_change(self, call: Callable[[Key], None]) -> None:
         self.calls.append(call)
 
-    def say(self, cluster: str, ready: int, *addresses: str) -> None:
+    def set_facts(self, cluster: str, ready: int, *addresses: str) -> None:
         self.known[cluster] = ServiceFacts(addresses, (), ready)
         for call in self.calls:
             call(KEY)
@@ -128,7 +128,7 @@ async def create_ingress(client: ApiClient, clusters: list[str]) -> None:
     await client.create(PLACEMENTS, {**kind, "metadata": about, "spec": placed})
 
 
-async def test_a_service_is_answered_where_it_serves_until_it_is_deleted(tmp_path: Path) -> None:
+async def test_service_resolves_to_serving_members_until_it_is_deleted(tmp_path: Path) -> None:
     port, members = free_port(), Members()
     with contextlib.ExitStack() as stack:
         api = stack.enter_context(federation_apiserver(tmp_path / "home"))
@@ -145,19 +145,19 @@ async def test_a_service_is_answered_where_it_serves_until_it_is_deleted(tmp_pat
         )
         async with ApiClient.from_kubeconfig(str(api.kubeconfig)) as client, publishing(client, members):
             await create_service(client, ["a", "b"])
-            members.say("a", 1, "192.0.2.1")
-            members.say("b", 2, "192.0.2.2")
+            members.set_facts("a", 1, "192.0.2.1")
+            members.set_facts("b", 2, "192.0.2.2")
             await until_resolves(port, WEB, ["192.0.2.1", "192.0.2.2"])
             await until_resolves(port, "web.shop.fed.svc.z0.r0.example.com", ["192.0.2.1"])
             await create_ingress(client, ["a", "b"])
             await until_resolves(port, "www.example.com", ["192.0.2.1", "192.0.2.2"])
-            members.say("a", 0, "192.0.2.1")
+            members.set_facts("a", 0, "192.0.2.1")
             await until_resolves(port, WEB, ["192.0.2.2"])
-            # the zone without endpoints leads to where there are some
+            # A zone without endpoints falls back to one that has some.
             await until_resolves(port, "web.shop.fed.svc.z0.r0.example.com", ["192.0.2.2"])
-            members.say("a", 1, "192.0.2.1")
+            members.set_facts("a", 1, "192.0.2.1")
             await until_resolves(port, WEB, ["192.0.2.1", "192.0.2.2"])
-            # a remedy takes its traffic away
+            # A ClusterRemedy stops its traffic.
             remedy = {"name": "names", "since": "2026-01-02T03:04:05Z", "traffic": "Stop"}
             await client.patch(CLUSTERS, "a", {"status": {"remedies": [remedy]}}, subresource="status")
             await until_resolves(port, WEB, ["192.0.2.2"])
@@ -166,8 +166,8 @@ async def test_a_service_is_answered_where_it_serves_until_it_is_deleted(tmp_pat
             lost = {**cluster, "status": {**cluster["status"], "phase": "Unreachable"}}
             await client.update(CLUSTERS, lost, subresource="status")
             await until_resolves(port, WEB, ["192.0.2.1"])
-            members.say("a", 0, "192.0.2.1")
-            members.say("a", 1, "192.0.2.1")
+            members.set_facts("a", 0, "192.0.2.1")
+            members.set_facts("a", 1, "192.0.2.1")
             await until_resolves(port, WEB, ["192.0.2.1"])
             await client.delete(INGRESSES, "web", namespace="shop")
             await until_resolves(port, "www.example.com", [], dns.rcode.NXDOMAIN)

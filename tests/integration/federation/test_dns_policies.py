@@ -1,4 +1,4 @@
-"""From a DNSPolicy to what clients are answered, and what they are answered while members come and go."""
+"""The DNS responses for each DNSPolicy strategy, and while members fail and recover."""
 
 import asyncio
 import contextlib
@@ -15,7 +15,7 @@ A, B, C = (address(at) for at in range(3))
 GEO = [{"cluster": "m0", "networks": ["198.51.100.0/24"]}, {"cluster": "m1", "networks": ["203.0.113.0/24"]}]
 
 
-async def test_each_strategy_answers_what_its_policy_says(tmp_path: Path) -> None:
+async def test_each_strategy_resolves_according_to_its_policy(tmp_path: Path) -> None:
     async with named_world(tmp_path, 3) as names:
         await names.policy(strategy="RoundRobin", ttl=7)
         await eventually_ttl(names, 7)
@@ -26,10 +26,10 @@ async def test_each_strategy_answers_what_its_policy_says(tmp_path: Path) -> Non
         await eventually_one(names)
         counted = Counter([(await names.ask())[0] for _ in range(400)])
         assert set(counted) == {A, B}
-        assert 240 <= counted[A] <= 360  # three of four, give or take five standard deviations
+        assert 240 <= counted[A] <= 360  # three quarters, within five standard deviations
 
         await names.policy(strategy="Failover", order=["m1", "m0", "m2"], failbackSeconds=2, ttl=8)
-        await eventually_ttl(names, 8)  # by weight, B may be answered as well
+        await eventually_ttl(names, 8)  # with weights, B may be returned too
         assert await names.ask() == [B]
         names.endpoints("m1", ready=False)
         await names.until([A])
@@ -51,9 +51,9 @@ async def test_each_strategy_answers_what_its_policy_says(tmp_path: Path) -> Non
         await names.until([A, B], f"web.shop.fed.svc.eu.{ZONE}")
         await names.until([C], f"web.shop.fed.svc.us.{ZONE}")
         await names.until([A, B, C], f"www.{ZONE}")
-        names.endpoints("m0", ready=False)  # the zone has nobody: its region answers
+        names.endpoints("m0", ready=False)  # the zone has no endpoints, so its region is used
         await names.until([B], near)
-        names.endpoints("m1", ready=False)  # nor has the region
+        names.endpoints("m1", ready=False)  # now the region has none either
         await names.until([C], near)
         await names.until([C], f"www.{ZONE}")
 
@@ -72,7 +72,7 @@ async def eventually_one(names: Names) -> None:
 
 @contextlib.asynccontextmanager
 async def watched(names: Names) -> AsyncIterator[list[list[str]]]:
-    """Every answer that differs from the one before; none may be empty."""
+    """Record every change in the response, and assert that none is empty."""
     seen: list[list[str]] = []
 
     async def look() -> None:
@@ -91,26 +91,26 @@ async def watched(names: Names) -> AsyncIterator[list[list[str]]]:
         assert not [one for one in seen if one[0] in ("NXDOMAIN", "NODATA", "SERVFAIL")], seen
 
 
-async def test_lost_members_leave_the_answer_and_it_is_never_empty_while_one_lives(tmp_path: Path) -> None:
-    old = Peculiarities(without_groups=("discovery.k8s.io",))  # it tells of endpoints by Endpoints
+async def test_lost_members_are_removed_and_the_record_is_never_empty(tmp_path: Path) -> None:
+    old = Peculiarities(without_groups=("discovery.k8s.io",))  # serves Endpoints but not EndpointSlices
     async with named_world(tmp_path, 3, behaves={"m2": old}) as names:
         federation = names.world
         await names.policy(failbackSeconds=4)
         async with watched(names) as seen:
-            # One that flaps changes the answer once, and is let in again when it has stayed well.
+            # A flapping member changes the record once, and returns after staying healthy.
             for _ in range(2):
                 for ready in (False, True):
                     names.endpoints("m2", ready=ready)
                     await asyncio.sleep(0.7)
             assert seen == [[A, B, C], [A, B]]
             await names.until([A, B, C])
-            # One that is cut off.
+            # A partitioned member.
             federation.to_members["m0"].turn(SWALLOW)
             await names.until([B, C])
             assert (await federation.phases())["m0"] == "Unreachable"
             federation.to_members["m0"].turn(PASS)
             await names.until([A, B, C])
-            # The last ones alive are answered, however lately they were lost.
+            # The last healthy members are published, however recently they were lost.
             names.endpoints("m0", ready=False)
             names.endpoints("m1", ready=False)
             await names.until([C])
@@ -121,8 +121,8 @@ async def test_lost_members_leave_the_answer_and_it_is_never_empty_while_one_liv
             for member in ("m1", "m2"):
                 names.endpoints(member, ready=True)
             await names.until([A, B, C])
-            # All at once, and a controller manager that starts anew meanwhile: it is the federation that is cut off.
-            await asyncio.sleep(0.5)  # whoever watches has seen that, too
+            # All members fail together while the controller manager restarts, so the federation is isolated.
+            await asyncio.sleep(0.5)  # let the watcher see this state too
             changes = len(seen)
             for proxy in federation.to_members.values():
                 proxy.turn(REFUSE)

@@ -1,4 +1,4 @@
-"""Real BIND and Knot follow the federation's zone: a change at the federation is theirs at once."""
+"""Real BIND and Knot secondaries receive changes to the federation's zone immediately."""
 
 import base64
 import contextlib
@@ -64,14 +64,14 @@ async def records(api: Endpoint, namespace: str) -> AsyncIterator["Records"]:
 
 
 class Records:
-    """DNSRecordSets of one namespace, one name each."""
+    """The DNSRecordSets of one namespace, with one name each."""
 
     def __init__(self, client: ApiClient, namespace: str) -> None:
         self._client = client
         self._namespace = namespace
         self.name = f"web.{namespace}.fed.svc.{ZONE}"
 
-    async def say(self, *addresses: str, name: str = "web") -> None:
+    async def publish(self, *addresses: str, name: str = "web") -> None:
         record = RecordSet(self.name.replace("web", name), "A", 5, tuple(map(Target, addresses)))
         metadata = {"name": name, "namespace": self._namespace}
         spec = to_spec([record] if addresses else [])
@@ -88,29 +88,29 @@ async def serial(port: int) -> int:
 
 
 @pytest.mark.parametrize("server", SERVERS)
-async def test_a_secondary_answers_a_change_at_once_and_follows_a_new_start(
+async def test_secondary_receives_changes_immediately_and_after_a_primary_restart(
     server: str, api: Endpoint, tmp_path: Path
 ) -> None:
     if missing(server):
         pytest.skip(missing(server))
     port = free_port()
     async with records(api, server) as names:
-        await names.say("192.0.2.1")
+        await names.publish("192.0.2.1")
         for number in range(2, 12):
-            await names.say("192.0.2.8", name=f"web{number}")
+            await names.publish("192.0.2.8", name=f"web{number}")
         async with secondary_server(server, tmp_path, port, KEY) as follower:
             with primary(api, tmp_path, port, follower):
                 await until_resolves(follower, names.name, ["192.0.2.1"])
                 for turn in range(2, 12):
-                    await names.say(f"192.0.2.{turn}", f"198.51.100.{turn}")
+                    await names.publish(f"192.0.2.{turn}", f"198.51.100.{turn}")
                     await until_resolves(follower, names.name, [f"192.0.2.{turn}", f"198.51.100.{turn}"])
                 before = await serial(follower)
                 assert before == await serial(port)
-            await names.say("192.0.2.77")  # while no primary runs
+            await names.publish("192.0.2.77")  # while the primary is down
             with primary(api, tmp_path, port, follower):
                 await until_resolves(follower, names.name, ["192.0.2.77"])
                 assert await serial(follower) == await serial(port) > before
                 assert (await ask(follower, names.name.replace("web", "web2")))[1] == ["192.0.2.8"]
         log = (tmp_path / "log").read_text()
-    # changes alone were fetched: BIND does not say so, but counts records: SOA, SOA and 2 old, SOA and 2 new, SOA
+    # The transfers were incremental. BIND logs only record counts: SOA, SOA and 2 old, SOA and 2 new, SOA.
     assert log.count("IXFR, incoming" if server == "knot" else "Transfer completed: 1 messages, 8 records") > 5

@@ -1,4 +1,4 @@
-"""Signed dynamic updates against real BIND and Knot: one owner a name, no foreign record touched, no empty moment."""
+"""Signed dynamic updates against real BIND and Knot: one owner per name, no foreign changes, no empty records."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -47,7 +47,7 @@ def group(name: str, *values: str, rtype: str = "A") -> Group:
 
 
 async def put(provider: Rfc2136Provider, uid: str, wanted: dict[str, Group]) -> dict[str, str]:
-    """Bring names to a content (empty: away) as the controller does: observe, plan, apply. Returns what was refused."""
+    """Observe, plan and apply as the controller does. Empty content deletes. Return the rejected names."""
     desired = {name: Desired(content, f"shop/{name.split('.')[0]}") for name, content in wanted.items()}
     plan = plan_changes(desired, await provider.observe(wanted), uid, synced=True)
     return {**plan.refused, **await provider.apply(plan.changes)}
@@ -58,7 +58,7 @@ async def values(port: int, name: str, rtype: str = "A") -> list[str]:
     return sorted(rdata.to_text() for rrset in answer.answer for rdata in rrset)
 
 
-async def test_names_are_made_changed_and_taken_away_with_their_owner_records(port: int) -> None:
+async def test_names_are_created_updated_and_deleted_with_their_owner_records(port: int) -> None:
     provider, name = federation(port), f"web.{ZONE}"
     assert await put(provider, "a", {name: group(name, "192.0.2.1", "192.0.2.2")}) == {}
     assert await values(port, name) == ["192.0.2.1", "192.0.2.2"]
@@ -72,31 +72,31 @@ async def test_names_are_made_changed_and_taken_away_with_their_owner_records(po
 
 
 async def test_foreign_names_are_never_touched(port: int) -> None:
-    ours, theirs, name = federation(port), federation(port, "b"), f"web.{ZONE}"
+    own, theirs, name = federation(port), federation(port, "b"), f"web.{ZONE}"
     assert await put(theirs, "b", {name: group(name, "192.0.2.1")}) == {}
     hand = f"foreign.{ZONE}"
-    refused = await put(ours, "a", {name: group(name, "192.0.2.7"), hand: group(hand, "192.0.2.7")})
+    refused = await put(own, "a", {name: group(name, "192.0.2.7"), hand: group(hand, "192.0.2.7")})
     assert set(refused) == {name, hand}
-    # and not by the server's prerequisites either, when the plan was wrong
-    lost = await ours.apply([Change(one, group(one, "192.0.2.7"), "shop/web") for one in (name, hand)])
+    # The server's prerequisites protect it even if the plan is wrong.
+    lost = await own.apply([Change(one, group(one, "192.0.2.7"), "shop/web") for one in (name, hand)])
     assert set(lost) == {name, hand}
     assert await values(port, name) == ["192.0.2.1"]
     assert await values(port, hand) == ["192.0.2.99"]
 
 
 @pytest.mark.parametrize(("where", "rest"), [("wild", ["192.0.2.98"]), ("alias", [f"foreign.{ZONE}.", "192.0.2.99"])])
-async def test_a_wildcard_keeps_no_name_from_being_made(port: int, where: str, rest: list[str]) -> None:
+async def test_wildcard_does_not_block_creating_a_name(port: int, where: str, rest: list[str]) -> None:
     provider, name = federation(port), f"shop.{where}.{ZONE}"
     for _ in range(2):
         assert await put(provider, "a", {name: group(name, "192.0.2.1")}) == {}
         assert await values(port, name) == ["192.0.2.1"]
         assert await put(provider, "a", {name: {}}) == {}
         assert await values(port, name) == sorted(rest)
-    taken = f"taken.wild.{ZONE}"  # says the very same, and is somebody's
-    assert "not ours" in (await put(provider, "a", {taken: group(taken, "192.0.2.1")}))[taken]
+    taken = f"taken.wild.{ZONE}"  # has the same value as the wildcard, but is a real record
+    assert "has another owner" in (await put(provider, "a", {taken: group(taken, "192.0.2.1")}))[taken]
 
 
-async def test_a_follower_that_shows_a_wildcard_shows_that_a_name_is_gone(
+async def test_wildcard_response_from_a_secondary_counts_as_deleted(
     port: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     server, name = Server("127.0.0.1", port), f"shop.wild.{ZONE}"
@@ -106,7 +106,7 @@ async def test_a_follower_that_shows_a_wildcard_shows_that_a_name_is_gone(
     assert "does not show the change" not in caplog.text
 
 
-async def test_of_two_writers_of_a_new_name_one_wins(port: int) -> None:
+async def test_only_one_of_two_concurrent_creators_wins(port: int) -> None:
     names = [f"n{index}.{ZONE}" for index in range(20)]
     first, second = await asyncio.gather(
         *(
@@ -119,15 +119,15 @@ async def test_of_two_writers_of_a_new_name_one_wins(port: int) -> None:
         assert await values(port, name) == (["192.0.2.2"] if name in first else ["192.0.2.1"])
 
 
-async def test_whoever_led_before_cannot_write_any_more(port: int) -> None:
+async def test_previous_leader_is_fenced(port: int) -> None:
     name = f"web.{ZONE}"
     old, new = federation(port, epoch=1), federation(port, epoch=2)
     assert await put(old, "a", {name: group(name, "192.0.2.1")}) == {}
     seen_by_old = await old.observe([name])
     assert await put(new, "a", {name: group(name, "192.0.2.2")}) == {}
-    # what it saw before the other took over
+    # With the state from before the takeover.
     assert name in await old.apply([Change(name, group(name, "192.0.2.3"), "shop/web", seen_by_old[name])])
-    # and what it sees now
+    # With the current state.
     assert "later leader" in (await put(old, "a", {name: group(name, "192.0.2.3")}))[name]
     assert await values(port, name) == ["192.0.2.2"]
 
@@ -153,7 +153,7 @@ async def test_a_replayed_update_does_nothing(port: int) -> None:
     assert rcodes == [dns.rcode.NOERROR, dns.rcode.NXRRSET]
 
 
-async def test_a_swap_between_address_and_alias_is_never_seen_as_nothing(port: int) -> None:
+async def test_swap_between_address_and_cname_is_never_seen_empty(port: int) -> None:
     provider, name = federation(port), f"web.{ZONE}"
     await put(provider, "a", {name: group(name, "192.0.2.1")})
     answers, done = [], False
@@ -173,7 +173,7 @@ async def test_a_swap_between_address_and_alias_is_never_seen_as_nothing(port: i
     assert all(answers)
 
 
-async def test_a_key_that_is_not_known_gets_nowhere_and_nothing_is_concluded(port: int) -> None:
+async def test_unknown_key_raises_and_changes_nothing(port: int) -> None:
     stranger, name = federation(port, secret=b"x" * 32), f"web.{ZONE}"
     with pytest.raises(ProviderError):
         await stranger.observe([name])
@@ -189,7 +189,7 @@ async def test_two_federations_share_a_zone_without_touching_each_others_names(p
     assert counted.looks
 
 
-async def test_hostnames_of_load_balancers_are_looked_up_and_again_when_their_ttl_is_over(port: int) -> None:
+async def test_load_balancer_hostnames_are_resolved_and_refreshed_after_their_ttl(port: int) -> None:
     resolver = dns.asyncresolver.Resolver(configure=False)
     resolver.nameservers, resolver.port = ["127.0.0.1"], port
     told, now = asyncio.Event(), 0.0

@@ -1,4 +1,4 @@
-"""Every kind that a federation is asked for goes to real members, tells how it is, is put back there, and ends."""
+"""Every supported kind is propagated to real members, reports status, is restored there, and is deleted."""
 
 import asyncio
 import contextlib
@@ -68,7 +68,7 @@ STATUSES: dict[str, dict[str, Any]] = {
     "DaemonSet": {"desiredNumberScheduled": 2, "numberReady": 2},
     "Job": {"active": 2},
 }
-"""What the template says in the end: a node a member, and hollow Pods that run for ever."""
+"""The expected final statuses, with one node per member and hollow Pods that run forever."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -122,7 +122,7 @@ async def names(client: ApiClient, resource: Resource, namespace: str) -> set[st
     return {one["metadata"]["name"] for one in (await client.list(resource, namespace=namespace))["items"]}
 
 
-async def test_each_kind_goes_everywhere_comes_back_where_it_is_lost_and_ends_with_its_namespace(
+async def test_each_kind_is_propagated_restored_and_deleted_with_its_namespace(
     clients: Clients,
 ) -> None:
     federation, members = clients.federation, clients.members
@@ -143,7 +143,7 @@ async def test_each_kind_goes_everywhere_comes_back_where_it_is_lost_and_ends_wi
     for name, member in members.items():
         await until_passes(partial(everywhere, member), f"everything is in {name}")
     for resource, name in wanted:
-        await until_passes(partial(_tells, federation, resource, name), f"the status of {name}")
+        await until_passes(partial(_has_expected_status, federation, resource, name), f"the status of {name}")
 
     uids = {name: (await members["east"].get(one, name, namespace=SPACE))["metadata"]["uid"] for one, name in wanted}
     for resource, name in wanted:
@@ -162,7 +162,7 @@ async def test_each_kind_goes_everywhere_comes_back_where_it_is_lost_and_ends_wi
         await until_passes(partial(_absent, client, NAMESPACES, SPACE), f"the namespace is gone from {name}")
 
 
-async def _tells(federation: ApiClient, resource: Resource, name: str) -> bool:
+async def _has_expected_status(federation: ApiClient, resource: Resource, name: str) -> bool:
     status = (await federation.get(resource, name, namespace=SPACE)).get("status") or {}
     expected = STATUSES.get(resource.kind, {})
     assert {field: status.get(field) for field in expected} == expected, status
@@ -180,7 +180,7 @@ async def _absent(client: ApiClient, resource: Resource, name: str, namespace: s
 
 
 @pytest.mark.parametrize("orphan", [False, True, None])
-async def test_dependents_in_members_go_or_stay_as_who_deletes_says(clients: Clients, orphan: bool | None) -> None:
+async def test_deletion_propagation_policy_applies_in_members(clients: Clients, orphan: bool | None) -> None:
     name = f"orphan-{orphan}".lower()
     await clients.federation.create(DEPLOYMENTS, deployment(name))
     for one, member in clients.members.items():
@@ -200,7 +200,7 @@ async def test_dependents_in_members_go_or_stay_as_who_deletes_says(clients: Cli
         await until_passes(let_go, f"it stays in {one} and is nobody's")
 
 
-async def test_who_takes_our_label_from_a_copy_or_deletes_it_with_options_changes_nothing(clients: Clients) -> None:
+async def test_copy_is_restored_after_label_removal_or_deletion(clients: Clients) -> None:
     await clients.federation.create(CONFIG_MAPS, config_map("marked"))
     east = clients.members["east"]
 
@@ -216,7 +216,7 @@ async def test_who_takes_our_label_from_a_copy_or_deletes_it_with_options_change
     await until_passes(is_marked, "it is there again")
 
 
-async def test_who_has_no_login_or_a_wrong_one_is_refused(world: World) -> None:
+async def test_missing_or_invalid_credentials_are_rejected(world: World) -> None:
     known = load_kubeconfig(world.endpoint.kubeconfig)
 
     async def code(config: ClientConfig) -> int:

@@ -1,4 +1,4 @@
-"""Members are lost, return and leave; the placer dies between any two steps."""
+"""Members fail, recover and leave, and the placement controller restarts between any two steps."""
 
 import asyncio
 import datetime as dt
@@ -29,7 +29,7 @@ from tests.waiting import TIMEOUT
 __all__ = ["endpoint", "federation"]
 
 pytestmark = pytest.mark.timeout(180)
-"""Some start the placer three times, which reads every kind each time: on a busy machine that is a minute by itself."""
+"""Some tests start the controller three times and list every kind each time, which takes a minute on a busy machine."""
 WEB = deployment_ref("web")
 SETTINGS = config_map_ref("settings")
 
@@ -42,7 +42,7 @@ def runs(replicas: int) -> dict[str, Any]:
     return {"state": "Applied", "status": {"replicas": replicas, "readyReplicas": replicas}}
 
 
-async def test_a_member_that_comes_back_while_a_placement_is_written_is_not_forgotten(
+async def test_member_recovery_during_a_placement_write_is_not_missed(
     federation: Federation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await federation.join("east")
@@ -53,8 +53,8 @@ async def test_a_member_that_comes_back_while_a_placement_is_written_is_not_forg
     write = placer.store.write
 
     async def meanwhile(*arguments: Any) -> Object:
-        await federation.tell("west", phase="Ready")
-        while placer.fleet.members["west"].phase != "Ready":  # noqa: ASYNC110 - an informer tells nobody here
+        await federation.set_status("west", phase="Ready")
+        while placer.fleet.members["west"].phase != "Ready":  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0.01)
         return await write(*arguments)
 
@@ -63,7 +63,7 @@ async def test_a_member_that_comes_back_while_a_placement_is_written_is_not_forg
     await federation.placed(SETTINGS, lambda found: set(parts(found)) == {"east", "west"})
 
 
-async def test_replicas_of_a_lost_member_move_and_return_with_it(federation: Federation) -> None:
+async def test_replicas_fail_over_and_fail_back(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -85,12 +85,12 @@ async def test_replicas_of_a_lost_member_move_and_return_with_it(federation: Fed
     placed = await federation.placed(WEB, lambda found: not parts(found, "evicting"))
     assert parts(placed, "tombstones") == {"west": "Evicted"}
 
-    await federation.tell("west", phase="Ready", conditions=[])
+    await federation.set_status("west", phase="Ready", conditions=[])
     placed = await federation.placed(WEB, lambda found: parts(found) == {"east": 2, "west": 2})
     assert not parts(placed, "tombstones")
 
 
-async def test_nobody_is_evicted_before_the_toleration_ends(federation: Federation) -> None:
+async def test_no_eviction_before_the_toleration_expires(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -105,7 +105,7 @@ async def test_nobody_is_evicted_before_the_toleration_ends(federation: Federati
     await federation.placed(WEB, lambda found: parts(found) == {"east": 4})
 
 
-async def test_what_has_no_replicas_stays_where_it_is_lost(federation: Federation) -> None:
+async def test_object_without_replicas_stays_on_a_lost_member(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -119,7 +119,7 @@ async def test_what_has_no_replicas_stays_where_it_is_lost(federation: Federatio
     assert await federation.version() == before + 1
 
 
-async def test_a_member_that_leaves_vanishes_from_every_placement(federation: Federation) -> None:
+async def test_leaving_member_is_removed_from_every_placement(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -127,7 +127,7 @@ async def test_a_member_that_leaves_vanishes_from_every_placement(federation: Fe
     await federation.create(resources.CONFIG_MAPS, config_map("settings"), config_map("old"))
     for ref in (WEB, SETTINGS, config_map_ref("old")):
         await federation.placed(ref)
-    await federation.tell("west", phase="Leaving")
+    await federation.set_status("west", phase="Leaving")
     placed = await federation.placed(WEB, lambda found: parts(found) == {"east": 4})
     assert parts(placed, "evicting") == {"west": 2}
     await federation.client.delete(resources.CONFIG_MAPS, "old", namespace="default")
@@ -137,34 +137,34 @@ async def test_a_member_that_leaves_vanishes_from_every_placement(federation: Fe
         placed = await federation.placed(ref, lambda found: "west" not in str(found["spec"]))
 
 
-async def test_deletions_and_new_ones_of_the_same_name_while_nobody_looked(federation: Federation) -> None:
+async def test_deletion_and_recreation_while_the_controller_is_down(federation: Federation) -> None:
     await federation.join("east")
     await federation.start()
-    await federation.create(resources.CONFIG_MAPS, config_map("settings"), config_map("anew"))
-    uid = (await federation.placed(config_map_ref("anew")))["spec"]["template"]["uid"]
+    await federation.create(resources.CONFIG_MAPS, config_map("settings"), config_map("recreated"))
+    uid = (await federation.placed(config_map_ref("recreated")))["spec"]["template"]["uid"]
     await federation.placed(SETTINGS)
     await federation.quiet()
     await federation.stop()
 
-    for name in ("settings", "anew"):
+    for name in ("settings", "recreated"):
         await federation.client.delete(resources.CONFIG_MAPS, name, namespace="default")
-    await federation.create(resources.CONFIG_MAPS, config_map("anew"))
+    await federation.create(resources.CONFIG_MAPS, config_map("recreated"))
     await federation.start()
     placed = await federation.placed(SETTINGS, lambda found: not parts(found))
     assert parts(placed, "tombstones") == {"east": "Missing"}
-    anew = await federation.placed(config_map_ref("anew"), lambda found: found["spec"]["template"]["uid"] != uid)
+    anew = await federation.placed(config_map_ref("recreated"), lambda found: found["spec"]["template"]["uid"] != uid)
     assert [(one["cluster"], one["uid"]) for one in anew["spec"]["tombstones"]] == [("east", uid)]
     assert parts(anew) == {"east": None}
 
-    await federation.stop()  # members carry it out while nobody looks
-    await federation.report(config_map_ref("anew"), {"east": {"state": "Gone", "uid": uid}})
+    await federation.stop()  # members delete the copies while the controller is down
+    await federation.report(config_map_ref("recreated"), {"east": {"state": "Gone", "uid": uid}})
     await federation.report(SETTINGS, {"east": {"state": "Gone", "uid": placed["spec"]["template"]["uid"]}})
     await federation.start()
     await federation.gone(SETTINGS)
-    await federation.placed(config_map_ref("anew"), lambda found: not parts(found, "tombstones"))
+    await federation.placed(config_map_ref("recreated"), lambda found: not parts(found, "tombstones"))
 
 
-async def test_the_last_word_on_where_a_copy_was_survives_the_policy(federation: Federation) -> None:
+async def test_deletion_policy_is_remembered_after_the_policy_is_deleted(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -182,7 +182,7 @@ async def test_the_last_word_on_where_a_copy_was_survives_the_policy(federation:
         assert tombstone["propagation"] == ("Orphan" if deletion == "Keep" else "Background")
 
 
-async def test_deletions_that_orphan_and_deletions_in_the_foreground(federation: Federation) -> None:
+async def test_orphan_and_foreground_deletion(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -201,16 +201,16 @@ async def test_deletions_that_orphan_and_deletions_in_the_foreground(federation:
     await federation.quiet()
     names = [one["metadata"]["name"] for one in (await federation.client.list(resources.CONFIG_MAPS))["items"]]
     assert names == ["settings"]
-    await federation.tell("west", phase="Unreachable")
+    await federation.set_status("west", phase="Unreachable")
     await federation.report(SETTINGS, {"east": {"state": "Gone", "uid": uid}})
     async with asyncio.timeout(TIMEOUT):
-        while (await federation.client.list(resources.CONFIG_MAPS))["items"]:  # noqa: ASYNC110 - only the server knows
+        while (await federation.client.list(resources.CONFIG_MAPS))["items"]:  # noqa: ASYNC110 - polls the server
             await asyncio.sleep(0.05)
     placed = await federation.placed(SETTINGS)
     assert parts(placed, "tombstones") == {"west": "Deleted"}
 
 
-async def test_replicas_that_find_no_room_go_elsewhere_and_are_not_tempted_back(federation: Federation) -> None:
+async def test_unschedulable_replicas_move_and_do_not_bounce_back(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -219,14 +219,14 @@ async def test_replicas_that_find_no_room_go_elsewhere_and_are_not_tempted_back(
     await federation.create(resources.DEPLOYMENTS, deployment("web", 6))
     await federation.placed(WEB, lambda found: parts(found) == {"east": 3, "west": 3})
     short = {"group": "apps", "kind": "Deployment", "namespace": "default", "name": "web", "replicas": 1}
-    await federation.tell("west", shortages=[short])
+    await federation.set_status("west", shortages=[short])
     await federation.placed(WEB, lambda found: parts(found) == {"east": 5, "west": 1})
-    await federation.tell("west", shortages=[])
+    await federation.set_status("west", shortages=[])
     await federation.client.patch(resources.DEPLOYMENTS, "web", {"spec": {"replicas": 7}}, namespace="default")
     await federation.placed(WEB, lambda found: parts(found) == {"east": 6, "west": 1})
 
 
-async def test_labels_and_taints_of_a_member_move_what_is_there(federation: Federation) -> None:
+async def test_member_labels_and_taints_move_existing_objects(federation: Federation) -> None:
     await federation.join("east", tier="gold")
     await federation.join("west", tier="gold")
     await federation.start()
@@ -249,7 +249,7 @@ async def test_labels_and_taints_of_a_member_move_what_is_there(federation: Fede
     assert parts(placed, "tombstones") == {"east": "Evicted"}
 
 
-async def test_a_remedy_taints_members_by_their_conditions_and_not_while_cut_off(federation: Federation) -> None:
+async def test_cluster_remedy_taints_by_condition_except_during_isolation(federation: Federation) -> None:
     await federation.join("east", tier="gold")
     await federation.join("west")
     await federation.start()
@@ -269,14 +269,14 @@ async def test_a_remedy_taints_members_by_their_conditions_and_not_while_cut_off
     federation.isolated = True
     broken = {"type": "NamesResolve", "status": "False", "lastTransitionTime": ago(5)}
     for name in ("east", "west"):
-        await federation.tell(name, conditions=[broken])
+        await federation.set_status(name, conditions=[broken])
     await asyncio.sleep(0.3)
     await federation.quiet()
     assert len(parts(await federation.placed(SETTINGS))) == 2
     federation.isolated = False
     placed = await federation.placed(SETTINGS, lambda found: set(parts(found)) == {"west"})
     assert placed["spec"]["passedOver"] == [{"cluster": "east", "why": "its taint names:NoExecute is not tolerated"}]
-    await federation.tell("east", conditions=[{**broken, "status": "True"}])
+    await federation.set_status("east", conditions=[{**broken, "status": "True"}])
     await federation.placed(SETTINGS, lambda found: len(parts(found)) == 2)
 
 
@@ -284,7 +284,7 @@ def waits(replicas: int) -> dict[str, Any]:
     return {"state": "Applied", "status": {"replicas": replicas, "readyReplicas": 0}}
 
 
-async def test_pods_that_do_not_get_ready_move_while_their_cluster_is_well(federation: Federation) -> None:
+async def test_unready_pods_move_from_a_healthy_cluster(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -296,7 +296,7 @@ async def test_pods_that_do_not_get_ready_move_while_their_cluster_is_well(feder
     [other] = {"east", "west"} - {first}
     await federation.report(WEB, {first: waits(2)})
     await asyncio.sleep(0.4)
-    await federation.report(WEB, {first: runs(2)})  # it was slow, no more
+    await federation.report(WEB, {first: runs(2)})  # it was only slow
     await asyncio.sleep(1.2)
     assert parts(await federation.placed(WEB)) == {first: 2}
     await federation.report(WEB, {first: waits(2)})
@@ -305,13 +305,13 @@ async def test_pods_that_do_not_get_ready_move_while_their_cluster_is_well(feder
     await federation.report(WEB, {other: runs(2)})
     placed = await federation.placed(WEB, lambda found: not parts(found, "evicting"))
     assert parts(placed, "tombstones") == {first: "Evicted"}
-    await federation.report(WEB, {other: waits(2)})  # it went nowhere better, and there is nobody else to try
+    await federation.report(WEB, {other: waits(2)})  # unready there too, with no other cluster to try
     await asyncio.sleep(1.3)
     await federation.quiet()
     assert parts(await federation.placed(WEB)) == {other: 2}
 
 
-async def test_pods_that_a_quota_of_a_member_refuses_run_elsewhere(federation: Federation) -> None:
+async def test_pods_rejected_by_a_member_quota_run_elsewhere(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -326,7 +326,7 @@ async def test_pods_that_a_quota_of_a_member_refuses_run_elsewhere(federation: F
     await federation.placed(WEB, lambda found: parts(found) == {"east": 1, "west": 6})
 
 
-async def test_a_workload_keeps_its_replicas_when_its_autoscaler_goes(federation: Federation) -> None:
+async def test_workload_keeps_its_replicas_when_its_autoscaler_is_deleted(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -359,7 +359,7 @@ async def test_a_workload_keeps_its_replicas_when_its_autoscaler_goes(federation
     await federation.placed(WEB, lambda found: sum(parts(found).values()) == 4)
 
 
-async def test_a_suspended_policy_is_said_and_lifted(federation: Federation) -> None:
+async def test_suspension_is_recorded_and_lifted(federation: Federation) -> None:
     await federation.join("east")
     await federation.start()
     await federation.create(PROPAGATION_POLICIES, policy("still", "Deployment", "apps/v1", {}, suspend=True))

@@ -1,4 +1,4 @@
-"""The fake member's peculiarities: each does what its name says."""
+"""Each peculiarity of the fake member behaves as documented."""
 
 import asyncio
 import datetime as dt
@@ -83,7 +83,7 @@ async def test_writes_are_counted_when_they_change_something(member: FakeMember,
     assert member.requests["apply", "configmaps"] == 3
 
 
-async def test_an_old_cluster_knows_no_apply_no_ownership_and_fewer_groups() -> None:
+async def test_old_cluster_lacks_server_side_apply_ownership_and_newer_groups() -> None:
     async with FakeMember(behaves=old_cluster()) as member, ApiClient(member.config) as client:
         with pytest.raises(UnsupportedMediaType):
             await apply(client, config_map())
@@ -101,7 +101,7 @@ async def test_an_old_cluster_knows_no_apply_no_ownership_and_fewer_groups() -> 
         assert len(endpoints["subsets"][0]["addresses"]) == 2
 
 
-async def test_nodes_are_generated_and_told_as_facts() -> None:
+async def test_nodes_are_generated_and_reported_as_facts() -> None:
     behaves = Peculiarities(nodes=700, region="north")
     async with FakeMember(behaves=behaves) as member, ApiClient(member.config) as client:
         found = await facts.collect(client)
@@ -110,7 +110,7 @@ async def test_nodes_are_generated_and_told_as_facts() -> None:
         assert (await client.get(NODES, "node-0699"))["metadata"]["name"] == "node-0699"
 
 
-async def test_a_token_that_was_requested_here_is_good_here() -> None:
+async def test_requested_token_is_accepted() -> None:
     async with FakeMember(behaves=Peculiarities(token="secret")) as member:
         async with ApiClient(member.config) as client:
             await tokens.create_credentials(client)
@@ -122,7 +122,7 @@ async def test_a_token_that_was_requested_here_is_good_here() -> None:
                 await client.list(CONFIG_MAPS)
 
 
-async def test_a_sidecar_is_injected_and_owned_by_nobody(member: FakeMember, client: ApiClient) -> None:
+async def test_injected_sidecar_has_no_field_manager(member: FakeMember, client: ApiClient) -> None:
     member.behaves.sidecar = {"name": "mesh", "image": "mesh:1"}
     for _ in range(2):
         found = await apply(client, deployment())
@@ -131,7 +131,7 @@ async def test_a_sidecar_is_injected_and_owned_by_nobody(member: FakeMember, cli
     assert member.writes["apply", "deployments.apps"] == 1
 
 
-async def test_throttling_and_errors_come_and_go(member: FakeMember, client: ApiClient) -> None:
+async def test_throttling_and_errors_can_be_toggled(member: FakeMember, client: ApiClient) -> None:
     member.behaves.throttled, member.behaves.retry_after = 1.0, 0
     with pytest.raises(TooManyRequests) as refused:
         await apply(client, config_map())
@@ -144,14 +144,14 @@ async def test_throttling_and_errors_come_and_go(member: FakeMember, client: Api
     await apply(client, config_map())
 
 
-async def test_a_write_may_be_done_and_its_answer_lost(member: FakeMember, client: ApiClient) -> None:
+async def test_write_can_succeed_while_its_response_is_lost(member: FakeMember, client: ApiClient) -> None:
     member.behaves.losing_answers = 1.0
     with pytest.raises(ApiError):
         await apply(client, config_map())
     assert member.get(CONFIG_MAPS, "a", "default") is not None
 
 
-async def test_who_hangs_answers_later_and_who_crashes_forgets_nothing(member: FakeMember, client: ApiClient) -> None:
+async def test_hang_delays_responses_and_crash_keeps_state(member: FakeMember, client: ApiClient) -> None:
     member.hang()
     asked = asyncio.create_task(apply(client, config_map()))
     await asyncio.sleep(0.1)
@@ -166,9 +166,7 @@ async def test_who_hangs_answers_later_and_who_crashes_forgets_nothing(member: F
     assert (await client.get(CONFIG_MAPS, "a", namespace="default"))["metadata"]["name"] == "a"
 
 
-async def test_informers_live_through_forgotten_history_and_versions_that_go_back(
-    member: FakeMember, client: ApiClient
-) -> None:
+async def test_informers_survive_compaction_and_version_rollback(member: FakeMember, client: ApiClient) -> None:
     informer = Informer(client, CONFIG_MAPS, namespace="default")
     told: list[str] = []
     informer.add_handler(on_add=lambda obj: told.append(obj["metadata"]["name"]))
@@ -189,7 +187,7 @@ async def test_informers_live_through_forgotten_history_and_versions_that_go_bac
     running.cancel()
 
 
-async def test_a_slow_watch_brings_events_late(member: FakeMember, client: ApiClient) -> None:
+async def test_slow_watch_delays_events(member: FakeMember, client: ApiClient) -> None:
     member.behaves.watch_delay = 0.3
     loop = asyncio.get_running_loop()
     await apply(client, config_map("late"))
@@ -200,14 +198,14 @@ async def test_a_slow_watch_brings_events_late(member: FakeMember, client: ApiCl
     assert loop.time() - began > 0.2
 
 
-async def test_clocks_may_be_wrong(member: FakeMember, client: ApiClient) -> None:
+async def test_clock_skew(member: FakeMember, client: ApiClient) -> None:
     member.behaves.clock_skew = -86400.0
     made = await apply(client, config_map())
     age = dt.datetime.now(dt.UTC) - dt.datetime.fromisoformat(made["metadata"]["creationTimestamp"])
     assert age > dt.timedelta(hours=23)
 
 
-async def test_a_certificate_may_be_right_expired_or_of_somebody_else(tmp_path: Path) -> None:
+async def test_certificate_can_be_valid_expired_or_from_another_ca(tmp_path: Path) -> None:
     certificates = MemberCertificates(tmp_path)
     async with FakeMember(tls=certificates.context) as member:
         trusting = ClientConfig(servers=(member.url,), ca_data=certificates.authority_pem)
@@ -226,7 +224,7 @@ async def test_a_certificate_may_be_right_expired_or_of_somebody_else(tmp_path: 
                         await client.list(CONFIG_MAPS)
 
 
-async def test_what_happens_in_a_namespace_ends_with_it(member: FakeMember, client: ApiClient) -> None:
+async def test_namespace_deletion_removes_its_objects(member: FakeMember, client: ApiClient) -> None:
     member.api.create_namespace("shop")
     obj = config_map()
     await client.create(CONFIG_MAPS, {**obj, "metadata": {"name": "a", "namespace": "shop"}})

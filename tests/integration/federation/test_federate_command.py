@@ -1,4 +1,4 @@
-"""`federate` as an operator types it: makes a federation, brings back what died, says what is, and leaves nothing."""
+"""The `federate` command: creates a federation, restarts failed services, reports status and cleans up."""
 
 import base64
 import json
@@ -78,7 +78,7 @@ def init(operator: Operator, *more: str) -> dict[str, Any]:
 
 
 def metrics_of(operator: Operator, port: int, token: str) -> tuple[int, str]:
-    """Status and text that the controllers answer."""
+    """Return the status code and body of the controller manager's metrics."""
     context = ssl.create_default_context(cafile=operator.folder / "pki" / "ca.crt")
     request = urllib.request.Request(f"https://127.0.0.1:{port}/metrics", headers={"Authorization": f"Bearer {token}"})
     deadline = time.monotonic() + TIMEOUT
@@ -98,7 +98,7 @@ def metrics_of(operator: Operator, port: int, token: str) -> tuple[int, str]:
 
 
 @NEEDS_KUBECTL
-def test_a_federation_from_its_making_to_its_end(operator: Operator) -> None:
+def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     made = init(operator)
     assert "apiserver" in made["started"]
     assert stat.S_IMODE((operator.folder / "kubeconfig").stat().st_mode) == 0o600
@@ -113,7 +113,7 @@ def test_a_federation_from_its_making_to_its_end(operator: Operator) -> None:
     assert "federation_tombstones" in metrics_of(operator, described["metrics_port"], token)[1]
     assert metrics_of(operator, described["metrics_port"], "wrong")[0] in (401, 403)
 
-    # Without its controllers, which would take away names that no Service asks for.
+    # Stop the controllers, which would delete records that have no Service.
     os.kill(found["services"]["controller-manager"], signal.SIGKILL)
     record = {"name": "web.shop.prod.svc.fed.example.com", "type": "A", "ttl": 5, "stale": True}
     record_set = {
@@ -126,7 +126,7 @@ def test_a_federation_from_its_making_to_its_end(operator: Operator) -> None:
     api.did("create", "-f", "-", stdin=json.dumps(record_set))
     assert operator.json("status")["dns"] == {"recordSets": 1, "records": 1, "stale": 1, "failing": 0}
     said = operator.run("dns", "status").stdout
-    assert said == "web.shop.prod.svc.fed.example.com 5 A 192.0.2.1 (east)  [serves its last answer]\n"
+    assert said == "web.shop.prod.svc.fed.example.com 5 A 192.0.2.1 (east)  [stale: serving last known targets]\n"
 
     login = operator.json("board")
     assert login["url"] == f"{made['server']}/board/"
@@ -150,13 +150,13 @@ def test_a_federation_from_its_making_to_its_end(operator: Operator) -> None:
     assert stat.S_IMODE((folder / "datasources" / "hanse-prod.yaml").stat().st_mode) == 0o600
     assert len(list((folder / "dashboards" / "hanse").iterdir())) == len(FEDERATION_DASHBOARDS)
 
-    # A second run finds everything as it is.
+    # A second run changes nothing.
     first = operator.pid()
     again = operator.json("init", "prod")
     assert "apiserver" not in again["started"]
     assert operator.pid() == first
 
-    # What was killed is started again, with what it had stored.
+    # A killed service is restarted with its stored data.
     os.kill(first, signal.SIGKILL)
     psutil.wait_procs([psutil.Process(first)] if psutil.pid_exists(first) else [], timeout=10)
     down = operator.run("status")
@@ -175,10 +175,10 @@ def test_a_federation_from_its_making_to_its_end(operator: Operator) -> None:
     assert not psutil.pid_exists(last)
     gone = operator.run("status", "prod")
     assert gone.returncode == 2
-    assert "there is no federation prod" in gone.stderr
+    assert "federation prod not found" in gone.stderr
 
 
-def test_destroying_leaves_what_others_keep_in_the_data_folder(operator: Operator, tmp_path: pathlib.Path) -> None:
+def test_destroy_keeps_other_files_in_the_data_directory(operator: Operator, tmp_path: pathlib.Path) -> None:
     data = tmp_path / "data"
     data.mkdir()
     (data / "notes").write_text("mine")
@@ -189,7 +189,7 @@ def test_destroying_leaves_what_others_keep_in_the_data_folder(operator: Operato
     assert [path.name for path in data.iterdir()] == ["notes"]
 
 
-def test_a_port_that_is_taken_is_said_and_can_be_changed(operator: Operator) -> None:
+def test_port_in_use_is_reported_and_can_be_changed(operator: Operator) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         number = taken.getsockname()[1]
         failed = operator.run("init", "prod", "--dns-zone=fed.example.com", f"--secure-port={number}")
@@ -201,7 +201,7 @@ def test_a_port_that_is_taken_is_said_and_can_be_changed(operator: Operator) -> 
     operator.json("destroy", "prod")
 
 
-def test_secondaries_get_a_key_that_is_made_for_them_and_kept_out_of_sight(operator: Operator) -> None:
+def test_transfer_key_is_generated_for_secondaries_and_kept_private(operator: Operator) -> None:
     port, dns_port, secondary = free_ports(3)
     ports = (f"--secure-port={port}", f"--dns-port={dns_port}")
     refused = operator.run("init", "prod", "--dns-zone=fed.example.com", "--dns-secondary=ns2")

@@ -1,4 +1,4 @@
-"""A Service that one member exports is imported by the others, with its endpoints, until it is exported no more."""
+"""A Service that one member exports is imported by the others, with its endpoints, until the export is deleted."""
 
 import asyncio
 import contextlib
@@ -147,7 +147,7 @@ async def answers(client: ApiClient, resource: Resource) -> bool:
     return True
 
 
-async def test_an_exported_service_is_imported_by_all_who_have_the_namespace(lab: Lab) -> None:
+async def test_exported_service_is_imported_by_members_with_the_namespace(lab: Lab) -> None:
     await lab.a.export("web")
     await until_equal(lambda: lab.a.condition("web", "Valid"), ("False", "NoService"))
     assert await lab.b.imported("web") is None
@@ -178,14 +178,14 @@ async def test_an_exported_service_is_imported_by_all_who_have_the_namespace(lab
 
 
 async def named(member: Member, service: str) -> list[str]:
-    """Clusters that the import names."""
+    """Return the clusters in the import's status."""
     found = await member.imported(service)
     return [one["cluster"] for one in ((found or {}).get("status") or {}).get("clusters") or ()]
 
 
-async def test_contradictions_are_told_on_both_exports_and_the_older_prevails(lab: Lab) -> None:
+async def test_conflicts_are_reported_on_both_exports_and_the_older_wins(lab: Lab) -> None:
     await lab.a.serve("db", "10.1.0.2", clusterIP="None")
-    await asyncio.sleep(1.1)  # ages are told in seconds
+    await asyncio.sleep(1.1)  # creation timestamps have one-second resolution
     await lab.b.serve("db", "10.2.0.2")
     for member in (lab.a, lab.b):
         await until_equal(partial(member.condition, "db", "Conflict"), ("True", "TypeConflict"))
@@ -201,7 +201,7 @@ async def test_contradictions_are_told_on_both_exports_and_the_older_prevails(la
     assert found["spec"]["ips"]
 
 
-async def test_endpoints_follow_and_a_cluster_that_left_answers_no_more(lab: Lab, started: Started) -> None:
+async def test_endpoints_are_updated_and_removed_when_a_cluster_leaves(lab: Lab, started: Started) -> None:
     await lab.a.serve("api", "10.1.0.3")
     await lab.b.serve("api", "10.2.0.3")
     await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3", "10.2.0.3"])
@@ -211,20 +211,20 @@ async def test_endpoints_follow_and_a_cluster_that_left_answers_no_more(lab: Lab
     slices = await lab.a.client.list(
         resources.ENDPOINT_SLICES, namespace=lab.a.namespace, label_selector=f"{SERVICE_LABEL}=api"
     )
-    for each in slices["items"]:  # what somebody takes away comes back
+    for each in slices["items"]:  # deleted slices are recreated
         await lab.a.client.delete(resources.ENDPOINT_SLICES, each["metadata"]["name"], namespace=lab.a.namespace)
     await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3", "10.2.0.4"])
     left = await lab.b.imported("api")
-    assert left is not None  # goes with what it belongs to, by the member's own garbage collector
+    assert left is not None  # the member's garbage collector deletes it with its owner
     assert [owner["name"] for owner in left["metadata"]["ownerReferences"]] == ["federation-system"]
     await leave(lab.federation, "b")
     await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3"])
     await lab.b.client.delete(EXPORTS, "api", namespace=lab.b.namespace)
-    await join(lab.federation, "b", load_kubeconfig(started.kubeconfigs["b"]))  # it gets what was exported before
+    await join(lab.federation, "b", load_kubeconfig(started.kubeconfigs["b"]))  # it imports the earlier exports
     await until_equal(lambda: lab.b.addresses("api"), ["10.1.0.3"])
 
 
-async def test_who_is_lost_is_answered_no_more_and_who_has_no_namespace_imports_nothing(tmp_path: Path) -> None:
+async def test_lost_member_is_removed_and_member_without_namespace_imports_nothing(tmp_path: Path) -> None:
     with start(tmp_path) as mortal:
         async with joined(mortal) as lab:
             await lab.a.serve("cart", "10.1.0.9")

@@ -1,4 +1,4 @@
-"""Custom resources that a KindRule explains are divided, followed and shown as the federation's own kinds are."""
+"""Custom resources with a KindRule are divided, propagated with dependencies and aggregated like built-in kinds."""
 
 import asyncio
 from pathlib import Path
@@ -79,7 +79,7 @@ FOLLOW: dict[str, Any] = {
 }
 
 
-async def test_a_kind_that_a_rule_explains_is_divided_followed_and_shown_whole(federation: Federation) -> None:
+async def test_kind_with_a_rule_is_divided_and_aggregated(federation: Federation) -> None:
     for name in ("east", "west", "north"):
         await federation.join(name, apis=[*APIS, {"groupVersion": "games.example.com/v1", "kinds": ["Fleet"]}])
     await federation.start()
@@ -111,12 +111,12 @@ async def test_a_kind_that_a_rule_explains_is_divided_followed_and_shown_whole(f
     broken = {**late["spec"], "health": "status.running >="}
     await federation.client.patch(KIND_RULES, "late", {"spec": broken})
     status, why = await _condition(federation, "late", "False")
-    assert (status, "health is no expression" in why) == ("False", True)
+    assert (status, "health is not a valid expression" in why) == ("False", True)
     await federation.placed(ARENA, lambda found: parts(found) == {"east": None, "west": None})
     await federation.client.delete(DEFINITIONS, DEFINITION["metadata"]["name"])
 
 
-async def test_what_a_rule_names_goes_along_and_a_copy_stays_until_its_replacement_is_well(
+async def test_rule_dependencies_follow_and_copy_stays_until_replacement_is_healthy(
     federation: Federation,
 ) -> None:
     for name in ("east", "west", "north"):
@@ -169,7 +169,7 @@ async def _status(federation: Federation, wanted: dict[str, Any]) -> None:
 
 
 async def _condition(federation: Federation, name: str, status: str = "") -> tuple[str, str]:
-    """Status and message of Accepted, once it is there, or as it is waited for."""
+    """Wait for the Accepted condition, optionally with a given status, and return its status and message."""
     async with asyncio.timeout(SECONDS):
         while True:
             rule = await federation.client.get(KIND_RULES, name)

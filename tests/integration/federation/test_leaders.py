@@ -1,4 +1,4 @@
-"""Of several controller managers of a federation one works; when it is killed, another one goes on where it was."""
+"""Only one controller manager is active, and another takes over when it is killed."""
 
 import asyncio
 import contextlib
@@ -31,7 +31,7 @@ async def federation(tmp_path: Path) -> AsyncIterator[ApiClient]:
             yield client
 
 
-async def test_another_one_goes_on_when_the_leader_is_killed(federation: ApiClient, tmp_path: Path) -> None:
+async def test_standby_takes_over_when_the_leader_is_killed(federation: ApiClient, tmp_path: Path) -> None:
     async def is_placed(name: str) -> bool:
         key = placement_key(config_map_ref(name))
         found = await get(federation, PLACEMENTS, key.name, key.namespace)

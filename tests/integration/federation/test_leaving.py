@@ -1,4 +1,4 @@
-"""Real members leave: what runs there stays or goes as was asked, and Placements forget them."""
+"""Real members leave: their workloads are kept or deleted as requested, and Placements drop them."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -51,7 +51,7 @@ async def named(federation: ApiClient, cluster: str) -> list[str]:
     return [one["metadata"]["name"] for one in placements if f"'{cluster}'" in str(one["spec"])]
 
 
-async def test_a_member_leaves_with_what_it_runs_or_without_and_replicas_go_on_elsewhere(world: World) -> None:
+async def test_member_leaves_with_or_without_its_workloads_and_replicas_move(world: World) -> None:
     await world.federation.create(DEPLOYMENTS, deployment("web", replicas=2))
     await world.federation.create(CONFIG_MAPS, config_map("settings"))
 
@@ -89,7 +89,7 @@ async def test_a_member_leaves_with_what_it_runs_or_without_and_replicas_go_on_e
     await until_passes(moved, "east still has all of it")
 
 
-async def test_what_no_cluster_may_have_says_so_and_what_one_gets_does_too(world: World) -> None:
+async def test_scheduled_condition_reports_unplaced_and_placed_objects(world: World) -> None:
     api = PROPAGATION_POLICIES.api_version
     selector = {"apiVersion": "v1", "kind": "ConfigMap", "name": "lonely"}
     placement = {"clusterAffinity": {"clusterNames": ["nowhere"]}}
@@ -115,7 +115,7 @@ async def test_what_no_cluster_may_have_says_so_and_what_one_gets_does_too(world
     await until_passes(is_placed, "it has one")
 
 
-async def test_a_dead_member_is_forgotten_within_ten_seconds(world: World) -> None:
+async def test_dead_member_is_removed_within_ten_seconds(world: World) -> None:
     with control_plane() as plane:
         await join_members(world.federation, {"dead": plane.kubeconfig})
 

@@ -1,4 +1,4 @@
-"""Lists of megabytes from several members: whole, in order, and in the form that was asked for."""
+"""Multi-megabyte lists from several members are complete, ordered and in the requested form."""
 
 from pathlib import Path
 

@@ -1,7 +1,7 @@
 """
-What the federation relies on in a member, asked of our apiserver and of the fake: both keep this contract.
+The API behavior that the federation relies on, tested against both the real API server and the fake member.
 
-The fake is believed in other tests for no other reason.
+These tests are what justifies using the fake elsewhere.
 """
 
 import asyncio
@@ -62,7 +62,7 @@ async def real(store: str, directory: Path) -> AsyncIterator[Call]:
 
 @pytest.fixture(params=["fake", "apiserver"])
 async def call(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Call]:
-    """With a Namespace `shop`."""
+    """Yield a request function for a server that has the Namespace `shop`."""
     running = fake() if request.param == "fake" else real(f"embedded://{tmp_path}/store.db", tmp_path)
     async with running as found:
         status, _ = await found("POST", "/api/v1/namespaces", named("Namespace", "shop", namespace=""))
@@ -88,12 +88,12 @@ def owned(obj: dict[str, Any], manager: str) -> dict[str, Any]:
     return fields
 
 
-async def test_it_says_which_version_it_is_and_that_it_is_ready(call: Call) -> None:
+async def test_version_and_readiness(call: Call) -> None:
     assert (await call("GET", "/readyz"))[1] == "ok"
     assert (await call("GET", "/version"))[1]["gitVersion"].startswith("v1.36")
 
 
-async def test_discovery_has_the_old_form_and_the_aggregated_one(call: Call) -> None:
+async def test_legacy_and_aggregated_discovery(call: Call) -> None:
     _, groups = await call("GET", "/apis")
     assert {"apps", "policy", "discovery.k8s.io"} <= {group["name"] for group in groups["groups"]}
     _, apps = await call("GET", "/apis/apps/v1")
@@ -105,7 +105,7 @@ async def test_discovery_has_the_old_form_and_the_aggregated_one(call: Call) -> 
     assert await call("GET", "/apis/nobody.example/v1") == (404, "404 page not found\n")
 
 
-async def test_what_is_created_comes_back_completed(call: Call) -> None:
+async def test_created_object_is_defaulted(call: Call) -> None:
     status, made = await call("POST", DEPLOYMENTS, deployment())
     assert status == 201
     assert made["metadata"]["generation"] == 1
@@ -121,7 +121,7 @@ async def test_what_is_created_comes_back_completed(call: Call) -> None:
     assert (status, found["metadata"]["uid"]) == (200, made["metadata"]["uid"])
 
 
-async def test_what_is_wrong_is_refused_in_upstreams_words(call: Call) -> None:
+async def test_errors_match_upstream_messages(call: Call) -> None:
     status, missing = await call("GET", f"{DEPLOYMENTS}/web")
     assert (status, missing["message"]) == (404, 'deployments.apps "web" not found')
     nowhere = MAPS.replace("shop", "nowhere")
@@ -144,7 +144,7 @@ async def test_an_update_of_an_old_version_is_a_conflict(call: Call) -> None:
     assert "the object has been modified" in refused["message"]
 
 
-async def test_a_write_that_changes_nothing_makes_no_new_version(call: Call) -> None:
+async def test_no_op_write_keeps_the_resource_version(call: Call) -> None:
     _, first = await call("PATCH", f"{MAPS}/a?{MANAGER}", named("ConfigMap", "a", data={"x": "1"}), APPLY)
     _, again = await call("PATCH", f"{MAPS}/a?{MANAGER}", named("ConfigMap", "a", data={"x": "1"}), APPLY)
     assert again == first
@@ -152,7 +152,7 @@ async def test_a_write_that_changes_nothing_makes_no_new_version(call: Call) -> 
     assert merged["metadata"]["resourceVersion"] == first["metadata"]["resourceVersion"]
 
 
-async def test_generation_counts_changes_of_the_spec_alone(call: Call) -> None:
+async def test_generation_counts_only_spec_changes(call: Call) -> None:
     await call("POST", DEPLOYMENTS, deployment())
     _, labelled = await call("PATCH", f"{DEPLOYMENTS}/web", {"metadata": {"labels": {"a": "b"}}}, MERGE)
     assert labelled["metadata"]["generation"] == 1
@@ -160,7 +160,7 @@ async def test_generation_counts_changes_of_the_spec_alone(call: Call) -> None:
     assert scaled["metadata"]["generation"] == 2
 
 
-async def test_status_is_written_by_its_own_door(call: Call) -> None:
+async def test_status_is_written_through_its_subresource(call: Call) -> None:
     await call("POST", DEPLOYMENTS, {**deployment(), "status": {"replicas": 77}})
     _, written = await call("PATCH", f"{DEPLOYMENTS}/web", {"status": {"collisionCount": 9}}, MERGE)
     assert written["status"].get("collisionCount") != 9
@@ -169,7 +169,7 @@ async def test_status_is_written_by_its_own_door(call: Call) -> None:
     assert (written["status"]["collisionCount"], written["spec"]["replicas"]) == (9, 3)
 
 
-async def test_an_applier_owns_what_it_applied_and_takes_back_what_it_leaves_out(call: Call) -> None:
+async def test_apply_owns_its_fields_and_removes_omitted_ones(call: Call) -> None:
     applied = named("ConfigMap", "a", data={"x": "1", "y": "1"})
     status, made = await call("PATCH", f"{MAPS}/a?{MANAGER}", applied, APPLY)
     assert status == 201
@@ -191,7 +191,7 @@ async def test_another_managers_field_is_a_conflict_until_it_is_forced(call: Cal
     assert "f:x" not in owned(forced, "somebody")["f:data"]
 
 
-async def test_a_dry_run_answers_and_leaves_nothing(call: Call) -> None:
+async def test_dry_run_responds_without_persisting(call: Call) -> None:
     status, shown = await call("POST", f"{DEPLOYMENTS}?dryRun=All", deployment())
     assert (status, shown["spec"]["revisionHistoryLimit"]) == (201, 10)
     assert (await call("GET", f"{DEPLOYMENTS}/web"))[0] == 404
@@ -202,7 +202,7 @@ async def test_a_dry_run_answers_and_leaves_nothing(call: Call) -> None:
     assert (await call("GET", f"{MAPS}/a"))[1] == made
 
 
-async def test_patches_of_three_kinds(call: Call) -> None:
+async def test_all_three_patch_types(call: Call) -> None:
     await call("POST", DEPLOYMENTS, deployment())
     sidecar = {"spec": {"template": {"spec": {"containers": [{"name": "side", "image": "s"}]}}}}
     _, found = await call("PATCH", f"{DEPLOYMENTS}/web", sidecar, STRATEGIC)
@@ -214,7 +214,7 @@ async def test_patches_of_three_kinds(call: Call) -> None:
     assert (await call("PATCH", f"{MAPS}/a", {}, "application/unheard-of"))[0] == 415
 
 
-async def test_a_delete_asks_for_the_object_that_it_means(call: Call) -> None:
+async def test_delete_honors_preconditions(call: Call) -> None:
     _, made = await call("POST", MAPS, named("ConfigMap", "a"))
     wrong = {"preconditions": {"uid": "00000000-0000-4000-8000-000000000000"}}
     status, refused = await call("DELETE", f"{MAPS}/a", {"kind": "DeleteOptions", "apiVersion": "v1", **wrong})
@@ -225,7 +225,7 @@ async def test_a_delete_asks_for_the_object_that_it_means(call: Call) -> None:
     assert (await call("DELETE", f"{MAPS}/a"))[0] == 404
 
 
-async def test_a_finalizer_holds_an_object_until_it_is_taken_away(call: Call) -> None:
+async def test_finalizer_blocks_deletion_until_removed(call: Call) -> None:
     await call("POST", MAPS, named("ConfigMap", "a", metadata={"finalizers": ["example.com/wait"]}))
     status, marked = await call("DELETE", f"{MAPS}/a")
     assert (status, bool(marked["metadata"]["deletionTimestamp"])) == (200, True)
@@ -233,7 +233,7 @@ async def test_a_finalizer_holds_an_object_until_it_is_taken_away(call: Call) ->
     assert (await call("GET", f"{MAPS}/a"))[0] == 404
 
 
-async def test_lists_choose_by_label_and_field_and_come_in_pages(call: Call) -> None:
+async def test_list_selectors_and_pagination(call: Call) -> None:
     for number in range(5):
         labels = {"app": "even" if number % 2 == 0 else "odd"}
         await call("POST", MAPS, named("ConfigMap", f"m{number}", metadata={"labels": labels}))
@@ -252,7 +252,7 @@ async def test_lists_choose_by_label_and_field_and_come_in_pages(call: Call) -> 
     assert (await call("GET", f"{MAPS}?continue=nonsense"))[0] == 400
 
 
-async def test_a_metadata_list_brings_no_more_than_that(call: Call) -> None:
+async def test_metadata_list_returns_only_metadata(call: Call) -> None:
     await call("POST", MAPS, named("ConfigMap", "a", data={"x": "1"}, metadata={"labels": {"a": "b"}}))
     accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json"
     _, found = await call("GET", f"{MAPS}?labelSelector=a", Accept=accept)
@@ -260,7 +260,7 @@ async def test_a_metadata_list_brings_no_more_than_that(call: Call) -> None:
     assert [sorted(one) for one in found["items"]] == [["apiVersion", "kind", "metadata"]]
 
 
-async def test_a_watch_goes_on_where_a_list_ended(call: Call) -> None:
+async def test_watch_resumes_from_a_list_version(call: Call) -> None:
     await call("POST", MAPS, named("ConfigMap", "old", metadata={"labels": {"app": "x"}}))
     _, listed = await call("GET", MAPS)
     version = listed["metadata"]["resourceVersion"]
@@ -273,13 +273,13 @@ async def test_a_watch_goes_on_where_a_list_ended(call: Call) -> None:
     assert seen == [("ADDED", "new"), ("MODIFIED", "old"), ("DELETED", "new")]
     versions = [int(one["object"]["metadata"]["resourceVersion"]) for one in events]
     assert versions == sorted(set(versions))
-    # By a selector, what no longer matches is gone.
+    # An object that stops matching the selector is reported as deleted.
     _, events = await call("GET", f"{MAPS}?{query}&labelSelector=app%3Dx")
     seen = [(one["type"], one["object"]["metadata"]["name"]) for one in events]
     assert seen == [("ADDED", "new"), ("DELETED", "old"), ("DELETED", "new")]
 
 
-async def test_a_watch_list_ends_its_beginning_with_a_bookmark(call: Call) -> None:
+async def test_watch_list_ends_initial_events_with_a_bookmark(call: Call) -> None:
     await call("POST", MAPS, named("ConfigMap", "a", metadata={"labels": {"app": "x"}}))
     query = "watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
     _, events = await call("GET", f"{MAPS}?{query}&timeoutSeconds=1&labelSelector=app")
@@ -287,12 +287,12 @@ async def test_a_watch_list_ends_its_beginning_with_a_bookmark(call: Call) -> No
     assert events[1]["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
 
 
-async def test_a_watch_of_a_version_that_never_was_is_refused(call: Call) -> None:
+async def test_watch_from_a_future_version_is_rejected(call: Call) -> None:
     _, events = await call("GET", f"{MAPS}?watch=true&resourceVersion=99999999&timeoutSeconds=1")
     assert all(one["type"] == "ERROR" for one in events)
 
 
-async def test_a_definition_brings_a_kind_of_its_own(call: Call) -> None:
+async def test_crd_adds_a_kind(call: Call) -> None:
     schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
     names = {"plural": "baskets", "singular": "basket", "kind": "Basket"}
@@ -302,7 +302,7 @@ async def test_a_definition_brings_a_kind_of_its_own(call: Call) -> None:
     assert (await call("POST", path, crd))[0] == 201
     baskets = "/apis/shop.example/v1/namespaces/shop/baskets"
     async with asyncio.timeout(TIMEOUT):
-        while (await call("GET", baskets))[0] != 200:  # noqa: ASYNC110  (the server has no event to wait for)
+        while (await call("GET", baskets))[0] != 200:  # noqa: ASYNC110 - the server has no event to wait for
             await asyncio.sleep(0.05)
     basket = named("Basket", "b", "shop.example/v1", spec={"apples": 3})
     status, made = await call("PATCH", f"{baskets}/b?{MANAGER}", basket, APPLY)
@@ -310,7 +310,7 @@ async def test_a_definition_brings_a_kind_of_its_own(call: Call) -> None:
     assert (await call("PATCH", f"{baskets}/b", {}, STRATEGIC))[0] == 415
 
 
-async def test_services_get_addresses_of_their_own(call: Call) -> None:
+async def test_services_are_allocated_addresses(call: Call) -> None:
     service = named("Service", "web", spec={"selector": {"app": "web"}, "ports": [{"port": 80}]})
     _, made = await call("PATCH", f"{SPACE}/services/web?{MANAGER}", service, APPLY)
     assert made["spec"]["clusterIP"]

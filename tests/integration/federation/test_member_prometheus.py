@@ -1,4 +1,4 @@
-"""All members' Prometheus as one, and a link that is cut for a while: no sample lacks afterwards."""
+"""Queries across all members' Prometheus servers. A temporary partition loses no samples."""
 
 import asyncio
 import contextlib
@@ -41,7 +41,7 @@ scrape_configs:
 
 @contextlib.contextmanager
 def prometheus(home: pathlib.Path, port: int) -> Iterator[None]:
-    """Serves the paths that it has behind a member's API."""
+    """Run Prometheus with the path prefix that it has behind a member's API."""
     home.mkdir()
     (home / "prometheus.yml").write_text(CONFIG.format(port=port))
     with process(
@@ -55,8 +55,8 @@ def prometheus(home: pathlib.Path, port: int) -> Iterator[None]:
         yield
 
 
-def asked(api: Endpoint, page: str, query: str = "", **more: Any) -> Any:
-    """The whole answer of one of Prometheus' pages."""
+def query_prometheus(api: Endpoint, page: str, query: str = "", **more: Any) -> Any:
+    """Return the full response of a Prometheus API endpoint."""
     given = "&".join(f"{key}={quote(str(value))}" for key, value in {"query": query, **more}.items() if value)
     return json.loads(api.did("get", "--raw", f"/prometheus/api/v1/{page}?{given}"))
 
@@ -65,7 +65,7 @@ def clusters(answer: Any) -> dict[str, str]:
     return {one["metric"]["cluster"]: one["value"][1] for one in answer["data"]["result"]}
 
 
-async def grafana_may_ask_and_nothing_else(api: Endpoint) -> None:
+async def check_grafana_token_permissions(api: Endpoint) -> None:
     async with ApiClient.from_kubeconfig(api.kubeconfig) as client:
         token = await make_token(client, "federation-system", 1, {LOCAL: "true"})
     tls = ssl.create_default_context(cafile=api.home / "certs" / "apiserver.crt")
@@ -81,7 +81,7 @@ async def grafana_may_ask_and_nothing_else(api: Endpoint) -> None:
 
 
 @pytest.mark.parametrize("cut", [5, pytest.param(1800, marks=[long_run, pytest.mark.timeout(2100)])])
-async def test_members_are_on_one_board_and_a_cut_link_leaves_no_gap(tmp_path: pathlib.Path, cut: int) -> None:
+async def test_members_are_queried_together_and_a_partition_leaves_no_gap(tmp_path: pathlib.Path, cut: int) -> None:
     east, north, west = free_ports(3)
     for name, key in zip(("sa.key", "sa.pub"), make_service_account_key(), strict=True):
         (tmp_path / name).write_bytes(key)
@@ -103,7 +103,7 @@ async def test_members_are_on_one_board_and_a_cut_link_leaves_no_gap(tmp_path: p
             federated.join("west", f"http://127.0.0.1:{link.port}")
 
             async def ask(page: str, query: str = "", **more: Any) -> Any:
-                return await asyncio.to_thread(asked, api, page, query, **more)
+                return await asyncio.to_thread(query_prometheus, api, page, query, **more)
 
             async with asyncio.timeout(TIMEOUT):
                 while clusters(await ask("query", "sum by (cluster) (up)")) != dict.fromkeys(MEMBERS, "1"):  # noqa: ASYNC110
@@ -111,7 +111,7 @@ async def test_members_are_on_one_board_and_a_cut_link_leaves_no_gap(tmp_path: p
             assert clusters(await ask("query", 'sum(up{cluster="west",job="prometheus"})')) == {"west": "1"}
             assert (await ask("label/cluster/values"))["data"] == [*MEMBERS]
 
-            await grafana_may_ask_and_nothing_else(api)
+            await check_grafana_token_permissions(api)
 
             began = time.time()
             link.turn(REFUSE)

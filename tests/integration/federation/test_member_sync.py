@@ -1,4 +1,4 @@
-"""Objects arrive in members, stay as they were rendered, go again, and tell how they are; members are fakes."""
+"""Member sync against fake members: propagation, drift correction, deletion and status reporting."""
 
 import asyncio
 from collections.abc import Iterator
@@ -46,7 +46,7 @@ async def west() -> FakeMember:
     return FakeMember(fresh_name("west"))
 
 
-async def test_a_deployment_arrives_divided_and_its_status_comes_back(
+async def test_deployment_is_divided_and_its_status_is_aggregated(
     endpoint: Endpoint, east: FakeMember, west: FakeMember
 ) -> None:
     async with linked(endpoint, east, west) as links:
@@ -71,22 +71,22 @@ async def test_changes_and_deletions_arrive_and_are_confirmed(endpoint: Endpoint
     async with linked(endpoint, east) as links:
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings"), a="1", b="2"))
         await links.place(template, east.name)
-        await links.told(template, east.name, "Applied")
+        await links.reported(template, east.name, "Applied")
         template = await links.federation.update(CONFIG_MAPS, {**template, "data": {"a": "3"}})
         await links.there(east.name, CONFIG_MAPS, template, data={"a": "3"})
-        await links.bury(template, east.name)
-        entry = await links.told(template, east.name, "Gone")
+        await links.add_tombstones(template, east.name)
+        entry = await links.reported(template, east.name, "Gone")
         assert entry["uid"] == template["metadata"]["uid"]
         assert east.get(CONFIG_MAPS, template["metadata"]["name"], "default") is None
 
 
-async def test_an_orphan_stays_without_a_trace_of_us(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_orphaned_copy_loses_federation_metadata(endpoint: Endpoint, east: FakeMember) -> None:
     async with linked(endpoint, east) as links:
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(template, east.name)
-        await links.told(template, east.name, "Applied")
-        await links.bury(template, east.name, propagation="Orphan")
-        await links.told(template, east.name, "Gone")
+        await links.reported(template, east.name, "Applied")
+        await links.add_tombstones(template, east.name, propagation="Orphan")
+        await links.reported(template, east.name, "Gone")
         copy = await links.there(east.name, CONFIG_MAPS, template, data={"a": "1"})
         assert "labels" not in copy["metadata"]
         assert "annotations" not in copy["metadata"]
@@ -103,38 +103,38 @@ async def test_a_restart_writes_nothing_where_nothing_changed(endpoint: Endpoint
         ]
         for template in templates:
             await links.place(template, east.name)
-            await links.told(template, east.name, "Applied")
+            await links.reported(template, east.name, "Applied")
         before = east.writes.copy()
         await links.stop()
         changed = config_map(fresh_name("settings"))
         template = await links.federation.create(CONFIG_MAPS, changed)
         await links.start()
         await links.place(template, east.name)
-        await links.told(template, east.name, "Applied")
+        await links.reported(template, east.name, "Applied")
         await asyncio.sleep(0.5)
         assert east.writes - before == {("apply", "configmaps"): 1}
 
 
-async def test_what_happened_while_a_member_was_lost_is_made_up_for(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_changes_during_an_outage_are_synced_after_recovery(endpoint: Endpoint, east: FakeMember) -> None:
     async with linked(endpoint, east) as links:
         kept = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("kept")))
         dropped = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("dropped")))
         for template in (kept, dropped):
             await links.place(template, east.name)
-            await links.told(template, east.name, "Applied")
+            await links.reported(template, east.name, "Applied")
         await east.crash()
         await links.federation.update(CONFIG_MAPS, {**kept, "data": {"a": "2"}})
-        await links.bury(dropped, east.name)
+        await links.add_tombstones(dropped, east.name)
         late = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("late")))
         await links.place(late, east.name)
-        await links.told(late, east.name, "Pending", message="does not answer")
+        await links.reported(late, east.name, "Pending", message="does not answer")
         await east.come_back()
         await links.there(east.name, CONFIG_MAPS, kept, data={"a": "2"})
-        await links.told(dropped, east.name, "Gone")
-        await links.told(late, east.name, "Applied")
+        await links.reported(dropped, east.name, "Gone")
+        await links.reported(late, east.name, "Applied")
 
 
-async def test_a_member_that_others_have_reached_again_is_asked_at_once(
+async def test_member_is_probed_immediately_when_it_becomes_ready(
     endpoint: Endpoint, east: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("federation.controllers.member_sync.reachability.FIRST_PAUSE", 3600.0)
@@ -142,21 +142,21 @@ async def test_a_member_that_others_have_reached_again_is_asked_at_once(
         name = fresh_name("settings")
         template = await links.federation.create(CONFIG_MAPS, config_map(name))
         await links.place(template, east.name)
-        await links.told(template, east.name, "Applied")
+        await links.reported(template, east.name, "Applied")
         await east.crash()
         template = await links.federation.update(CONFIG_MAPS, {**template, "data": {"a": "2"}})
-        await links.told(template, east.name, "Pending", message="does not answer")
+        await links.reported(template, east.name, "Pending", message="does not answer")
         await east.come_back()
         for phase in ("Unreachable", "Ready"):
             await links.federation.patch(CLUSTERS, east.name, {"status": {"phase": phase}}, subresource="status")
         await links.there(east.name, CONFIG_MAPS, template, data={"a": "2"})
 
 
-async def test_drift_is_set_back_and_what_is_the_members_own_stays(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_drift_is_reverted_and_member_owned_fields_are_kept(endpoint: Endpoint, east: FakeMember) -> None:
     async with linked(endpoint, east) as links:
         template = await links.federation.create(DEPLOYMENTS, deployment(fresh_name("web")))
-        await links.place(template, east.name)  # without a number: an autoscaler of the member decides
-        await links.told(template, east.name, "Applied")
+        await links.place(template, east.name)  # no replica count, so the member's autoscaler decides
+        await links.reported(template, east.name, "Applied")
         copy = await links.there(east.name, DEPLOYMENTS, template)
         before = east.writes.copy()
         copy["spec"]["replicas"] = 7
@@ -184,7 +184,7 @@ async def test_replicas_stay_as_they_are_when_an_autoscaler_takes_them_over(endp
             return await links.federation.patch(DEPLOYMENTS, name, change, namespace="default")
 
         template = await links.federation.create(DEPLOYMENTS, deployment(fresh_name("web")))
-        # Handed over, taken back, and handed over again; the last time before more replicas had been written.
+        # Hand the count over, reclaim it, and hand it over again before the higher count is written.
         for had, initial, count in ((6, 2, 6), (4, 2, 4), (3, 5, 5)):
             await links.place(template, {"name": member.name, "replicas": had})
             await links.there(member.name, DEPLOYMENTS, template, spec__replicas=had)
@@ -196,28 +196,28 @@ async def test_replicas_stay_as_they_are_when_an_autoscaler_takes_them_over(endp
         fresh = await links.federation.create(DEPLOYMENTS, deployment(fresh_name("web")))
         await links.place(fresh, {"name": member.name, "initialReplicas": 3})
         copy = await links.there(member.name, DEPLOYMENTS, fresh, spec__replicas=3)
-        copy["spec"]["replicas"] = 7  # as its autoscaler does
+        copy["spec"]["replicas"] = 7  # simulates its autoscaler
         member.put(DEPLOYMENTS, copy)
         fresh = await label(fresh, "scaled")
         await links.there(member.name, DEPLOYMENTS, fresh, metadata__labels__round="scaled", spec__replicas=7)
-        # It is brought to more once, to stand in for a copy elsewhere, and to no fewer.
+        # It is scaled up once to replace a copy elsewhere, and never scaled down.
         for least, count in ((9, 9), (8, 9)):
             await links.place(fresh, {"name": member.name, "initialReplicas": 3, "leastReplicas": least})
             marks = {"metadata__annotations__federation.hanse.io/least-replicas": str(least)}
             await links.there(member.name, DEPLOYMENTS, fresh, spec__replicas=count, **marks)
 
 
-async def test_who_changes_a_field_again_and_again_is_not_fought_with(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_repeated_drift_backs_off(endpoint: Endpoint, east: FakeMember) -> None:
     async with linked(endpoint, east) as links:
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(template, east.name)
-        await links.told(template, east.name, "Applied")
+        await links.reported(template, east.name, "Applied")
         for number in range(10):
             copy = await links.there(east.name, CONFIG_MAPS, template)
             east.put(CONFIG_MAPS, {**copy, "data": {"a": f"theirs {number}"}})
             await asyncio.sleep(0.15)
-        entry = await links.told(template, east.name, "Conflict", message="again and again")
-        assert "data is changed by somebody" in entry["message"]
+        entry = await links.reported(template, east.name, "Conflict", message="repeatedly changed")
+        assert "data is repeatedly changed by rival" in entry["message"]
 
 
 def service(name: str) -> dict[str, Any]:
@@ -225,7 +225,7 @@ def service(name: str) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "default"}, "spec": spec}
 
 
-async def test_what_is_there_already_is_adopted_when_equal_and_left_alone_when_not(
+async def test_existing_object_is_adopted_if_equal_and_otherwise_conflicts(
     endpoint: Endpoint, east: FakeMember
 ) -> None:
     async with linked(endpoint, east) as links:
@@ -234,10 +234,10 @@ async def test_what_is_there_already_is_adopted_when_equal_and_left_alone_when_n
             east.put(CONFIG_MAPS, config_map(name, a=value))
         template = await links.federation.create(CONFIG_MAPS, config_map(equal))
         await links.place(template, east.name)
-        await links.told(template, east.name, "Applied")
+        await links.reported(template, east.name, "Applied")
         template = await links.federation.create(CONFIG_MAPS, config_map(other))
         await links.place(template, east.name)
-        await links.told(template, east.name, "Conflict", message="data.a of it differs")
+        await links.reported(template, east.name, "Conflict", message="whose data.a differs")
         assert east.get(CONFIG_MAPS, other, "default")["data"] == {"a": "2"}  # type: ignore[index]
         await links.place(template, east.name, conflictResolution="Overwrite")
         await links.there(east.name, CONFIG_MAPS, template, data={"a": "1"})
@@ -246,16 +246,16 @@ async def test_what_is_there_already_is_adopted_when_equal_and_left_alone_when_n
         await links.there(east.name, CONFIG_MAPS, template, data={"a": "1"})
 
 
-async def test_a_namespace_that_was_there_before_us_is_never_deleted(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_adopted_namespace_is_never_deleted(endpoint: Endpoint, east: FakeMember) -> None:
     async with linked(endpoint, east) as links:
         theirs, ours = fresh_name("theirs"), fresh_name("ours")
         east.put(NAMESPACES, namespace(theirs))
         for name in (theirs, ours):
             template = await links.federation.create(NAMESPACES, namespace(name))
             await links.place(template, east.name)
-            await links.told(template, east.name, "Applied")
-            await links.bury(template, east.name)
-            await links.told(template, east.name, "Gone")
+            await links.reported(template, east.name, "Applied")
+            await links.add_tombstones(template, east.name)
+            await links.reported(template, east.name, "Gone")
         assert east.get(NAMESPACES, ours) is None
         assert "annotations" not in east.get(NAMESPACES, theirs)["metadata"]  # type: ignore[index]
 
@@ -291,7 +291,7 @@ async def test_overrides_differ_between_members(endpoint: Endpoint, east: FakeMe
         await links.there(west.name, DEPLOYMENTS, template, **{image: "registry.test/web:2"})
 
 
-async def test_what_is_needed_comes_first_and_what_needs_it_waits(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_dependencies_are_created_before_dependents(endpoint: Endpoint, east: FakeMember) -> None:
     async with linked(endpoint, east) as links:
         team = fresh_name("team")
         space = await links.federation.create(NAMESPACES, namespace(team))
@@ -307,11 +307,11 @@ async def test_what_is_needed_comes_first_and_what_needs_it_waits(endpoint: Endp
         for template in (widget, web, settings):
             await links.place(template, east.name)
         await links.place(space, {"name": east.name}, suspended=False)
-        await links.told(settings, east.name, "Applied")
-        await links.told(web, east.name, "Applied")
-        await links.told(widget, east.name, "Pending", message="does not serve Widget")
+        await links.reported(settings, east.name, "Applied")
+        await links.reported(web, east.name, "Applied")
+        await links.reported(widget, east.name, "Pending", message="does not serve Widget")
         await links.place(definition, east.name)
-        await links.told(widget, east.name, "Applied")
+        await links.reported(widget, east.name, "Applied")
         versions = [
             int(east.get(resource, name, space)["metadata"]["resourceVersion"])  # type: ignore[index]
             for resource, name, space in (
@@ -324,7 +324,7 @@ async def test_what_is_needed_comes_first_and_what_needs_it_waits(endpoint: Endp
 
 
 async def served(federation: ApiClient, group: str) -> Resource:
-    """The widgets of a group, once they are."""
+    """Wait until the group's Widget kind is served, and return it."""
 
     async def look() -> Resource | None:
         found, _ = await served_resources(federation)
@@ -357,7 +357,7 @@ async def test_a_member_without_server_side_apply_gets_merges(endpoint: Endpoint
         containers[0]["env"] = [{"name": "A", "value": "1"}, {"name": "B", "value": "2"}]
         template = await links.federation.create(DEPLOYMENTS, wanted)
         await links.place(template, {"name": east.name, "replicas": 2})
-        await links.told(template, east.name, "Applied")
+        await links.reported(template, east.name, "Applied")
         copy = await links.there(east.name, DEPLOYMENTS, template)
         copy["spec"]["template"]["spec"]["containers"].append({"name": "theirs", "image": "registry.test/theirs:1"})
         copy["spec"]["replicas"] = 5
@@ -375,13 +375,11 @@ async def test_a_member_without_server_side_apply_gets_merges(endpoint: Endpoint
         await links.start()
         await asyncio.sleep(1.0)
         assert east.writes == before
-        await links.bury(template, east.name)
-        await links.told(template, east.name, "Gone")
+        await links.add_tombstones(template, east.name)
+        await links.reported(template, east.name, "Gone")
 
 
-async def test_deletions_that_nobody_asked_for_stop_at_a_tenth_until_somebody_confirms(
-    endpoint: Endpoint, east: FakeMember
-) -> None:
+async def test_unrequested_deletions_above_a_tenth_wait_for_confirmation(endpoint: Endpoint, east: FakeMember) -> None:
     async with linked(endpoint, east) as links:
         prefix = fresh_name("many")
         names = [f"{prefix}-{number}" for number in range(30)]
@@ -389,17 +387,17 @@ async def test_deletions_that_nobody_asked_for_stop_at_a_tenth_until_somebody_co
         for template in templates:
             await links.place(template, east.name)
         for template in templates:
-            await links.told(template, east.name, "Applied")
+            await links.reported(template, east.name, "Applied")
         for template in templates:
-            await links.bury(template, east.name, why="NotSelected")
-        await links.told(templates[-1], east.name, "Deleting", message="confirm-deletions")
+            await links.add_tombstones(template, east.name, why="NotSelected")
+        await links.reported(templates[-1], east.name, "Deleting", message="confirm-deletions")
         left = [name for name in names if east.get(CONFIG_MAPS, name, "default")]
         assert len(left) >= 10
         assert [one.reason for one in links.links[east.name].conditions] == ["TooMany"]
         confirmed = {"metadata": {"annotations": {"federation.hanse.io/confirm-deletions": "yes"}}}
         await links.federation.patch(CLUSTERS, east.name, confirmed)
         for template in templates:
-            await links.told(template, east.name, "Gone")
+            await links.reported(template, east.name, "Gone")
 
         async def is_used_up() -> bool:
             return not (await links.federation.get(CLUSTERS, east.name))["metadata"].get("annotations")
@@ -408,49 +406,49 @@ async def test_deletions_that_nobody_asked_for_stop_at_a_tenth_until_somebody_co
         assert links.links[east.name].conditions == []
 
 
-async def test_a_store_older_than_its_members_deletes_nothing_until_somebody_confirms(
-    endpoint: Endpoint, east: FakeMember
-) -> None:
+async def test_stale_store_blocks_deletions_until_confirmed(endpoint: Endpoint, east: FakeMember) -> None:
     async with linked(endpoint, east) as links:
         known, forgotten = [
             await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings"))) for _ in range(2)
         ]
         for template in (known, forgotten):
             await links.place(template, east.name)
-            await links.told(template, east.name, "Applied")
+            await links.reported(template, east.name, "Applied")
         await links.stop()
         key = placement_key(ref_of(forgotten))
         await links.federation.delete(PLACEMENTS, key.name, namespace=key.namespace)
-        await links.bury(known, east.name)
+        await links.add_tombstones(known, east.name)
         await links.start()
-        await links.told(known, east.name, "Deleting", message="may have been restored")
+        await links.reported(known, east.name, "Deleting", message="may have been restored")
         assert east.get(CONFIG_MAPS, known["metadata"]["name"], "default")
         confirmed = {"metadata": {"annotations": {"federation.hanse.io/confirm-deletions": "yes"}}}
         await links.federation.patch(CLUSTERS, east.name, confirmed)
-        await links.told(known, east.name, "Gone")
+        await links.reported(known, east.name, "Gone")
         assert east.get(CONFIG_MAPS, forgotten["metadata"]["name"], "default")
 
 
-async def test_what_an_older_store_knows_no_placement_of_is_found_too(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_stale_store_is_detected_for_kinds_without_placements(endpoint: Endpoint, east: FakeMember) -> None:
     async with linked(endpoint, east) as links:
         known = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         forgotten = await links.federation.create(DEPLOYMENTS, deployment(fresh_name("web")))
         for template in (known, forgotten):
             await links.place(template, east.name)
-            await links.told(template, east.name, "Applied")
+            await links.reported(template, east.name, "Applied")
         await links.stop()
         key = placement_key(ref_of(forgotten))
         await links.federation.delete(PLACEMENTS, key.name, namespace=key.namespace)
-        await links.bury(known, east.name)
+        await links.add_tombstones(known, east.name)
         await links.start()
-        await links.told(known, east.name, "Deleting", message=f"{forgotten['metadata']['name']}): its store may have")
+        await links.reported(
+            known, east.name, "Deleting", message=f"{forgotten['metadata']['name']}): the store may have"
+        )
         assert east.get(CONFIG_MAPS, known["metadata"]["name"], "default")
 
 
-async def test_a_member_that_hangs_delays_nobody_else(
+async def test_hung_member_does_not_delay_others(
     endpoint: Endpoint, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """By order, not by time: everything is in the one while what the other was asked first is still open."""
+    """Checks order instead of timing: one member gets everything while the other's first request is still open."""
     monkeypatch.setattr("federation.controllers.member_sync.member_api.REQUEST_TIMEOUT", 600.0)
 
     async def unanswered() -> list[object]:
@@ -460,34 +458,34 @@ async def test_a_member_that_hangs_delays_nobody_else(
         first = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(first, east.name, west.name)
         for name in (east.name, west.name):
-            await links.told(first, name, "Applied")
+            await links.reported(first, name, "Applied")
         before = len(east.objects(CONFIG_MAPS, "default"))
         east.hang()
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(template, east.name, west.name)
         [oldest, *_] = await until_passes(unanswered, "the other member is asked and does not answer")
-        for _ in range(40):  # more than a link has workers
+        for _ in range(40):  # more than a sync has workers
             template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
             await links.place(template, east.name, west.name)
-        await links.told(template, west.name, "Applied")
+        await links.reported(template, west.name, "Applied")
         await links.there(west.name, CONFIG_MAPS, template)
         assert (await unanswered())[0] is oldest
         assert len(east.objects(CONFIG_MAPS, "default")) == before
         east.resume()
-        await links.told(template, east.name, "Applied")
+        await links.reported(template, east.name, "Applied")
 
 
-async def test_who_edits_an_object_does_not_wait_for_all_that_a_new_member_gets(
+async def test_user_edit_does_not_wait_behind_a_new_members_backlog(
     endpoint: Endpoint, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("federation.controllers.member_sync.sources.PRIORITY_SECONDS", 0.5)
     async with linked(endpoint, east, west) as links:
         made = [await links.federation.create(CONFIG_MAPS, config_map(fresh_name("many"))) for _ in range(150)]
         await asyncio.gather(*(links.place(one, west.name) for one in made))
-        await links.told(made[-1], west.name, "Applied")
+        await links.reported(made[-1], west.name, "Applied")
         first = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("first")))
-        await links.place(first, east.name)  # what it has of the kind is read
-        await links.told(first, east.name, "Applied")
+        await links.place(first, east.name)  # starts the informer for this kind
+        await links.reported(first, east.name, "Applied")
         await asyncio.sleep(0.5)
         east.behaves.latency = 1.0
         await asyncio.gather(*(links.place(one, west.name, east.name) for one in made[:-1]))
@@ -499,10 +497,10 @@ async def test_who_edits_an_object_does_not_wait_for_all_that_a_new_member_gets(
         assert len(east.objects(CONFIG_MAPS, "default")) < len(made) / 2
 
 
-UNLUCKY = 80.0  # seconds: who loses every fifth answer may lose five in a row, and pauses grow
+UNLUCKY = 80.0  # seconds; losing one response in five can lose five in a row, and the backoff grows
 
 
-async def test_a_member_that_throttles_fails_and_loses_answers_gets_everything_in_the_end(
+async def test_sync_converges_despite_throttling_errors_and_lost_responses(
     endpoint: Endpoint, east: FakeMember
 ) -> None:
     async with linked(endpoint, east) as links:
@@ -511,23 +509,23 @@ async def test_a_member_that_throttles_fails_and_loses_answers_gets_everything_i
         for template in templates:
             await links.place(template, east.name)
         for template in templates:
-            await links.told(template, east.name, "Applied", seconds=UNLUCKY)
+            await links.reported(template, east.name, "Applied", seconds=UNLUCKY)
         for template in templates:
-            await links.bury(template, east.name)
+            await links.add_tombstones(template, east.name)
         for template in templates:
-            await links.told(template, east.name, "Gone", seconds=UNLUCKY)
+            await links.reported(template, east.name, "Gone", seconds=UNLUCKY)
         assert not [one for one in east.objects(CONFIG_MAPS) if one["metadata"]["name"].startswith("settings-")]
 
 
-async def test_what_a_member_refuses_is_said_in_its_words(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_member_rejection_is_reported_with_its_message(endpoint: Endpoint, east: FakeMember) -> None:
     east.behaves.refused = {"ConfigMap": "no settings here"}
     async with linked(endpoint, east) as links:
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(template, east.name)
-        await links.told(template, east.name, "Failed", message="no settings here")
+        await links.reported(template, east.name, "Failed", message="no settings here")
 
 
-async def test_a_member_that_says_nothing_from_the_start_is_told_of(
+async def test_member_that_never_responds_is_reported(
     endpoint: Endpoint, east: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("federation.controllers.member_sync.served_kinds.SLOW", 0.3)
@@ -536,14 +534,12 @@ async def test_a_member_that_says_nothing_from_the_start_is_told_of(
         await links.start()
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(template, east.name)
-        await links.told(template, east.name, "Pending", message="does not say which kinds it serves")
+        await links.reported(template, east.name, "Pending", message="API discovery in the cluster is not responding")
         east.resume()
-        await links.told(template, east.name, "Applied")
+        await links.reported(template, east.name, "Applied")
 
 
-async def test_a_kind_that_a_member_serves_in_another_version_waits_until_it_serves_ours(
-    endpoint: Endpoint, east: FakeMember
-) -> None:
+async def test_object_waits_until_the_member_serves_its_api_version(endpoint: Endpoint, east: FakeMember) -> None:
     east.behaves.without_groups = ("autoscaling/v2",)
     async with linked(endpoint, east) as links:
         name = fresh_name("web")
@@ -556,9 +552,9 @@ async def test_a_kind_that_a_member_serves_in_another_version_waits_until_it_ser
         }
         template = await links.federation.create(SCALERS, scaler)
         await links.place(template, east.name)
-        await links.told(template, east.name, "Pending", message="serves HorizontalPodAutoscaler in autoscaling/v1")
+        await links.reported(template, east.name, "Pending", message="serves HorizontalPodAutoscaler in autoscaling/v1")
         east.behaves.without_groups = ()
         east.api.refresh()
         facts = {"status": {"apis": [{"groupVersion": "autoscaling/v2", "kinds": ["HorizontalPodAutoscaler"]}]}}
         await links.federation.patch(CLUSTERS, east.name, facts, subresource="status")
-        await links.told(template, east.name, "Applied")
+        await links.reported(template, east.name, "Applied")

@@ -1,4 +1,4 @@
-"""A federation on one host and its members, from the command line on: join, health, facts, a lost member, leave."""
+"""Members of a single-host federation through the command line: join, health, facts, failure and leave."""
 
 import contextlib
 import json
@@ -45,7 +45,7 @@ def cluster(home: Path, name: str) -> dict[str, Any]:
 
 
 @NEEDS_KUBECTL
-def test_a_member_joins_is_known_seen_through_lost_and_let_go(host: Endpoint) -> None:
+def test_member_joins_is_viewed_fails_and_leaves(host: Endpoint) -> None:
     with contextlib.ExitStack() as running:
         member = running.enter_context(control_plane(hollow_nodes=2))
         joined = federate(host.home, "join", "one", f"--kubeconfig={member.kubeconfig}")
@@ -80,10 +80,10 @@ def spare(host: Endpoint) -> None:
     assert federate(host.home, "taint", "one", "night-", "gpu-")["taints"] == []
     assert federate(host.home, "taint", "one", "night-", code=2)["what"] == "cluster one has no such taint"
     assert federate(host.home, "uncordon", "one")["changed"] is True
-    assert federate(host.home, "cordon", "nobody", code=2)["what"] == "there is no cluster nobody"
+    assert federate(host.home, "cordon", "missing", code=2)["what"] == "cluster missing not found"
 
 
-def test_what_cannot_join_or_leave_is_refused_in_words(host: Endpoint, tmp_path: Path) -> None:
+def test_failed_join_and_leave_report_the_reason(host: Endpoint, tmp_path: Path) -> None:
     (tmp_path / "broken").write_text("{}")
     said = federate(host.home, "join", "two", f"--kubeconfig={tmp_path / 'broken'}", code=2)
     assert said["what"] == "cluster two cannot join"
@@ -97,4 +97,4 @@ def test_what_cannot_join_or_leave_is_refused_in_words(host: Endpoint, tmp_path:
     said = federate(host.home, "join", "two", f"--kubeconfig={tmp_path / 'dead'}", code=1)
     assert (said["what"], "does not answer" in said["why"]) == ("cluster two is no member", True)
     assert cluster(host.home, "two") == {}
-    assert federate(host.home, "leave", "nobody", code=2)["why"] == "there is no such member"
+    assert federate(host.home, "leave", "missing", code=2)["why"] == "it is not a member"

@@ -51,7 +51,7 @@ def member() -> Iterator[ControlPlane]:
         yield plane
 
 
-async def test_a_cluster_joins_twice_under_one_name_never_under_two_and_leaves(
+async def test_join_is_repeatable_under_one_name_and_rejected_under_another(
     federation: ApiClient, member: ControlPlane
 ) -> None:
     config = load_kubeconfig(member.kubeconfig)
@@ -66,7 +66,7 @@ async def test_a_cluster_joins_twice_under_one_name_never_under_two_and_leaves(
         facts = await collect(ours)
     assert facts["nodes"] == {"total": 2, "ready": 2}
     assert "Deployment" in next(api["kinds"] for api in facts["apis"] if api["groupVersion"] == "apps/v1")
-    with pytest.raises(JoinError, match="is a member already, as one"):
+    with pytest.raises(JoinError, match="is already a member as one"):
         await join(federation, "two", config)
     assert await leave(federation, "one") == []
     with pytest.raises(NotFound):
@@ -75,8 +75,8 @@ async def test_a_cluster_joins_twice_under_one_name_never_under_two_and_leaves(
         await federation.get(resources.SECRETS, "cluster-one", namespace="federation-system")
 
 
-async def test_masters_that_a_member_gets_later_are_known_too(federation: ApiClient, member: ControlPlane) -> None:
-    """Their addresses are invented: a proxy leads to the only one that there is."""
+async def test_new_member_api_servers_are_discovered(federation: ApiClient, member: ControlPlane) -> None:
+    """The addresses are fictitious. A proxy forwards to the only real server."""
     there, known, another = load_kubeconfig(member.kubeconfig), "https://192.0.2.1:6443", "https://192.0.2.2:6443"
     async with ProxyServer(there.servers[0].removeprefix("https://")) as proxy, ApiClient(there) as user:
         config = replace(there, servers=(known,), proxy_url=proxy.url(), tls_server_name="127.0.0.1")
@@ -107,10 +107,10 @@ async def test_masters_that_a_member_gets_later_are_known_too(federation: ApiCli
         assert await leave(federation, "growing") == []
 
 
-async def test_a_member_behind_a_proxy_is_asked_through_it_also_for_what_runs_there(
+async def test_member_behind_a_proxy_is_reached_through_it_including_views(
     federation: ApiClient, endpoint: Endpoint, member: ControlPlane
 ) -> None:
-    """And it is known by all the servers that its kubeconfig names."""
+    """All servers in its kubeconfig are recorded too."""
     there = load_kubeconfig(member.kubeconfig)
     servers = ("https://one.example:6443", "https://two.example:6443")
     async with ProxyServer(there.servers[0].removeprefix("https://")) as proxy:
@@ -128,15 +128,17 @@ async def test_a_member_behind_a_proxy_is_asked_through_it_also_for_what_runs_th
         assert await leave(federation, "hidden") == []
 
 
-async def test_a_members_dns_is_told_of_the_federation_and_forgets_it_when_it_leaves(federation: ApiClient) -> None:
+async def test_member_dns_is_configured_and_reverted_on_leave(federation: ApiClient) -> None:
     names = MemberDnsSettings("prod", "fed.example.com", (("192.0.2.1", 10053),))
     with control_plane() as plane:
         config = load_kubeconfig(plane.kubeconfig)
         await join(federation, "told", config)
-        await told_and_forgotten(federation, config, names)
+        await check_dns_is_configured_and_reverted(federation, config, names)
 
 
-async def told_and_forgotten(federation: ApiClient, config: ClientConfig, names: MemberDnsSettings) -> None:
+async def check_dns_is_configured_and_reverted(
+    federation: ApiClient, config: ClientConfig, names: MemberDnsSettings
+) -> None:
     async with ApiClient(config) as user:
         for _ in range(2):
             assert await configure(user, names) == "kube-system/kube-dns"
@@ -161,7 +163,9 @@ async def told_and_forgotten(federation: ApiClient, config: ClientConfig, names:
         assert coredns["data"]["Corefile"] == corefile
 
 
-async def test_a_login_that_may_not_join_leaves_nothing_behind(federation: ApiClient, member: ControlPlane) -> None:
+async def test_join_with_insufficient_permissions_leaves_nothing_behind(
+    federation: ApiClient, member: ControlPlane
+) -> None:
     config = load_kubeconfig(member.kubeconfig)
     nobody = ClientConfig(servers=config.servers, ca_data=config.ca_data, token="wrong")
     with pytest.raises(JoinError, match="cluster three does not answer"):
@@ -170,7 +174,7 @@ async def test_a_login_that_may_not_join_leaves_nothing_behind(federation: ApiCl
         await federation.get(CLUSTERS, "three")
 
 
-async def test_who_joins_again_waits_until_what_it_left_behind_is_gone(
+async def test_rejoin_waits_for_the_old_namespace_to_be_deleted(
     federation: ApiClient, member: ControlPlane, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = load_kubeconfig(member.kubeconfig)
@@ -180,7 +184,9 @@ async def test_who_joins_again_waits_until_what_it_left_behind_is_gone(
         await user.delete(resources.NAMESPACES, "federation-system")
         with monkeypatch.context() as impatient:
             impatient.setattr("federation.membership.tokens.ENDING_SECONDS", 0.5)
-            with pytest.raises(JoinError, match=r"Namespace federation-system has been going since .* join again"):
+            with pytest.raises(
+                JoinError, match=r"Namespace federation-system has been terminating since .* join again"
+            ):
                 await join(federation, "again", config)
         joining = asyncio.create_task(join(federation, "again", config))
         released = {"metadata": {"finalizers": None}}
@@ -192,15 +198,15 @@ async def test_who_joins_again_waits_until_what_it_left_behind_is_gone(
 async def _until_gone(user: ApiClient, resource: resources.Resource, name: str) -> None:
     async with asyncio.timeout(TIMEOUT):
         with contextlib.suppress(NotFound):
-            while await user.get(resource, name):  # noqa: ASYNC110 - a look at another process
+            while await user.get(resource, name):  # noqa: ASYNC110 - polls another process
                 await asyncio.sleep(0.1)
 
 
 @pytest.mark.parametrize("ours", [True, False], ids=["its Namespace too", "a Namespace that was there"])
-async def test_no_right_stays_in_a_member_that_has_left(
+async def test_leave_removes_all_federation_permissions(
     federation: ApiClient, member: ControlPlane, ours: bool
 ) -> None:
-    """Also where a dead APIService keeps Namespaces from ending, and the collector from collecting."""
+    """This holds even if a dead APIService blocks Namespace deletion and garbage collection."""
     config = load_kubeconfig(member.kubeconfig)
     services, rbac = resources.named("apiservices.apiregistration.k8s.io"), "rbac.authorization.k8s.io"
     dead = {
@@ -217,7 +223,7 @@ async def test_no_right_stays_in_a_member_that_has_left(
     }
     async with ApiClient(config) as user:
         if not ours:
-            await _until_gone(user, resources.NAMESPACES, "federation-system")  # that of another test
+            await _until_gone(user, resources.NAMESPACES, "federation-system")  # left over from another test
             metadata = {"name": "federation-system"}
             await user.create(resources.NAMESPACES, {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
         await join(federation, "clean", config)
@@ -238,19 +244,21 @@ async def test_no_right_stays_in_a_member_that_has_left(
                 await user.delete(resources.NAMESPACES, "federation-system")
 
 
-async def test_a_dead_member_leaves_by_force_alone(federation: ApiClient) -> None:
+async def test_dead_member_can_only_leave_with_force(federation: ApiClient) -> None:
     with control_plane() as plane:
         await join(federation, "dead", load_kubeconfig(plane.kubeconfig))
-    with pytest.raises(LeaveError, match=r"[^.]\. With --force it is forgotten"):
+    with pytest.raises(LeaveError, match=r"[^.]\. Use --force to unregister it"):
         await leave(federation, "dead")
     assert (await federation.get(CLUSTERS, "dead")).get("status", {}).get("phase") != "Leaving"
-    assert "is still there" in (await leave(federation, "dead", force=True))[0]
+    assert "the objects created by joining remain in cluster" in (await leave(federation, "dead", force=True))[0]
     with pytest.raises(NotFound):
         await federation.get(CLUSTERS, "dead")
 
 
-async def test_who_joins_waits_for_no_member_that_hangs(federation: ApiClient, monkeypatch: pytest.MonkeyPatch) -> None:
-    """By order, not by time: it is Ready while the first probe of the other is still open."""
+async def test_joining_member_does_not_wait_for_a_hung_member(
+    federation: ApiClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Checks order instead of timing: it becomes Ready while the other member's first probe is still open."""
     monkeypatch.setattr("federation.membership.probe.PROBE_INTERVAL", 600.0)
 
     async def phase(name: str) -> str:

@@ -1,4 +1,4 @@
-"""`kubectl top` at the federation, over members of which not all measure."""
+"""`kubectl top` against the federation, when only some members serve metrics."""
 
 import datetime as dt
 import json
@@ -27,11 +27,11 @@ ELSEWHERE = {
         "service": {"namespace": "kube-system", "name": "metrics-server", "port": 443},
     },
 }
-"""A metrics server that is not there."""
+"""An APIService for an unavailable metrics server."""
 
 
 def measure(member: Endpoint, node: str, cpu: str) -> None:
-    """Stands for a metrics server: its kinds as custom ones, with what it would say of a Pod and of a node."""
+    """Fake a metrics server with custom resources that hold the metrics of one Pod and one node."""
     approved = {"api-approved.kubernetes.io": "unapproved, for a test"}
     for definition in definitions():
         metadata = {"name": definition["metadata"]["name"], "annotations": approved}
@@ -65,7 +65,7 @@ def federated(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federated]:
         yield found
 
 
-def test_top_shows_members_that_measure_and_names_those_that_do_not(federated: Federated) -> None:
+def test_top_shows_members_with_metrics_and_warns_about_the_rest(federated: Federated) -> None:
     east, west = federated.members["east"], federated.members["west"]
     for member in (east, west):
         member.did("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=json.dumps(ELSEWHERE))
@@ -98,7 +98,7 @@ def test_top_shows_members_that_measure_and_names_those_that_do_not(federated: F
     assert table[1] == ["web", "east", "250m", "65536Ki", "15s"]
 
 
-def test_pods_are_pods_still_and_metrics_are_read_only(federated: Federated) -> None:
+def test_pods_resolve_to_core_pods_and_metrics_are_read_only(federated: Federated) -> None:
     assert federated.api.did("get", "pods").split()[:3] == ["NAME", "CLUSTER", "READY"]
     served = federated.api.did("api-resources", "--api-group", GROUP, "-o", "wide")
     assert "get,list" in served

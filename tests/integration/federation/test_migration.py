@@ -1,4 +1,4 @@
-"""What runs in a cluster becomes the federation's, and moves to another cluster, without a gap."""
+"""Running workloads are promoted to the federation and moved to another cluster without downtime."""
 
 import asyncio
 import contextlib
@@ -64,7 +64,7 @@ async def world(kubeconfigs: dict[str, Path]) -> AsyncIterator[World]:
 
 
 async def shop(world: World, namespace: str) -> Object:
-    """An application of Deployment, Service and ConfigMap that runs in east; the Deployment."""
+    """Create a Deployment, Service and ConfigMap in east, and return the ready Deployment."""
     name = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace, "labels": {"team": "shop"}}}
     await world.east.create(resources.NAMESPACES, name)
 
@@ -94,7 +94,7 @@ async def ready(member: ApiClient, namespace: str) -> Object:
 
 
 async def pods(member: ApiClient, namespace: str) -> dict[str, str]:
-    """uids by name, of those that are there and not going."""
+    """Return the UIDs of non-terminating Pods by name."""
     listed = (await member.list(resources.PODS, namespace=namespace)).get("items") or ()
     return {
         one["metadata"]["name"]: one["metadata"]["uid"]
@@ -117,7 +117,7 @@ async def cordon(member: ApiClient, *, unschedulable: bool) -> None:
         await member.patch(resources.NODES, node["metadata"]["name"], {"spec": {"unschedulable": unschedulable}})
 
 
-async def test_what_runs_is_promoted_without_a_restart_and_moves_without_a_gap(world: World) -> None:
+async def test_workload_is_promoted_without_restart_and_moved_without_downtime(world: World) -> None:
     before = await shop(world, "whole")
     running = await pods(world.east, "whole")
     assert len(running) == 2
@@ -125,7 +125,7 @@ async def test_what_runs_is_promoted_without_a_restart_and_moves_without_a_gap(w
     promotion = await world.promoter().plan(WEB, "whole")
     assert promotion.namespace_template is not None
     assert [one.ref.kind for one in promotion.objects] == ["ConfigMap", "Service", "Deployment"]
-    assert await get(world.federation, resources.NAMESPACES, "whole") is None  # so far nothing was written
+    assert await get(world.federation, resources.NAMESPACES, "whole") is None  # nothing has been written yet
     await world.promoter().execute(promotion, 40)
 
     after = await ready(world.east, "whole")
@@ -139,7 +139,7 @@ async def test_what_runs_is_promoted_without_a_restart_and_moves_without_a_gap(w
     assert template["spec"]["clusterIP"] == "0.0.0.0"
     for resource, name in WHOLE:
         assert await get(world.west, resource, name, "whole") is None
-    with pytest.raises(Refused, match="is federated already"):
+    with pytest.raises(Refused, match="is already federated"):
         await world.promoter().plan(WEB, "whole")
 
     mover = Mover(world.federation, world.said.append)
@@ -165,12 +165,12 @@ async def test_what_runs_is_promoted_without_a_restart_and_moves_without_a_gap(w
         assert await get(world.west, resource, name, "whole") is not None
 
 
-async def test_what_has_no_namespace_is_promoted_and_stays_where_it_is(world: World) -> None:
+async def test_cluster_scoped_object_is_promoted_and_stays_in_place(world: World) -> None:
     roles = resources.named("clusterroles.rbac.authorization.k8s.io")
     rule = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}
     head = {"apiVersion": roles.api_version, "kind": roles.kind, "metadata": {"name": "looks"}}
     before = await world.east.create(roles, {**head, "rules": [rule]})
-    with pytest.raises(Refused, match="one after the other"):
+    with pytest.raises(Refused, match="objects separately"):
         await world.promoter().plan([(roles, "looks"), *WEB], "whole")
     plan = await world.promoter().plan([(roles, "looks")], "default")
     assert plan.lines()[-1] == "ClusterPropagationPolicy clusterrole-looks-parts: keeps them in east"
@@ -179,17 +179,17 @@ async def test_what_has_no_namespace_is_promoted_and_stays_where_it_is(world: Wo
     assert (after["metadata"]["uid"], after["metadata"]["labels"]) == (before["metadata"]["uid"], {MANAGED: "true"})
     assert await world.federation.get(roles, "looks")
     assert await get(world.west, roles, "looks") is None
-    with pytest.raises(Refused, match="moves by its ClusterPropagationPolicy"):
+    with pytest.raises(Refused, match="change the cluster in its ClusterPropagationPolicy"):
         await Mover(world.federation).plan([(roles, "looks")], "default", "east", "west", leave_data=False)
 
 
-async def test_a_move_that_does_not_get_ready_is_put_back(world: World) -> None:
+async def test_move_is_rolled_back_if_the_target_is_not_ready(world: World) -> None:
     await shop(world, "stuck")
     await world.promoter().execute(await world.promoter().plan(WEB, "stuck"), 40)
     running = await pods(world.east, "stuck")
     await cordon(world.west, unschedulable=True)
     mover = Mover(world.federation)
-    with pytest.raises(Refused, match=r"not ready in west.*the policies are as they were"):
+    with pytest.raises(Refused, match=r"not ready in west.*the policies were restored"):
         await mover.execute(await mover.plan(WEB, "stuck", "east", "west", leave_data=False), 3)
 
     async def back() -> bool:
@@ -201,13 +201,13 @@ async def test_a_move_that_does_not_get_ready_is_put_back(world: World) -> None:
     assert await pods(world.east, "stuck") == running
 
 
-async def test_what_cannot_be_promoted_says_why_and_changes_nothing(world: World) -> None:
+async def test_rejected_promotion_reports_why_and_changes_nothing(world: World) -> None:
     await shop(world, "refused")
     [replica_set] = (await world.east.list(resources.named("replicasets.apps"), namespace="refused"))["items"]
     cases = [
         ((resources.DEPLOYMENTS, "other"), 'east has no deployments.apps "other"'),
-        ((resources.named("replicasets.apps"), replica_set["metadata"]["name"]), "Deployment web made it"),
-        ((resources.PODS, next(iter(await pods(world.east, "refused")))), "made it and would make it again"),
+        ((resources.named("replicasets.apps"), replica_set["metadata"]["name"]), "Deployment web controls it"),
+        ((resources.PODS, next(iter(await pods(world.east, "refused")))), "controls it: promote the owner instead"),
         ((resources.SERVICE_ACCOUNTS, "default"), "does not propagate it"),
     ]
     for wanted, why in cases:
@@ -216,15 +216,15 @@ async def test_what_cannot_be_promoted_says_why_and_changes_nothing(world: World
     assert await get(world.federation, resources.NAMESPACES, "refused") is None
 
 
-async def test_a_promotion_that_ends_in_a_conflict_is_taken_back(world: World) -> None:
+async def test_promotion_is_rolled_back_after_a_conflict(world: World) -> None:
     await shop(world, "conflict")
     promoter = world.promoter()
     plan = await promoter.plan(WEB, "conflict")
-    # Somebody changes it between the dry run and the adoption.
+    # The object changes between the dry run and the adoption.
     change = {"spec": {"template": {"spec": {"containers": [{"name": "web", "image": "registry.test/web:2"}]}}}}
     await world.east.patch(resources.DEPLOYMENTS, "web", change, namespace="conflict", patch_type="strategic")
     await ready(world.east, "conflict")
-    with pytest.raises(Refused, match=r"Conflict.*all is taken back"):
+    with pytest.raises(Refused, match=r"Conflict.*all changes were rolled back"):
         await promoter.execute(plan, 40)
     for resource, name in WHOLE:
         assert await get(world.federation, resource, name, "conflict") is None
@@ -232,19 +232,19 @@ async def test_a_promotion_that_ends_in_a_conflict_is_taken_back(world: World) -
         assert there is not None
         assert MANAGED not in (there["metadata"].get("labels") or {})
     assert not (await world.federation.list(PROPAGATION_POLICIES, namespace="conflict"))["items"]
-    # The same again, of what is there now, works.
+    # Promoting its current state succeeds.
     await world.promoter().execute(await world.promoter().plan(WEB, "conflict"), 40)
     assert "registry.test/web:2" in json.dumps(await get(world.federation, resources.DEPLOYMENTS, "web", "conflict"))
 
 
-async def test_what_is_killed_anywhere_goes_on_when_it_is_run_again(world: World) -> None:
+async def test_interrupted_migration_resumes_when_rerun(world: World) -> None:
     await shop(world, "killed")
     running = await pods(world.east, "killed")
     for seconds in (0.03, 0.1, 0.2, 0.4):
         with contextlib.suppress(TimeoutError, Refused):
             plan = await world.promoter().plan(WEB, "killed")
             await killed_after(seconds, world.promoter().execute(plan, 40))
-    with contextlib.suppress(Refused):  # which is right when nothing is left to do
+    with contextlib.suppress(Refused):  # expected if nothing is left to do
         await world.promoter().execute(await world.promoter().plan(WEB, "killed"), 40)
     for resource, name in WHOLE:
         found = await get(world.east, resource, name, "killed")
@@ -269,7 +269,7 @@ async def test_what_is_killed_anywhere_goes_on_when_it_is_run_again(world: World
 
 
 async def killed_after(seconds: float, work: Coroutine[Any, Any, None]) -> None:
-    """Cancelled, which nothing in it catches: it stops where it is. Raises TimeoutError."""
+    """Cancel the work after a delay, which stops it without cleanup. Raises TimeoutError."""
     task = asyncio.ensure_future(work)
     done, _ = await asyncio.wait({task}, timeout=seconds)
     if not done:

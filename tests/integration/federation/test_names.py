@@ -1,4 +1,4 @@
-"""Names follow the living: two real clusters in a real federation, asked over DNS while endpoints and clusters go."""
+"""DNS failover with two real clusters in a real federation, as endpoints and clusters fail."""
 
 import contextlib
 import functools
@@ -33,7 +33,7 @@ class World:
     members: dict[str, Endpoint]
 
     def answer(self, name: str = WEB, rtype: str = "A") -> list[str]:
-        """Addresses, or the rcode's name."""
+        """Return the addresses, or the rcode name."""
         try:
             reply = dns.query.udp(dns.message.make_query(name, rtype), "127.0.0.1", 1, self.dns_port)
         except dns.exception.Timeout:
@@ -86,7 +86,7 @@ def obj(api: str, kind: str, name: str, namespace: str = "", **rest: Any) -> dic
 
 
 def template(world: World, name: str, kind: str) -> None:
-    """A Service, as a user makes it; returns when every member has it."""
+    """Create a Service and wait until every member has it."""
     service = obj("v1", "Service", name, "shop", spec={"type": kind, "ports": [{"port": 80}]})
     apply(world.host, obj("v1", "Namespace", "shop"), service)
     for member, endpoint in world.members.items():
@@ -99,7 +99,7 @@ def has(member: Endpoint, name: str) -> bool:
 
 
 def serve(world: World, member: str, name: str, *, ready: bool = True) -> None:
-    """One endpoint of the Service there."""
+    """Create one endpoint for the Service in a member."""
     labels = {**MANAGED, "kubernetes.io/service-name": name}
     endpoints = [{"addresses": ["10.0.0.7"], "conditions": {"ready": ready}}]
     apply(
@@ -118,7 +118,7 @@ def serve(world: World, member: str, name: str, *, ready: bool = True) -> None:
 
 
 def balance(world: World, member: str, name: str, *addresses: str) -> None:
-    """What a load balancer's controller says in the member."""
+    """Set the Service's load balancer status in a member."""
     status = {"status": {"loadBalancer": {"ingress": [{"ip": one} for one in addresses]}}}
     world.members[member].did(
         "patch", "service", name, "-n", "shop", "--subresource=status", "--type=merge", "-p", json.dumps(status)
@@ -126,7 +126,7 @@ def balance(world: World, member: str, name: str, *addresses: str) -> None:
 
 
 @NEEDS_KUBECTL
-def test_a_web_application_is_answered_with_both_clusters_until_its_endpoints_go(world: World) -> None:
+def test_service_resolves_to_both_clusters_until_its_endpoints_are_removed(world: World) -> None:
     template(world, "web", "LoadBalancer")
     for member, address in (("one", "192.0.2.1"), ("two", "192.0.2.2")):
         balance(world, member, "web", address)
@@ -144,7 +144,7 @@ def test_a_web_application_is_answered_with_both_clusters_until_its_endpoints_go
 
 
 @NEEDS_KUBECTL
-def test_without_a_load_balancer_nodes_are_answered(world: World) -> None:
+def test_node_addresses_are_used_without_a_load_balancer(world: World) -> None:
     for member, address in (("one", "198.51.100.1"), ("two", "198.51.100.2")):
         status = {"status": {"addresses": [{"type": "InternalIP", "address": address}]}}
         world.members[member].did(
@@ -156,6 +156,6 @@ def test_without_a_load_balancer_nodes_are_answered(world: World) -> None:
         for member in world.members:
             serve(world, member, name)
         world.answers(["198.51.100.1", "198.51.100.2"], f"{name}.shop.world.svc.{ZONE}")
-    # a load balancer that comes goes before the nodes
+    # A load balancer that appears later takes precedence over the nodes.
     balance(world, "one", "by-loadbalancer", "192.0.2.7")
     world.answers(["192.0.2.7", "198.51.100.2"], f"by-loadbalancer.shop.world.svc.{ZONE}")

@@ -1,6 +1,6 @@
 """
-Members that are not like ours, through the whole federation: old ones without server-side apply and newer groups, one
-whose webhook changes what arrives, one whose clock is wrong; they get everything that they can hold.
+End-to-end propagation to non-Hanse members: old versions without server-side apply or newer API groups, a member with a
+mutating webhook, and one with clock skew.
 """
 
 import asyncio
@@ -77,14 +77,14 @@ def nowhere(federation: World, resource: Resource, name: str) -> bool:
 
 
 async def placed(api: ApiClient, group: str, kind: str, name: str) -> dict[str, str]:
-    """States by member, as the Placement's status has them."""
+    """Return the state of each member from the Placement's status."""
     with contextlib.suppress(NotFound):
         found = await api.get(PLACEMENTS, placement_name(group, kind, name), namespace="default")
         return {one["name"]: one.get("state", "") for one in (found.get("status") or {}).get("clusters") or ()}
     return {}
 
 
-async def test_everything_arrives_changes_and_goes_in_old_and_odd_members(federation: World) -> None:
+async def test_objects_are_created_updated_and_deleted_in_old_and_unusual_members(federation: World) -> None:
     api = federation.api
     await api.create(DEPLOYMENTS, deployment())
     await api.create(CONFIG_MAPS, obj("ConfigMap", "web", data={"a": "1"}))
@@ -126,7 +126,7 @@ async def test_everything_arrives_changes_and_goes_in_old_and_odd_members(federa
     )
 
 
-async def test_who_does_not_serve_a_kind_gets_none_and_the_others_do(federation: World) -> None:
+async def test_member_that_does_not_serve_a_kind_is_skipped(federation: World) -> None:
     budget = obj(
         "PodDisruptionBudget", "web", "policy/v1", spec={"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}}
     )
@@ -170,7 +170,7 @@ async def test_an_equal_object_is_adopted_and_another_is_left_alone(federation: 
     assert {name: there(member, CONFIG_MAPS, "other") for name, member in federation.members.items()} == before
 
 
-async def test_drift_is_undone_and_then_nobody_writes_any_more(federation: World) -> None:
+async def test_drift_is_reverted_and_writes_then_stop(federation: World) -> None:
     await federation.api.create(DEPLOYMENTS, deployment())
     await federation.api.create(SERVICES, service())
     await until(
@@ -207,8 +207,8 @@ async def test_drift_is_undone_and_then_nobody_writes_any_more(federation: World
         assert kept["metadata"]["annotations"]["cloud.example/id"] == "lb-7"
 
 
-async def test_names_point_at_old_clusters_too(federation: World) -> None:
-    """They have Endpoints, and no EndpointSlices."""
+async def test_dns_targets_old_clusters_too(federation: World) -> None:
+    """Old clusters have Endpoints but no EndpointSlices."""
     await federation.api.create(DEPLOYMENTS, deployment())
     await federation.api.create(SERVICES, service())
 
@@ -235,7 +235,7 @@ async def test_names_point_at_old_clusters_too(federation: World) -> None:
     await until(lambda: answered("192.0.2.1"), "the old cluster without ready Pods is left out")
 
 
-async def test_what_was_deleted_while_an_old_cluster_was_away_is_gone_when_it_is_back(federation: World) -> None:
+async def test_deletions_during_an_old_clusters_outage_apply_after_recovery(federation: World) -> None:
     for name in ("gone", "kept"):
         await federation.api.create(CONFIG_MAPS, obj("ConfigMap", name, data={"a": "1"}))
         await until(

@@ -1,4 +1,4 @@
-"""Templates are placed, and placed anew when policies, members or they themselves change."""
+"""Templates are placed, and rescheduled when they, their policies or the members change."""
 
 import asyncio
 import json
@@ -62,8 +62,8 @@ async def test_an_object_goes_to_every_member_and_its_replicas_are_divided(feder
     await federation.placed(config_map_ref("settings"), lambda found: len(parts(found)) == 3)
 
 
-async def test_a_burst_is_planned_once_an_object(federation: Federation, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What the placer wrote comes back to it by the watch, and is no reason to plan again."""
+async def test_burst_is_planned_once_per_object(federation: Federation, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The watch event for the controller's own write must not trigger another plan."""
     planned: Counter[Ref] = Counter()
     decide = Planning.decide
 
@@ -83,14 +83,14 @@ async def test_a_burst_is_planned_once_an_object(federation: Federation, monkeyp
     await federation.quiet()
     assert planned == {config_map_ref(f"b{at}"): 1 for at in range(20)}
 
-    # What somebody else writes there is put back all the same.
+    # Another client's write is still reverted.
     key = placement_key(config_map_ref("b0"))
     change = {"spec": {"clusters": [{"name": "east"}]}}
     await federation.client.patch(PLACEMENTS, key.name, change, namespace=key.namespace)
     await federation.placed(config_map_ref("b0"), lambda found: set(parts(found)) == {"east", "west"})
 
 
-async def test_a_change_costs_one_write_and_rest_costs_none(federation: Federation) -> None:
+async def test_change_costs_one_write_and_idle_costs_none(federation: Federation) -> None:
     for number in range(6):
         await federation.join(f"m{number}")
     await federation.start()
@@ -108,7 +108,7 @@ async def test_a_change_costs_one_write_and_rest_costs_none(federation: Federati
     assert await federation.version() == before + 2
 
 
-async def test_a_policy_that_comes_and_goes_moves_the_object(federation: Federation) -> None:
+async def test_creating_and_deleting_a_policy_moves_the_object(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -132,7 +132,7 @@ async def test_a_policy_that_comes_and_goes_moves_the_object(federation: Federat
     await federation.placed(ref, lambda found: set(parts(found)) == {"east", "west"})
 
 
-async def test_a_deleted_object_leaves_tombstones_until_members_say_that_it_is_gone(federation: Federation) -> None:
+async def test_tombstones_remain_until_members_confirm_deletion(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -148,7 +148,7 @@ async def test_a_deleted_object_leaves_tombstones_until_members_say_that_it_is_g
     await federation.gone(ref)
 
 
-async def test_a_namespace_goes_wherever_its_objects_go_and_ends_with_all_that_is_in_it(federation: Federation) -> None:
+async def test_namespace_follows_its_objects_and_is_deleted_with_them(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -160,9 +160,9 @@ async def test_a_namespace_goes_wherever_its_objects_go_and_ends_with_all_that_i
     await federation.placed(shop, lambda found: set(parts(found)) == {"east"})
     await federation.create(resources.CONFIG_MAPS, config_map("settings", "shop"))
     placed = await federation.placed(shop, lambda found: set(parts(found)) == {"east", "west"})
-    assert placed["spec"]["clusters"][1]["why"] == "objects in it are there"
+    assert placed["spec"]["clusters"][1]["why"] == "it contains objects placed there"
 
-    await federation.tell("west", phase="Unreachable")
+    await federation.set_status("west", phase="Unreachable")
     await federation.client.delete(resources.NAMESPACES, "shop")
     uid = (await federation.placed(ref, lambda found: not parts(found)))["spec"]["template"]["uid"]
     await federation.report(ref, {"east": {"state": "Gone", "uid": uid}})
@@ -182,7 +182,7 @@ async def test_a_namespace_goes_wherever_its_objects_go_and_ends_with_all_that_i
     assert await federation.outliving(ref) is None
 
 
-async def test_what_a_workload_names_goes_where_it_goes(federation: Federation) -> None:
+async def test_dependencies_follow_their_workload(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -204,7 +204,7 @@ async def test_what_a_workload_names_goes_where_it_goes(federation: Federation) 
     assert parts(placed, "tombstones") == {"west": "NotSelected"}
 
 
-async def test_two_policies_have_one_word_on_what_both_of_their_workloads_name(federation: Federation) -> None:
+async def test_shared_dependency_uses_the_stronger_of_two_policies(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -221,7 +221,7 @@ async def test_two_policies_have_one_word_on_what_both_of_their_workloads_name(f
     assert placed["spec"]["policy"] == "default/nowhere"
     await federation.client.delete(PROPAGATION_POLICIES, "nowhere", namespace="default")
     await federation.placed(ref, lambda found: "policy" not in found["spec"])
-    assert "conflictResolution" not in (await federation.placed(ref))["spec"]  # the stronger of the two aborts
+    assert "conflictResolution" not in (await federation.placed(ref))["spec"]  # the stronger policy has Abort
     higher = {"spec": {"priority": 2}}
     await federation.client.patch(PROPAGATION_POLICIES, "b", higher, namespace="default")
     await federation.placed(ref, lambda found: found["spec"].get("conflictResolution") == "Overwrite")
@@ -233,7 +233,7 @@ async def test_two_policies_have_one_word_on_what_both_of_their_workloads_name(f
     await federation.placed(ref, lambda found: set(parts(found)) == {"west"})
 
 
-async def test_an_autoscaler_takes_the_number_of_replicas_away(federation: Federation) -> None:
+async def test_autoscaler_takes_over_the_replica_count(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -251,7 +251,7 @@ async def test_an_autoscaler_takes_the_number_of_replicas_away(federation: Feder
     await federation.placed(deployment_ref("web"), lambda found: sum(filter(None, parts(found).values())) == 3)
 
 
-async def test_a_quota_that_a_policy_selects_is_divided_and_an_autoscaler_by_itself(federation: Federation) -> None:
+async def test_quota_is_divided_by_policy_and_autoscaler_by_default(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -271,7 +271,7 @@ async def test_a_quota_that_a_policy_selects_is_divided_and_an_autoscaler_by_its
     await federation.placed(ref, lambda found: found["spec"]["clusters"][1]["hard"]["requests.cpu"] == "2")
 
 
-async def test_a_finished_job_is_deleted_after_its_time_to_live_and_is_run_no_more(federation: Federation) -> None:
+async def test_finished_job_is_deleted_after_its_ttl_and_not_rerun(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -328,7 +328,7 @@ async def test_custom_resources_follow_their_definition_before_members_serve_the
     assert parts(placed, "tombstones") == {"east": "Deleted"}
 
 
-async def test_what_is_labelled_local_is_taken_back_and_a_namespace_with_all_that_is_in_it(
+async def test_local_label_withdraws_an_object_or_a_namespace_with_its_contents(
     federation: Federation,
 ) -> None:
     await federation.join("east")
@@ -348,7 +348,7 @@ async def test_what_is_labelled_local_is_taken_back_and_a_namespace_with_all_tha
         assert not parts(placed, "tombstones")
 
 
-async def test_what_somebody_else_does_to_a_placement_is_put_right(federation: Federation) -> None:
+async def test_external_changes_to_a_placement_are_reverted(federation: Federation) -> None:
     await federation.join("east")
     await federation.start()
     await federation.create(resources.CONFIG_MAPS, config_map("settings"))
@@ -360,11 +360,11 @@ async def test_what_somebody_else_does_to_a_placement_is_put_right(federation: F
     await federation.placed(ref, lambda found: parts(found) == {"east": None})
 
 
-async def test_a_burst_promises_no_member_more_than_it_has(federation: Federation) -> None:
+async def test_burst_does_not_overcommit_a_member(federation: Federation) -> None:
     for name in ("east", "west"):
         await federation.join(name)
         room = {"allocatable": {"cpu": "1000", "memory": "1Ti"}, "requested": {}, "pods": 300}
-        await federation.tell(name, resources=room)
+        await federation.set_status(name, resources=room)
     by_room = {"replicaScheduling": {"preference": "Capacity"}}
     await federation.create(PROPAGATION_POLICIES, policy("room", "Deployment", "apps/v1", by_room))
     at_once = asyncio.Semaphore(16)
@@ -384,10 +384,10 @@ async def test_a_burst_promises_no_member_more_than_it_has(federation: Federatio
     assert sum(one["spec"].get("unplaced", 0) for one in placements) == 400
 
 
-async def test_room_that_comes_goes_to_who_waits_with_the_highest_priority(federation: Federation) -> None:
+async def test_new_capacity_goes_to_the_highest_priority_workload(federation: Federation) -> None:
     await federation.join("east")
     full = {"allocatable": {}, "requested": {}, "pods": 0}
-    await federation.tell("east", resources=full)
+    await federation.set_status("east", resources=full)
     await federation.start()
     classes = resources.named("priorityclasses.scheduling.k8s.io")
     for name, value in (("low", 1), ("high", 100)):
@@ -399,7 +399,7 @@ async def test_room_that_comes_goes_to_who_waits_with_the_highest_priority(feder
     for name, its_class in names.items():
         await federation.create(resources.DEPLOYMENTS, deployment(name, 2, priorityClassName=its_class))
         await federation.placed(deployment_ref(name), lambda found: found["spec"].get("unplaced") == 2)
-    await federation.tell("east", resources={**full, "pods": 2})
+    await federation.set_status("east", resources={**full, "pods": 2})
     await federation.placed(deployment_ref("b"), lambda found: parts(found) == {"east": 2})
     await federation.quiet()
     for name in ("a", "c"):
@@ -408,7 +408,7 @@ async def test_room_that_comes_goes_to_who_waits_with_the_highest_priority(feder
         await federation.client.delete(classes, name)
 
 
-async def test_workloads_share_clusters_with_their_group_or_avoid_them(federation: Federation) -> None:
+async def test_workload_affinity_and_anti_affinity(federation: Federation) -> None:
     for name in ("east", "west"):
         await federation.join(name)
     await federation.start()
@@ -440,7 +440,7 @@ async def test_workloads_share_clusters_with_their_group_or_avoid_them(federatio
     await federation.placed(deployment_ref(f"q-{waiting}"), lambda found: parts(found).keys() == homes[freed].keys())
 
 
-async def test_cluster_wide_policies_place_what_has_no_namespace_and_what_has_one(federation: Federation) -> None:
+async def test_cluster_policies_place_cluster_scoped_and_namespaced_objects(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -463,7 +463,7 @@ async def test_cluster_wide_policies_place_what_has_no_namespace_and_what_has_on
     await federation.client.delete(roles, "looks")
 
 
-async def test_replicas_and_autoscalers_follow_the_clock(federation: Federation) -> None:
+async def test_scaling_schedules_scale_workloads_and_autoscalers(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
     await federation.start()
@@ -490,7 +490,7 @@ async def test_replicas_and_autoscalers_follow_the_clock(federation: Federation)
     assert sum(parts(await federation.placed(deployment_ref("still"))).values()) == 2
 
 
-async def test_of_two_policies_the_one_that_does_not_preempt_leaves_what_is_placed(federation: Federation) -> None:
+async def test_non_preempting_policy_does_not_take_over_placed_objects(federation: Federation) -> None:
     for name in ("east", "west", "north"):
         await federation.join(name)
     await federation.start()
@@ -538,7 +538,7 @@ async def test_a_lazy_policy_waits_for_the_object_to_change(federation: Federati
     await federation.placed(ref, lambda found: len(parts(found)) == 3)
 
 
-async def test_who_asks_for_it_is_placed_anew_once(federation: Federation) -> None:
+async def test_rebalance_annotation_reschedules_once(federation: Federation) -> None:
     await federation.join("east")
     await federation.start()
     ref = deployment_ref("web")
@@ -559,7 +559,7 @@ async def test_who_asks_for_it_is_placed_anew_once(federation: Federation) -> No
 
 
 @NEEDS_KUBECTL
-async def test_describe_says_where_an_object_is_and_why(federation: Federation, endpoint: Endpoint) -> None:
+async def test_describe_shows_placement_events(federation: Federation, endpoint: Endpoint) -> None:
     await federation.join("east")
     await federation.join("west", phase="Suspect")
     await federation.start()

@@ -1,4 +1,4 @@
-"""Zones of Route53, as moto's server plays it: routing by cluster, one owner a name, foreign records untouched."""
+"""The Route 53 provider against moto: routing by cluster, one owner per name, and no changes to foreign records."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -85,7 +85,7 @@ def provider(zone_id: str = "", uid: str = "u1", epoch: int = 1, **more: Any) ->
 async def bring(
     at: Route53Provider, groups: dict[str, Group], uid: str = "u1", obj: str = "shop/web"
 ) -> dict[str, str]:
-    """As the controller does it."""
+    """Observe, plan and apply as the controller does."""
     desired = {name: Desired(at.express(group), obj) for name, group in groups.items()}
     plan = plan_changes(desired, await at.observe(groups), uid, synced=True)
     return {**plan.refused, **await at.apply(plan.changes)}
@@ -118,7 +118,7 @@ POLICIES: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("policy", POLICIES.values(), ids=POLICIES)
-async def test_what_a_policy_says_is_read_back_as_it_was_written(policy: dict[str, Any], zone_id: str) -> None:
+async def test_policy_records_round_trip(policy: dict[str, Any], zone_id: str) -> None:
     groups = answers(policy)
     assert await bring(provider(zone_id), groups) == {}
     fresh = provider(zone_id)
@@ -127,9 +127,7 @@ async def test_what_a_policy_says_is_read_back_as_it_was_written(policy: dict[st
     assert (plan.changes, dict(plan.refused)) == ((), {})
 
 
-async def test_each_cluster_has_a_set_with_its_weight_and_check_and_checks_do_not_stay(
-    client: Any, zone_id: str
-) -> None:
+async def test_each_cluster_has_a_weighted_set_and_unused_checks_are_deleted(client: Any, zone_id: str) -> None:
     at = provider(zone_id)
     await bring(at, answers(POLICIES["weighted"]))
     found = {one["SetIdentifier"]: one for one in sets(client, zone_id, WEB) if one["Type"] == "A"}
@@ -146,27 +144,27 @@ async def test_each_cluster_has_a_set_with_its_weight_and_check_and_checks_do_no
     assert [one["Name"] for one in sets(client, zone_id) if one["Type"] not in ("NS", "SOA")] == [f"hand.{ZONE}."]
 
 
-async def test_a_name_that_went_away_comes_back_with_its_checks(client: Any, zone_id: str) -> None:
-    """Without an election each new name begins at the same generation."""
+async def test_deleted_name_is_recreated_with_its_checks(client: Any, zone_id: str) -> None:
+    """Without leader election, each new name starts at the same generation."""
     groups = answers(POLICIES["weighted"])
     for _ in range(3):
-        at = provider(zone_id, epoch=None)  # and whoever is started anew knows nothing of before
+        at = provider(zone_id, epoch=None)  # a restarted provider has no earlier state
         assert await bring(at, groups) == {}
         assert len(health_checks(client)) == 2
         assert await bring(at, {name: {} for name in groups}) == {}
         assert health_checks(client) == []
 
 
-async def test_a_refused_change_leaves_no_check_behind(client: Any, zone_id: str) -> None:
+async def test_rejected_change_leaks_no_health_check(client: Any, zone_id: str) -> None:
     at, groups = provider(zone_id), answers(POLICIES["weighted"])
     await at.observe([WEB])
     put(client, zone_id, WEB, "192.0.2.98")
     refused = await at.apply([Change(WEB, at.express(groups[WEB]), "shop/web")])
-    assert "not ours, or was changed meanwhile" in refused[WEB]
+    assert "has another owner or was changed concurrently" in refused[WEB]
     assert health_checks(client) == []
 
 
-async def test_a_check_that_somebody_deleted_is_made_anew(client: Any, zone_id: str) -> None:
+async def test_externally_deleted_check_is_recreated(client: Any, zone_id: str) -> None:
     groups = answers(POLICIES["failover"])
     await bring(provider(zone_id), groups)
     used = {one["SetIdentifier"]: one.get("HealthCheckId") for one in sets(client, zone_id, WEB) if one["Type"] == "A"}
@@ -179,7 +177,7 @@ async def test_a_check_that_somebody_deleted_is_made_anew(client: Any, zone_id: 
     assert set(now.values()) <= there
 
 
-async def test_without_a_check_the_chosen_cluster_alone_is_answered(client: Any, zone_id: str) -> None:
+async def test_failover_without_a_check_publishes_only_the_chosen_cluster(client: Any, zone_id: str) -> None:
     assert await bring(provider(zone_id), answers(POLICIES["failover without a check"])) == {}
     [only] = [one for one in sets(client, zone_id, WEB) if one["Type"] == "A"]
     assert only["ResourceRecords"] == [{"Value": "192.0.2.2"}]
@@ -195,7 +193,7 @@ async def test_private_addresses_are_published_without_a_check(private: str, cli
     for policy, members, checked in (
         ("weighted", [inside, outside], [public]),
         ("weighted", [inside], []),
-        ("failover", [inside, outside], []),  # the first is private: a PRIMARY has to have a check
+        ("failover", [inside, outside], []),  # the first is private, and a PRIMARY requires a check
         ("failover", [outside], []),
     ):
         groups = answers(POLICIES[policy], members)
@@ -209,52 +207,52 @@ async def test_private_addresses_are_published_without_a_check(private: str, cli
         assert (private in at.omitted(groups[WEB])) is (inside in members)
 
 
-async def test_a_site_is_asked_for_by_its_name(client: Any, zone_id: str) -> None:
+async def test_http_check_uses_the_record_name_as_host(client: Any, zone_id: str) -> None:
     await bring(provider(zone_id), answers(POLICIES["failover"]))
     hosts = {one["HealthCheckConfig"]["FullyQualifiedDomainName"] for one in health_checks(client)}
     assert WEB in hosts
 
 
-async def test_names_of_others_are_neither_taken_nor_changed(client: Any, zone_id: str) -> None:
-    ours, theirs, name = provider(zone_id), provider(zone_id, "u2"), f"web.{ZONE}"
+async def test_foreign_names_are_not_claimed_or_changed(client: Any, zone_id: str) -> None:
+    own, theirs, name = provider(zone_id), provider(zone_id, "u2"), f"web.{ZONE}"
     assert await bring(theirs, {name: plain(name, "192.0.2.1")}, "u2") == {}
     hand = f"hand.{ZONE}"
-    assert set(await bring(ours, {name: plain(name, "192.0.2.7"), hand: plain(hand, "192.0.2.7")})) == {name, hand}
-    # and not when the plan was wrong, by the batch itself
+    assert set(await bring(own, {name: plain(name, "192.0.2.7"), hand: plain(hand, "192.0.2.7")})) == {name, hand}
+    # The batch itself protects it even if the plan is wrong.
     late = f"late.{ZONE}"
-    await ours.observe([late])
+    await own.observe([late])
     put(client, zone_id, late, "192.0.2.98")
     good = f"good.{ZONE}"
     changes = [Change(one, plain(one, "192.0.2.7"), "shop/web") for one in (late, good)]
-    assert set(await ours.apply(changes)) == {late}
+    assert set(await own.apply(changes)) == {late}
     assert sets(client, zone_id, late)[0]["ResourceRecords"] == [{"Value": "192.0.2.98"}]
     assert sets(client, zone_id, good)[0]["ResourceRecords"] == [{"Value": "192.0.2.7"}]
 
 
-async def test_a_name_that_somebody_changed_by_hand_is_seen_and_mended(client: Any, zone_id: str) -> None:
+async def test_manually_changed_name_is_detected_and_repaired(client: Any, zone_id: str) -> None:
     at, name = provider(zone_id), f"web.{ZONE}"
     await bring(at, {name: plain(name, "192.0.2.1")})
     put(client, zone_id, name, "192.0.2.66", "UPSERT")
     refused = await bring(at, {name: plain(name, "192.0.2.2")})
-    assert "changed meanwhile" in refused[name]
+    assert "changed concurrently" in refused[name]
     assert await bring(at, {name: plain(name, "192.0.2.2")}) == {}
     assert sets(client, zone_id, name)[0]["ResourceRecords"] == [{"Value": "192.0.2.2"}]
 
 
-async def test_whoever_led_before_cannot_write_any_more(client: Any, zone_id: str) -> None:
+async def test_previous_leader_is_fenced(client: Any, zone_id: str) -> None:
     old, new, name = provider(zone_id, epoch=1), provider(zone_id, epoch=2), f"web.{ZONE}"
     await bring(old, {name: plain(name, "192.0.2.1")})
     seen = (await old.observe([name]))[name]
     await bring(new, {name: plain(name, "192.0.2.2")})
     stale = await old.apply([Change(name, plain(name, "192.0.2.3"), "shop/web", seen)])
-    assert "changed meanwhile" in stale[name]
+    assert "changed concurrently" in stale[name]
     assert "later leader" in (await bring(old, {name: plain(name, "192.0.2.3")}))[name]
     [owner] = sets(client, zone_id, owner_name(name))
     assert "owner=u1" in owner["ResourceRecords"][0]["Value"]
     assert sets(client, zone_id, name)[0]["ResourceRecords"] == [{"Value": "192.0.2.2"}]
 
 
-async def test_many_names_go_in_batches_and_come_back_over_pages(client: Any, zone_id: str) -> None:
+async def test_many_names_are_batched_and_listed_with_pagination(client: Any, zone_id: str) -> None:
     groups = {name: plain(name, "192.0.2.1") for name in (f"n{index}.{ZONE}" for index in range(520))}
     at = provider(zone_id)
     assert await bring(at, groups) == {}
@@ -264,7 +262,7 @@ async def test_many_names_go_in_batches_and_come_back_over_pages(client: Any, zo
     assert len(seen) == 520
     assert all(one.owner for one in seen.values())
     assert await bring(fresh, {name: {} for name in groups}) == {}
-    assert len(sets(client, zone_id)) > 1000  # most of the zone at once: held
+    assert len(sets(client, zone_id)) > 1000  # removing most of the zone is blocked
     assert await fresh.apply([Change(name, {}, "shop/web", seen[name]) for name in groups]) == {}
     assert len(sets(client, zone_id)) == 2 + 1
 
@@ -286,20 +284,18 @@ async def test_the_zone_is_found_by_its_name_and_visibility(client: Any, zone_id
     assert await provider(zone_id).check() == ()
 
 
-async def test_credentials_come_from_a_file_where_there_are_no_others(
-    zone_id: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_credentials_are_read_from_a_file(zone_id: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
         monkeypatch.delenv(name)
     monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.setattr(boto3, "DEFAULT_SESSION", None)  # it remembers what it found before
+    monkeypatch.setattr(boto3, "DEFAULT_SESSION", None)  # boto3 caches earlier credentials
     with pytest.raises(ProviderError, match="Unable to locate credentials"):
         await provider(zone_id).check()
     file = tmp_path / "credentials"
     file.write_text("[default]\naws_access_key_id = a\naws_secret_access_key = b\n")
     at = provider(zone_id, credentials_file=file)
     assert await at.check() == ()
-    file.write_text("[default]\naws_access_key_id = a\n")  # whoever runs sees that they are others now
+    file.write_text("[default]\naws_access_key_id = a\n")  # a running provider reloads the file
     with pytest.raises(ProviderError, match="has no profile"):
         await at.check()
 

@@ -1,4 +1,4 @@
-"""The federation's runbooks, carried out one after the other against the faults and wishes that they are about."""
+"""Runs the federation's runbooks in sequence against the situations that they cover."""
 
 import contextlib
 import io
@@ -25,7 +25,7 @@ from tests.waiting import eventually
 
 pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(240)]
 FEDERATION = {"FEDERATION": "prod"}
-# As an operator has it, but that a federation is made on ports that are free at that moment.
+# A `federate` wrapper that creates the federation on free ports.
 PORTS = 'import socket; one, two = [socket.create_server(("127.0.0.1", 0)) for _ in "12"]; ' + (
     "print(one.getsockname()[1], two.getsockname()[1])"
 )
@@ -46,7 +46,7 @@ class Member:
 
 @contextlib.contextmanager
 def member(home: pathlib.Path) -> Iterator[Member]:
-    """A cluster in one process, with two nodes on which Pods are said to run."""
+    """Run a single-process cluster with two hollow nodes."""
     home.mkdir()
     kubeconfig = home / "kubeconfig"
     flags = ("--secure-port=0", f"--kubeconfig-out={kubeconfig}", "--hollow-nodes=2")
@@ -64,7 +64,7 @@ def member(home: pathlib.Path) -> Iterator[Member]:
 
 @pytest.fixture
 def operator(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Endpoint]:
-    """Who types `federate` and `kubectl`: on ports that are free, with a home of their own. Yields the federation."""
+    """Put `federate` and `kubectl` on the PATH with a private home, and yield the federation's endpoint."""
     programs = tmp_path / "bin"
     programs.mkdir()
     federate = programs / "federate"
@@ -79,7 +79,7 @@ def operator(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
         subprocess.run([str(federate), "stop", "prod"], timeout=60, capture_output=True, check=False)
 
 
-async def carried_out(name: str, **variables: str) -> str:
+async def run_runbook_to_end(name: str, **variables: str) -> str:
     out = io.StringIO()
     await execute_runbook(runbook(name), {**FEDERATION, **variables}, PlainProgress(out))
     return out.getvalue()
@@ -91,7 +91,7 @@ def wait_for_output(endpoint: Endpoint, expected: str, *arguments: str) -> None:
 
 
 def run(*arguments: str, code: int = 0) -> str:
-    """What `federate` says."""
+    """Run `federate` and return its output."""
     done = subprocess.run(["federate", *arguments], capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == code, (arguments, done.stdout, done.stderr)
     return done.stdout or done.stderr
@@ -109,11 +109,11 @@ async def test_federation_lifecycle_from_init_to_member_removal(operator: Endpoi
     with member(tmp_path / "east") as east, member(tmp_path / "west") as west, member(tmp_path / "north") as north:
         logins = {"FIRST_KUBECONFIG": str(east.endpoint.kubeconfig), "SECOND_KUBECONFIG": str(west.endpoint.kubeconfig)}
         first = {"ZONE": "fed.example.com", "FIRST": "east", "SECOND": "west", **logins}
-        await carried_out("federation_begins", **first)
+        await run_runbook_to_end("federation_begins", **first)
         with pytest.raises(InventoryError, match="already exists"):
-            await carried_out("federation_begins", **first)
+            await run_runbook_to_end("federation_begins", **first)
 
-        # The examples are taken as they are; what they begin with runs in both.
+        # The examples are applied unchanged, and the first one runs in both clusters.
         operator.did("apply", "--validate=strict", "-f", str(ROOT / "federation" / "examples" / "everywhere.yaml"))
         for endpoint in (east.endpoint, west.endpoint):
             ready = ("get", "deployment", "web", "-n", "shop", "-o", "jsonpath={.status.readyReplicas}")
@@ -127,27 +127,27 @@ async def test_federation_lifecycle_from_init_to_member_removal(operator: Endpoi
         assert "no reachable cluster has" in run("get", "deploy", "nothing", code=2)
         assert "unknown kind" in run("get", "lamps", code=2)
 
-        # A third cluster, which has an object of the same name.
+        # A third cluster with a conflicting object joins.
         north.endpoint.did("create", "configmap", "federation-begins", "--from-literal=said=other")
-        joined = await carried_out(
+        joined = await run_runbook_to_end(
             "federation_cluster_joins", CLUSTER="north", CLUSTER_KUBECONFIG=str(north.endpoint.kubeconfig)
         )
         assert "federate join" in joined
         wait_for_output(north.endpoint, "other", "get", "configmap", "federation-begins", "-o", "jsonpath={.data.said}")
 
-        # What runs in one cluster alone moves to another.
+        # A workload that runs in only one cluster moves to another.
         east.endpoint.did("create", "-f", "-", stdin=deployment("solo", 2))
         wait_for_output(east.endpoint, "2", "get", "deployment", "solo", "-o", "jsonpath={.status.readyReplicas}")
         solo = {"NAMESPACE": "default", "OBJECT": "deployment/solo"}
-        await carried_out("federation_application_moves", **solo, SOURCE="east", TARGET="west")
+        await run_runbook_to_end("federation_application_moves", **solo, SOURCE="east", TARGET="west")
         wait_for_output(west.endpoint, "2", "get", "deployment", "solo", "-o", "jsonpath={.status.readyReplicas}")
         assert "NotFound" in east.endpoint.kubectl("get", "deployment", "solo").stderr
 
-        # One of three is lost; what it had starts in the others.
+        # One of three clusters is lost, and its replicas fail over.
         two_regions = json.dumps(policy_for_web())
         operator.did("apply", "-f", "-", stdin=two_regions)
         with pytest.raises(InventoryError, match="east is Ready"):
-            await carried_out("federation_region_lost", CLUSTER="east")
+            await run_runbook_to_end("federation_region_lost", CLUSTER="east")
         east.running.send_signal(signal.SIGSTOP)
         wait_for_output(operator, "Unreachable", "get", "clusters.federation", "east", "-o", "jsonpath={.status.phase}")
         part = json.loads(run("get", "deployments", "-A", "--json"))
@@ -155,21 +155,21 @@ async def test_federation_lifecycle_from_init_to_member_removal(operator: Endpoi
         assert "west" in found
         assert "east" not in found
         assert "cluster east is omitted: it did not respond in time" in part["warnings"]
-        await carried_out("federation_region_lost", CLUSTER="east")
+        await run_runbook_to_end("federation_region_lost", CLUSTER="east")
         others = ("get", "placement", "deployment.apps-web", "-n", "shop", "-o", "jsonpath={.spec.clusters[*].name}")
         wait_for_output(operator, "north west", *others)
         east.running.send_signal(signal.SIGCONT)
         wait_for_output(operator, "Ready", "get", "clusters.federation", "east", "-o", "jsonpath={.status.phase}")
 
-        # A member leaves; its workloads are handed over before, and what a policy allows nowhere else is moved.
-        await carried_out("federation_application_moves", **solo, SOURCE="west", TARGET="north")
-        await carried_out("federation_cluster_leaves", CLUSTER="west")
+        # A member leaves. A workload pinned to it is moved first, and the rest are evicted.
+        await run_runbook_to_end("federation_application_moves", **solo, SOURCE="west", TARGET="north")
+        await run_runbook_to_end("federation_cluster_leaves", CLUSTER="west")
         assert "NotFound" in operator.kubectl("get", "clusters.federation", "west").stderr
         assert psutil.pid_exists(west.running.pid)
 
 
 def policy_for_web() -> dict[str, object]:
-    """Two seconds of toleration instead of thirty."""
+    """Return a policy with a two-second toleration instead of thirty."""
     return {
         "apiVersion": "federation.hanse.io/v1beta1",
         "kind": "PropagationPolicy",

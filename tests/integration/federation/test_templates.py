@@ -1,4 +1,4 @@
-"""Templates are known as soon as they are stored, custom ones from the moment that their definition is."""
+"""The template cache sees objects as soon as they are stored, and custom resources as soon as their CRD is."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -59,20 +59,20 @@ def settings(name: str, **metadata: object) -> Object:
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default", **metadata}}
 
 
-async def test_nothing_of_what_a_fresh_server_stores_is_a_template(templates: Templates) -> None:
+async def test_fresh_server_has_no_templates(templates: Templates) -> None:
     assert list(templates.list()) == []
     assert templates.knows("apps", "Deployment")
     assert not templates.knows("", "Pod")
     assert not templates.knows("federation.hanse.io", "Placement")
 
 
-async def test_a_listener_hears_of_user_changes_but_not_of_statuses(templates: Templates, client: ApiClient) -> None:
-    heard: list[tuple[Ref, Change]] = []
+async def test_listener_receives_user_changes_but_not_status_updates(templates: Templates, client: ApiClient) -> None:
+    events: list[tuple[Ref, Change]] = []
     await client.create(resources.CONFIG_MAPS, settings("before"))
     ref = Ref("", "ConfigMap", "default", "before")
     await until(lambda: templates.get(ref) is not None)
-    templates.listen(lambda ref, change: heard.append((ref, change)))
-    assert heard == [(ref, Change.LISTED)]
+    templates.listen(lambda ref, change: events.append((ref, change)))
+    assert events == [(ref, Change.LISTED)]
 
     budget = {
         "apiVersion": "policy/v1",
@@ -88,26 +88,24 @@ async def test_a_listener_hears_of_user_changes_but_not_of_statuses(templates: T
     await client.delete(budgets, "b", namespace="default")
     labels = {"metadata": {"labels": {"federation.hanse.io/local": "true"}}}
     await client.patch(resources.CONFIG_MAPS, "before", labels, namespace="default")
-    await until(lambda: len(heard) == 4)
+    await until(lambda: len(events) == 4)
     named = Ref("policy", "PodDisruptionBudget", "default", "b")
-    assert sorted(heard[1:3], key=str) == [(named, Change.CHANGED), (named, Change.DELETED)]
-    assert heard[3] == (ref, Change.CHANGED)
+    assert sorted(events[1:3], key=str) == [(named, Change.CHANGED), (named, Change.DELETED)]
+    assert events[3] == (ref, Change.CHANGED)
     assert templates.get(ref) is None
     assert templates.resource_of(ref) == templates.resource_of(Ref("", "ConfigMap", "x", "y"))
 
 
-async def test_custom_resources_come_and_go_with_their_definition_and_its_versions(
-    templates: Templates, client: ApiClient
-) -> None:
-    heard: list[tuple[Ref, Change]] = []
-    templates.listen(lambda ref, change: heard.append((ref, change)))
+async def test_custom_resources_follow_their_crd_and_its_versions(templates: Templates, client: ApiClient) -> None:
+    events: list[tuple[Ref, Change]] = []
+    templates.listen(lambda ref, change: events.append((ref, change)))
     await client.create(DEFINITIONS, definition("v1alpha1"))
     await until(lambda: templates.knows("example.com", "Widget"))
     assert [one["metadata"]["name"] for one in templates.list_kind("apiextensions.k8s.io", "CustomResourceDefinition")]
     old = Resource("example.com", "v1alpha1", "widgets", "Widget", True)
     body = {"apiVersion": "example.com/v1alpha1", "kind": "Widget", "metadata": {"name": "one", "namespace": "default"}}
     await client.create(old, body)
-    await until(lambda: (WIDGET, Change.CHANGED) in heard)
+    await until(lambda: (WIDGET, Change.CHANGED) in events)
 
     changed = await client.get(DEFINITIONS, "widgets.example.com")
     changed["spec"]["versions"] = definition("v1alpha1", "v1")["spec"]["versions"]
@@ -120,12 +118,10 @@ async def test_custom_resources_come_and_go_with_their_definition_and_its_versio
     await client.delete(DEFINITIONS, "widgets.example.com")
     await until(lambda: not templates.knows("example.com", "Widget"))
     assert templates.get(WIDGET) is None
-    assert [change for ref, change in heard if ref == WIDGET][-1] in (Change.DELETED, Change.MISSING)
+    assert [change for ref, change in events if ref == WIDGET][-1] in (Change.DELETED, Change.MISSING)
 
 
-async def test_who_set_a_port_of_a_service_is_kept_and_of_other_kinds_it_is_not(
-    templates: Templates, client: ApiClient
-) -> None:
+async def test_managed_fields_are_kept_only_for_kinds_that_need_them(templates: Templates, client: ApiClient) -> None:
     service = {
         "apiVersion": "v1",
         "kind": "Service",

@@ -1,4 +1,4 @@
-"""kubectl and Helm at the federation find what they know from one cluster: rollouts end, waits return."""
+"""kubectl and Helm behave as they do on a single cluster: rollouts finish and waits return."""
 
 import asyncio
 import os
@@ -35,7 +35,7 @@ async def _join(endpoint: Endpoint, members: dict[str, Path]) -> None:
 
 
 @NEEDS_KUBECTL
-def test_rollout_status_wait_and_delete_end(endpoint: Endpoint) -> None:
+def test_rollout_status_wait_and_delete_complete(endpoint: Endpoint) -> None:
     endpoint.did("create", "deployment", "web", "--image=registry.test/web:1", "--replicas=4")
     assert "successfully rolled out" in endpoint.did("rollout", "status", "deployment/web", "--timeout=30s")
     endpoint.did("wait", "deployment/web", "--for=condition=Available", "--timeout=10s")
@@ -50,7 +50,7 @@ def test_rollout_status_wait_and_delete_end(endpoint: Endpoint) -> None:
 
 
 @pytest.mark.parametrize("version", PINS)
-def test_helm_waits_for_what_it_installs(endpoint: Endpoint, version: str) -> None:
+def test_helm_wait_completes(endpoint: Endpoint, version: str) -> None:
     helm = helm_program(version)
     environment = {"HOME": str(endpoint.home), "KUBECONFIG": str(endpoint.kubeconfig), "PATH": os.environ["PATH"]}
 

@@ -1,4 +1,4 @@
-"""Each of a federation's servers shows what a member in pull mode has, and one that is lost takes nothing along."""
+"""Every federation server can reach a pull-mode member, and losing one server does not affect the others."""
 
 import functools
 import json
@@ -30,7 +30,7 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
 
 
 def kubectl(world: Federation, server: Server, *arguments: str) -> "subprocess.CompletedProcess[str]":
-    """At this server and no other."""
+    """Run kubectl against this server only."""
     argv = [str(KUBECTL), f"--kubeconfig={world.kubeconfig}", f"--server={server.url}", *arguments]
     return subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
 
@@ -40,13 +40,13 @@ def shows(world: Federation, server: Server) -> bool:
     return "web" in listed.stdout and "Warning" not in listed.stderr
 
 
-def heard(world: Federation) -> str:
-    """When the member's last heartbeat came."""
+def last_heartbeat(world: Federation) -> str:
+    """Return the time of the member's last heartbeat."""
     lease = world.call(lambda it: it.get(LEASES, agents.lease_name("edge"), namespace=SYSTEM_NAMESPACE))
     return str(lease["spec"]["renewTime"])
 
 
-def test_every_server_reaches_the_member_and_goes_on_without_those_that_are_killed(
+def test_every_server_reaches_the_member_and_survives_the_loss_of_other_servers(
     etcd_url: str, member: ControlPlane, tmp_path: Path
 ) -> None:
     with federation_of_servers(tmp_path, etcd_url, 3) as (world, servers):
@@ -58,13 +58,14 @@ def test_every_server_reaches_the_member_and_goes_on_without_those_that_are_kill
                 assert kubectl(world, server, "logs", "web").stdout.encode() == LINES
                 whole = kubectl(world, server, "get", "--raw", f"{PROXY}/version")
                 assert json.loads(whole.stdout)["major"] == "1", whole.stderr
-            for lost, left in ((servers[0], servers[1:]), (servers[1], servers[2:])):  # the first is where it came to
+            # the agent joined through the first
+            for lost, left in ((servers[0], servers[1:]), (servers[1], servers[2:])):
                 lost.process.kill()
                 for server in left:
                     eventually(functools.partial(shows, world, server), f"they are still seen at {server.url}")
-            # Its heartbeats go on, too: who was in doubt about it while they changed servers is not for long.
-            before = heard(world)
-            eventually(lambda: heard(world) != before, "it is heard")
+            # Heartbeats continue too. If the member became Suspect while it switched servers, it recovers quickly.
+            before = last_heartbeat(world)
+            eventually(lambda: last_heartbeat(world) != before, "it is heard")
             eventually(lambda: world.cluster("edge")["phase"] == "Ready", "nobody is in doubt about it")
         log = (tmp_path / "agent.log").read_text()
         assert "Traceback" not in log, log

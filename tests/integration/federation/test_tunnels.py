@@ -1,4 +1,4 @@
-"""Members that the federation does not reach are seen and worked with there, over what their agents hold open."""
+"""Pull-mode members can be viewed and operated from the federation through their agents' tunnels."""
 
 import contextlib
 import dataclasses
@@ -47,7 +47,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]:
 
 @pytest.fixture(scope="module")
 def edge(world: Federation, member: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]:
-    """The federation with the member in it, whose agent holds a tunnel."""
+    """The federation with the member joined and its agent's tunnel open."""
     invited = world.federate("join", "edge", "--pull")
     said = tmp_path_factory.mktemp("agent") / "log"
     with agent(said, member.kubeconfig, invited["arguments"]):
@@ -64,7 +64,7 @@ def kubectl(world: Federation, *arguments: str) -> "subprocess.CompletedProcess[
 
 
 def refused(login: ClientConfig, path: str, method: str = "GET", **headers: str) -> int:
-    """The code of a refusal; 0 without one."""
+    """Return the HTTP status of a rejected request, or 0 if the request succeeds."""
 
     async def ask(client: ApiClient) -> int:
         try:
@@ -76,10 +76,10 @@ def refused(login: ClientConfig, path: str, method: str = "GET", **headers: str)
     return call(login, ask)
 
 
-def test_without_its_tunnel_a_member_is_left_out_with_a_warning_and_comes_back(
+def test_member_without_a_tunnel_is_omitted_with_a_warning_until_it_reconnects(
     world: Federation, member: ControlPlane, tmp_path: Path
 ) -> None:
-    """The first test: the others share an agent that is there all the time."""
+    """This test must run first: the others share an agent that keeps running."""
     invited = world.federate("join", "edge", "--pull")
     with agent(tmp_path / "first.log", member.kubeconfig, invited["arguments"]):
         eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "its Pods are seen")
@@ -94,7 +94,7 @@ def test_without_its_tunnel_a_member_is_left_out_with_a_warning_and_comes_back(
     assert refused(load_kubeconfig(world.kubeconfig), f"{PROXY}/version") == 404
 
 
-def test_pods_and_their_logs_are_seen_through_the_tunnel(edge: Federation) -> None:
+def test_pods_and_logs_are_visible_through_the_tunnel(edge: Federation) -> None:
     listed = kubectl(edge, "get", "pods")
     assert "edge" in listed.stdout
     assert "Warning" not in listed.stderr
@@ -103,14 +103,14 @@ def test_pods_and_their_logs_are_seen_through_the_tunnel(edge: Federation) -> No
     assert got.stdout.encode() == LINES, got.stderr
 
 
-def test_top_shows_what_a_member_in_pull_mode_measures(edge: Federation) -> None:
+def test_top_shows_metrics_of_a_pull_mode_member(edge: Federation) -> None:
     pods = kubectl(edge, "top", "pods")
     assert [line.split() for line in pods.stdout.splitlines()[1:]] == [["web", "250m", "64Mi"]], pods.stderr
     nodes = kubectl(edge, "top", "nodes")
     assert [line.split()[:2] for line in nodes.stdout.splitlines()[1:]] == [["real", "1250m"]], nodes.stderr
 
 
-def test_a_session_carries_bytes_both_ways_while_lists_go_on(edge: Federation) -> None:
+def test_session_carries_data_both_ways_without_blocking_lists(edge: Federation) -> None:
     piece, most = bytes(range(256)) * 4096, 512  # 1 MiB; the sockets of all hops together hold less than `most`
     begun, enough = [0], threading.Event()
 
@@ -127,7 +127,7 @@ def test_a_session_carries_bytes_both_ways_while_lists_go_on(edge: Federation) -
             writing.join(1.5)
         enough.set()
         assert before < most, "who does not read is not read from"
-        assert "web" in kubectl(edge, "get", "pods").stdout  # a stream that stands still keeps no other waiting
+        assert "web" in kubectl(edge, "get", "pods").stdout  # a stalled stream does not block other streams
         got = bytearray()
         while len(got) < begun[0] * len(piece):
             got += way.recv(1 << 16)
@@ -137,7 +137,7 @@ def test_a_session_carries_bytes_both_ways_while_lists_go_on(edge: Federation) -
 
 @contextlib.contextmanager
 def session(world: Federation, path: str) -> Iterator[tuple[bytes, ssl.SSLSocket]]:
-    """An upgraded connection of the administrator; small buffers, so that nothing waits in them."""
+    """Open an upgraded connection as the administrator, with small buffers so that little data queues in them."""
 
     login = load_kubeconfig(world.kubeconfig)
     host, port = world.url.removeprefix("https://").split(":")
@@ -155,7 +155,7 @@ def session(world: Federation, path: str) -> Iterator[tuple[bytes, ssl.SSLSocket
         yield answer, way
 
 
-def test_the_whole_api_of_a_member_stands_behind_the_federations(edge: Federation, member: ControlPlane) -> None:
+def test_proxy_serves_the_full_api_of_a_member(edge: Federation, member: ControlPlane) -> None:
     server = f"--server={edge.url}{PROXY}"
     made = kubectl(edge, server, "create", "configmap", "by-proxy", "--from-literal=color=blue")
     assert made.returncode == 0, made.stderr
@@ -167,10 +167,10 @@ def test_the_whole_api_of_a_member_stands_behind_the_federations(edge: Federatio
     assert edge.federate("get", "configmaps")["items"]
     assert kubectl(edge, server, "delete", "configmap", "by-proxy").returncode == 0
     login = load_kubeconfig(edge.kubeconfig)
-    assert refused(login, "/apis/federation/v1beta1/clusters/nobody/proxy/api") == 404
+    assert refused(login, "/apis/federation/v1beta1/clusters/missing/proxy/api") == 404
 
 
-def test_what_runs_in_a_member_in_pull_mode_becomes_the_federations(edge: Federation, member: ControlPlane) -> None:
+def test_workload_in_a_pull_mode_member_can_be_promoted(edge: Federation, member: ControlPlane) -> None:
     local = load_kubeconfig(member.kubeconfig)
     made = {"metadata": {"name": "grown"}, "data": {"color": "green"}}
     before = call(local, lambda it: it.create(resources.CONFIG_MAPS, made, namespace="default"))
@@ -183,7 +183,7 @@ def test_what_runs_in_a_member_in_pull_mode_becomes_the_federations(edge: Federa
     assert [line.split()[2:4] for line in shown if "grown" in line] == [["grown", "edge"]]
 
 
-def test_who_may_only_read_through_the_proxy_runs_nothing_in_the_member(edge: Federation) -> None:
+def test_read_only_proxy_access_does_not_allow_exec(edge: Federation) -> None:
     rules = ["--verb=get", "--resource=clusters.federation/proxy"]
     assert kubectl(edge, "create", "clusterrole", "looks", *rules).returncode == 0
     assert kubectl(edge, "create", "clusterrolebinding", "looks", "--clusterrole=looks", "--user=eve").returncode == 0
@@ -193,7 +193,9 @@ def test_who_may_only_read_through_the_proxy_runs_nothing_in_the_member(edge: Fe
     assert refused(login, f"{PROXY}/api/v1/namespaces/default/pods/web/exec", **eve, **UPGRADE) == 403
 
 
-def test_a_tunnel_is_its_agents_alone_and_agents_go_through_none(edge: Federation, member: ControlPlane) -> None:
+def test_only_a_members_agent_opens_its_tunnel_and_agents_cannot_use_the_proxy(
+    edge: Federation, member: ControlPlane
+) -> None:
     tunnel = "/apis/federation/v1beta1/clusters/{}/tunnel"
     administrator = load_kubeconfig(edge.kubeconfig)
     held = call(load_kubeconfig(member.kubeconfig), lambda it: load(it, "edge"))
@@ -208,7 +210,7 @@ def test_a_tunnel_is_its_agents_alone_and_agents_go_through_none(edge: Federatio
     edge.federate("leave", "other", "--force")
 
 
-def test_tokens_are_shown_with_their_use_and_let_nobody_in_once_revoked(edge: Federation) -> None:
+def test_tokens_are_listed_with_their_usage_and_rejected_after_revocation(edge: Federation) -> None:
     def tokens() -> list[dict[str, str]]:
         return [one for one in edge.federate("token", "list")["tokens"] if one["cluster"] == "edge"]
 
@@ -226,11 +228,11 @@ def test_tokens_are_shown_with_their_use_and_let_nobody_in_once_revoked(edge: Fe
     eventually(lambda: refused(visitor, review, "POST") == 401, "the token is worth nothing")
     assert new not in tokens()
     edge.federate("token", "revoke", "nobody", code=2)
-    edge.federate("token", "create", "nobody", code=2)
+    edge.federate("token", "create", "missing", code=2)
 
 
-def test_names_and_imports_follow_a_member_in_pull_mode(edge: Federation, member: ControlPlane) -> None:
-    """Both ways: its endpoints make the federation's names, and what it exports others import."""
+def test_dns_names_and_imports_follow_a_pull_mode_member(edge: Federation, member: ControlPlane) -> None:
+    """The member's endpoints produce federation DNS names, and other members import its exports."""
     port = {"name": "http", "protocol": "TCP", "port": 80, "targetPort": 8080}
     service = {"metadata": {"name": "shop"}, "spec": {"type": "LoadBalancer", "selector": {"a": "b"}, "ports": [port]}}
     labels = {"kubernetes.io/service-name": "shop", "federation.hanse.io/managed": "true"}

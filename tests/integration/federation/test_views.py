@@ -1,4 +1,4 @@
-"""Pods, Nodes and Events of two real members at the federation's API, also when a third does not answer."""
+"""Pods, Nodes and Events of two real members in the federation API, including when a third is unreachable."""
 
 import base64
 import http.server
@@ -36,7 +36,7 @@ class Federated:
     members: dict[str, Endpoint]
 
     def join(self, name: str, plane: ControlPlane | str) -> None:
-        """A Cluster and its Secret; of a member that is only an address, one that leads there."""
+        """Create a Cluster and its Secret. If `plane` is only an address, the Secret points to that address."""
         if isinstance(plane, str):
             described = {
                 "current-context": "m",
@@ -94,7 +94,7 @@ def wait_for_account(member: Endpoint) -> None:
 
 @pytest.fixture
 def black_hole(federated: Federated) -> Iterator[str]:
-    """A member that takes connections and never says a word."""
+    """A member that accepts connections and never responds."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         held: list[socket.socket] = []
 
@@ -120,11 +120,11 @@ def black_hole(federated: Federated) -> Iterator[str]:
 
 @pytest.fixture
 def kubelet(federated: Federated, tmp_path: Path) -> Iterator[list[tuple[str, str]]]:
-    """A node of east whose kubelet knows logs and nothing else; what it is asked: (path, Authorization)."""
+    """A node in east whose kubelet serves only logs. Yields its requests as (path, Authorization)."""
     asked: list[tuple[str, str]] = []
 
     class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self) -> None:  # the base class calls it so
+        def do_GET(self) -> None:  # the base class requires this name
             asked.append((self.path, self.headers.get("Authorization", "")))
             self.send_response(200)
             self.end_headers()
@@ -174,7 +174,7 @@ def places(text: str) -> list[tuple[str, str]]:
 ALL = [("east", "only-east"), ("east", "same"), ("west", "only-west"), ("west", "same")]
 
 
-def test_pods_of_all_members_are_one_list_with_a_column_for_the_cluster(federated: Federated) -> None:
+def test_pods_of_all_members_form_one_list_with_a_cluster_column(federated: Federated) -> None:
     rows = [row.split() for row in federated.api.did("get", "pods").splitlines()]
     assert rows[0][:4] == ["NAME", "CLUSTER", "READY", "STATUS"]
     assert sorted((row[1], row[0]) for row in rows[1:]) == ALL
@@ -183,7 +183,7 @@ def test_pods_of_all_members_are_one_list_with_a_column_for_the_cluster(federate
     assert len(federated.api.did("get", "nodes", "-L", LABEL).splitlines()) == 3
 
 
-def test_a_label_or_a_parameter_chooses_the_member(federated: Federated) -> None:
+def test_label_or_parameter_selects_the_member(federated: Federated) -> None:
     east = federated.api.did("get", "pods", "-l", f"{LABEL}=east,app=web", "-o", "json")
     assert places(east) == ALL[:2]
     assert places(federated.api.did("get", "pods", "-l", f"{LABEL}!=east", "-o", "json")) == ALL[2:]
@@ -194,10 +194,10 @@ def test_a_label_or_a_parameter_chooses_the_member(federated: Federated) -> None
     assert 'clusters.federation "north" not found' in unknown.stderr
 
 
-def test_a_name_that_is_unique_is_enough_and_another_takes_its_cluster_in_front(federated: Federated) -> None:
+def test_unique_name_is_enough_and_ambiguous_name_needs_a_cluster_prefix(federated: Federated) -> None:
     assert federated.api.did("get", "pod", "only-west").splitlines()[1].split()[:2] == ["only-west", "west"]
     refused = federated.api.kubectl("get", "pod", "same")
-    assert "is in several clusters: east, west; say which, as in east:same" in refused.stderr
+    assert "is in several clusters: east, west; specify one, as in east:same" in refused.stderr
     assert "several clusters" in federated.api.kubectl("logs", "same").stderr
     found = json.loads(federated.api.did("get", "pod", "west:same", "-o", "json"))
     assert found["metadata"]["labels"][LABEL] == "west"
@@ -208,8 +208,8 @@ def test_a_name_that_is_unique_is_enough_and_another_takes_its_cluster_in_front(
     assert 'pods "nowhere" not found' in missing.stderr
 
 
-def test_streams_go_to_the_member_and_say_what_it_says(federated: Federated) -> None:
-    # Hollow nodes have no kubelet: the member's own refusal is what has to come back.
+def test_streams_are_forwarded_to_the_member_and_return_its_response(federated: Federated) -> None:
+    # Hollow nodes have no kubelet, so the member's own error must come back.
     theirs = federated.members["east"].kubectl("logs", "only-east")
     ours = federated.api.kubectl("logs", "only-east")
     assert (ours.returncode, ours.stderr.split(":")[0]) == (theirs.returncode, theirs.stderr.split(":")[0])
@@ -218,19 +218,17 @@ def test_streams_go_to_the_member_and_say_what_it_says(federated: Federated) -> 
     assert "several" not in session.stderr
 
 
-def test_logs_come_from_the_node_of_the_member_that_is_named(
-    federated: Federated, kubelet: list[tuple[str, str]]
-) -> None:
+def test_logs_come_from_the_node_of_the_named_member(federated: Federated, kubelet: list[tuple[str, str]]) -> None:
     assert federated.api.did("logs", "east:logged", "--tail=5") == "line of east\n"
     [(path, authorization)] = [asked for asked in kubelet if asked[0].startswith("/containerLogs/")]
     assert path.startswith("/containerLogs/default/logged/main?")
     assert "tailLines=5" in path
-    assert authorization == ""  # nobody's token went on
+    assert authorization == ""  # no token was forwarded
     refused = federated.api.kubectl("logs", "west:logged")
     assert 'nodes "real" not found' in refused.stderr
 
 
-def test_pages_take_from_every_member_and_end(federated: Federated) -> None:
+def test_pagination_covers_every_member_and_terminates(federated: Federated) -> None:
     path = "/api/v1/pods?limit=2"
     first = json.loads(federated.api.did("get", "--raw", path))
     assert [one["metadata"]["labels"][LABEL] for one in first["items"]] == ["east", "west"]
@@ -243,7 +241,7 @@ def test_pages_take_from_every_member_and_end(federated: Federated) -> None:
     assert "invalid continue token" in federated.api.kubectl("get", "--raw", f"{path}&continue=nonsense").stderr
 
 
-def test_nothing_is_written_through_a_view(federated: Federated) -> None:
+def test_views_are_read_only(federated: Federated) -> None:
     for arguments in (("delete", "pod", "only-east"), ("label", "pod", "only-east", "a=b"), ("run", "x", "--image=y")):
         refused = federated.api.kubectl(*arguments)
         assert "a view of its member clusters" in refused.stderr, arguments
@@ -253,18 +251,18 @@ def test_nothing_is_written_through_a_view(federated: Federated) -> None:
     assert "delete" not in line
 
 
-def test_a_member_that_does_not_answer_leaves_a_part_and_a_warning(federated: Federated, black_hole: str) -> None:
+def test_unreachable_member_gives_a_partial_result_and_a_warning(federated: Federated, black_hole: str) -> None:
     answer = federated.api.kubectl("get", "pods", "-o", "json")
     assert places(answer.stdout) == ALL
-    assert f"cluster {black_hole} is left out: it does not answer in time" in answer.stderr
+    assert f"cluster {black_hole} is omitted: it did not respond in time" in answer.stderr
     found = federated.api.kubectl("get", "pod", "only-east")
     assert found.returncode == 0
     assert "hole is left out" in found.stderr
     unsure = federated.api.kubectl("get", "pod", "nowhere")
-    assert "is in no cluster that answers" in unsure.stderr
+    assert "was not found in any reachable cluster" in unsure.stderr
 
 
-def test_a_member_without_credentials_or_with_files_in_them_is_told(federated: Federated) -> None:
+def test_member_with_missing_credentials_or_file_references_is_reported(federated: Federated) -> None:
     federated.join("bare", "https://127.0.0.1:1")
     text = json.dumps(
         {
@@ -275,7 +273,7 @@ def test_a_member_without_credentials_or_with_files_in_them_is_told(federated: F
         }
     )
     for data, said in (
-        ({"kubeconfig": base64.b64encode(text.encode()).decode()}, "names files, which are not read"),
+        ({"kubeconfig": base64.b64encode(text.encode()).decode()}, "references files, which is not allowed"),
         ({"other": ""}, "has neither `kubeconfig` nor `token`"),
     ):
         federated.api.did(
@@ -294,9 +292,9 @@ def test_a_member_without_credentials_or_with_files_in_them_is_told(federated: F
     federated.api.did("delete", "cluster", "bare")
 
 
-def test_a_watch_merges_what_happens_in_all_members(federated: Federated) -> None:
+def test_watch_merges_events_from_all_members(federated: Federated) -> None:
     listed = json.loads(federated.api.did("get", "--raw", "/api/v1/namespaces/default/configmaps?limit=1"))
-    assert listed["kind"] == "ConfigMapList"  # a template: not asked of members
+    assert listed["kind"] == "ConfigMapList"  # a resource template, so members are not queried
     pods = json.loads(federated.api.did("get", "--raw", "/api/v1/namespaces/default/pods"))
     version = pods["metadata"]["resourceVersion"]
     for name, member in federated.members.items():
@@ -305,13 +303,13 @@ def test_a_watch_merges_what_happens_in_all_members(federated: Federated) -> Non
     events = [json.loads(line) for line in federated.api.did("get", "--raw", path).splitlines()]
     seen = {(e["type"], e["object"]["metadata"]["labels"][LABEL], e["object"]["metadata"]["name"]) for e in events}
     assert seen == {("MODIFIED", "east", "only-east"), ("MODIFIED", "west", "only-west")}
-    # From the last event nothing is left to tell.
+    # A watch from the last event returns nothing.
     last = events[-1]["object"]["metadata"]["resourceVersion"]
     again = f"/api/v1/namespaces/default/pods?watch=1&resourceVersion={last}&timeoutSeconds=1"
     assert federated.api.did("get", "--raw", again) == ""
 
 
-def test_a_watch_from_nothing_begins_with_all_there_is_and_says_when(federated: Federated) -> None:
+def test_watch_without_a_version_sends_initial_events_and_a_bookmark(federated: Federated) -> None:
     path = (
         "/api/v1/namespaces/default/pods?watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
         "&allowWatchBookmarks=true&timeoutSeconds=1"
@@ -322,7 +320,7 @@ def test_a_watch_from_nothing_begins_with_all_there_is_and_says_when(federated: 
     federated.api.did("wait", "--for=condition=Ready", "pod/only-east", "--timeout=10s")
 
 
-def test_a_watch_with_a_version_of_nobody_or_of_changed_members_begins_anew(federated: Federated) -> None:
+def test_watch_with_an_unknown_version_or_changed_membership_expires(federated: Federated) -> None:
     path = "/api/v1/pods?watch=1&timeoutSeconds=20&resourceVersion="
     event = json.loads(federated.api.did("get", "--raw", path + "7"))
     assert (event["type"], event["object"]["code"]) == ("ERROR", 410)
@@ -337,7 +335,7 @@ def test_a_watch_with_a_version_of_nobody_or_of_changed_members_begins_anew(fede
     assert json.loads(said[0])["object"]["reason"] == "Expired"
 
 
-def test_a_watch_ends_with_410_when_a_member_breaks_off_and_goes_on_without_it(federated: Federated) -> None:
+def test_watch_ends_with_410_when_a_member_disconnects_and_resumes_without_it(federated: Federated) -> None:
     path = "/api/v1/pods?watch=1&timeoutSeconds=30&resourceVersion="
     said: list[str] = []
     with control_plane() as north:
@@ -350,7 +348,7 @@ def test_a_watch_ends_with_410_when_a_member_breaks_off_and_goes_on_without_it(f
     last = json.loads(said[0].splitlines()[-1])
     assert (last["type"], last["object"]["code"]) == ("ERROR", 410)
     assert "cluster north broke" in last["object"]["message"]
-    # Listing again shows who is left, and a watch from there is quiet about who is gone.
+    # A new list shows the remaining members, and a watch from that version ignores the lost one.
     answer = federated.api.kubectl("get", "--raw", "/api/v1/pods")
     assert "cluster north is left out" in answer.stderr
     version = json.loads(answer.stdout)["metadata"]["resourceVersion"]

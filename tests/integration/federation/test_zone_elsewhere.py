@@ -1,4 +1,4 @@
-"""A federation whose zone a real name server elsewhere serves: set up by one command, cleaned up to the last name."""
+"""A federation whose zone is on a real external DNS server: one command sets it up, and every name is cleaned up."""
 
 import base64
 import contextlib
@@ -46,8 +46,8 @@ def steps(home: Path) -> list[dict[str, str]]:
     return found
 
 
-async def by_hand(port: int, name: str, address: str) -> None:
-    """As somebody would who has the key."""
+async def add_manually(port: int, name: str, address: str) -> None:
+    """Add a record manually, as an administrator with the key would."""
     key = dns.tsig.Key(dns.name.from_text("fed-a"), SECRET, dns.tsig.HMAC_SHA256)
     message = dns.update.UpdateMessage(ZONE, keyring=key)
     message.replace(dns.name.from_text(name), 5, "A", address)
@@ -62,7 +62,7 @@ async def port(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[
 
 
 @NEEDS_KUBECTL
-async def test_names_are_in_the_zone_from_init_until_their_service_ends(port: int, tmp_path: Path) -> None:
+async def test_names_stay_in_the_zone_from_init_until_their_service_is_deleted(port: int, tmp_path: Path) -> None:
     home = tmp_path / "home"
     api, dns_port = free_ports(2)
     given = (
@@ -101,23 +101,23 @@ async def test_names_are_in_the_zone_from_init_until_their_service_ends(port: in
             assert "obj=shop/web" in owner[0]
             [record] = federate(home, "dns", "status")["records"]
             assert record["faults"] == []
-            # a name that is somebody else's is told, not taken
+            # A name with another owner is reported, not overwritten.
             policy = {"hosts": ["foreign", "shop"], "serviceNames": ["web"]}
             apply(host, obj("federation.hanse.io/v1beta1", "DNSPolicy", "hosts", "shop", spec=policy))
             world.answers(["192.0.2.1"], f"shop.{ZONE}")
             assert await answer(port, f"foreign.{ZONE}") == ["192.0.2.99"]
             faults = {one["name"]: one["faults"] for one in federate(home, "dns", "status")["records"]}
-            assert "belongs to somebody who left no owner record" in faults[f"foreign.{ZONE}"][0]
+            assert "belongs to an unknown owner (no owner record)" in faults[f"foreign.{ZONE}"][0]
             assert [(one["name"], one["action"]) for one in steps(home)] == [(f"foreign.{ZONE}", "refused")]
-            await by_hand(port, name, "192.0.2.66")
+            await add_manually(port, name, "192.0.2.66")
             [mended, _] = sorted(steps(home), key=lambda step: step["action"])
             assert (mended["action"], mended["why"]) == ("change", "A +192.0.2.1, -192.0.2.66")
-            await by_hand(port, name, "192.0.2.1")
-            # what goes away is out of the zone before the federation forgets that it was there
+            await add_manually(port, name, "192.0.2.1")
+            # Deleted names leave the zone before the federation removes its own record of them.
             assert host.did("get", "dnsrecordsets", "-n", "shop", "-o", "jsonpath={..finalizers}") == f'["{FINALIZER}"]'
             host.did("delete", "service", "web", "-n", "shop", "--wait=false")
             world.answers(["NXDOMAIN"], name)
             world.answers(["NXDOMAIN"], f"shop.{ZONE}")
             assert await answer(port, f"_fedowner.{name}", "TXT") == ["NXDOMAIN"]
             kept = ("get", "dnsrecordsets", "-n", "shop", "-o", "name")
-            eventually(lambda: not host.did(*kept), "the DNSRecordSet is let go")
+            eventually(lambda: not host.did(*kept), "the DNSRecordSet is deleted")

@@ -1,4 +1,4 @@
-"""Three controller managers keep one zone elsewhere: one writes, and whoever led before cannot any more."""
+"""Three controller managers share one external zone: only the leader writes, and former leaders are fenced."""
 
 import asyncio
 from pathlib import Path
@@ -19,12 +19,12 @@ from tests.integration.federation.test_zone_elsewhere import key_file
 from tests.waiting import eventually
 
 LEADING = ("--leader-elect-lease-duration=20s", "--leader-elect-renew-deadline=15s", "--leader-elect-retry-period=1s")
-"""Who leads keeps on leading on a busy machine: one that lost its lease would end, and nobody starts it again here."""
+"""Long enough to keep the lease on a busy machine. A leader that loses it exits, and nothing restarts it here."""
 NAME = f"web.shop.world.svc.{ZONE}"
 
 
 def generation(port: int) -> int:
-    """Of the record that says whose the name is."""
+    """Return the generation in the name's owner record."""
     reply = dns.query.udp(dns.message.make_query(owner_name(NAME), "TXT"), "127.0.0.1", 2, port)
     [text] = [one.to_text().strip('"') for rrset in reply.answer for one in rrset]
     owner = read_owner(text)
@@ -34,13 +34,13 @@ def generation(port: int) -> int:
 
 @NEEDS_KUBECTL
 @pytest.mark.skipif(bool(missing("bind")), reason=missing("bind") or "installed")
-async def test_the_next_leader_goes_on_with_a_later_generation(tmp_path: Path) -> None:
+async def test_next_leader_continues_with_a_higher_generation(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
     async with name_server("bind", tmp_path / "server") as port:
-        await asyncio.to_thread(_goes_on, port, tmp_path)
+        await asyncio.to_thread(_check_leader_change, port, tmp_path)
 
 
-def _goes_on(port: int, tmp_path: Path) -> None:
+def _check_leader_change(port: int, tmp_path: Path) -> None:
     flags = (
         "--leader-elect=true",
         *LEADING,
@@ -64,7 +64,7 @@ def _goes_on(port: int, tmp_path: Path) -> None:
         [leader] = [one for one, log in managers if leading in log.read_text()]
         leader.kill()
         leader.wait()
-        soon = {"spec": {"leaseDurationSeconds": 1}}  # who is dead does not renew it: nobody has to wait for its end
+        soon = {"spec": {"leaseDurationSeconds": 1}}  # a dead leader cannot renew, so the lease expires quickly
         made.call(lambda it: it.patch(LEASES, LEASE, soon, namespace="federation-system"))
         balance(world, "one", "web", "192.0.2.2")
         world.answers(["192.0.2.2"], NAME, seconds=60)

@@ -1,4 +1,4 @@
-"""A member where one Pod runs on one node, as far as a federation can tell: it has logs, sessions and usage."""
+"""A member that appears to run one Pod on one node, with logs, exec sessions and resource metrics."""
 
 import asyncio
 import contextlib
@@ -30,7 +30,7 @@ MEASURED = {"timestamp": "2026-01-01T00:00:00Z", "window": "15s"}
 
 
 class Kubelet(socketserver.StreamRequestHandler):
-    """Has long logs, and gives back whatever is sent to a session."""
+    """Serves long logs and echoes the data sent to a session."""
 
     def handle(self) -> None:
         path = self.rfile.readline().split()[1]
@@ -39,7 +39,7 @@ class Kubelet(socketserver.StreamRequestHandler):
             head.append(line.lower())
         if path.startswith(b"/containerLogs"):
             self.wfile.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n" % len(LINES) + LINES)
-            self.rfile.read(1)  # until all of it has been taken
+            self.rfile.read(1)  # wait until the client has read everything
             return
         if b"upgrade: echo" not in head:
             self.wfile.write(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
@@ -79,7 +79,7 @@ def working_member(folder: Path) -> Iterator[ControlPlane]:
 
 
 async def _measure(member: ApiClient) -> None:
-    """What a metrics server would say, kept as custom objects of its kinds."""
+    """Store metrics-server responses as custom resources of the metrics API's kinds."""
     approved = {"api-approved.kubernetes.io": "unapproved, for tests"}
     definitions = resources.named("customresourcedefinitions.apiextensions.k8s.io")
     for one in metrics.definitions():

@@ -1,4 +1,4 @@
-"""Random plannings, and what has to be true of every one of them. Seeded: a case is known by its number."""
+"""Random planner inputs and the invariants that every plan must satisfy. A case's number is its seed."""
 
 import random
 from collections import Counter
@@ -104,7 +104,7 @@ def _policy(rng: random.Random, names: list[str]) -> PropagationPolicy:
 
 
 def faults(given: Case) -> list[str]:
-    """What is wrong with the plan of a case; nothing is as it should be."""
+    """Return the invariant violations in the plan for a case. An empty list means the plan is valid."""
     found, again = given.plan(), given.plan()
     wrong = [] if found == again else ["two plans of the same case differ"]
     held = {one.cluster: one.replicas or 0 for one in given.plan_input.held}
@@ -141,7 +141,7 @@ def _bounds(given: Case, members: dict[str, Member], held: dict[str, int], got: 
         fits = given.policy.division.preference != WEIGHTED and given.template["kind"] == "Deployment"
         if fits and free_replicas is not None and count > held.get(name, 0) + free_replicas:
             wrong.append(f"{name} has {count}, more than fit")
-    # Minimums hold where they can: as soon as anybody has more than its own, nobody may have less.
+    # Minimums hold where possible: if any cluster has more than its minimum, none may have less.
     limited = given.plan_input.limits
     for name, one in weights.items():
         plain = name in got and members[name] == Member(name, region=members[name].region) and name not in limited
@@ -155,7 +155,7 @@ def _bounds(given: Case, members: dict[str, Member], held: dict[str, int], got: 
 
 
 def _moves(given: Case, found: Plan, held: dict[str, int], got: dict[str, int]) -> list[str]:
-    """Without rebalance, and nothing that asks for a move: who runs some keeps them as long as the total allows."""
+    """Check that, without a rebalance or another reason to move, clusters keep their replicas if the total allows."""
     division = given.policy.division
     asked = division.weights or given.plan_input.limits or given.plan_input.displaced or given.policy.spread
     if division.rebalance or asked:

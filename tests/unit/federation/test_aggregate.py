@@ -1,4 +1,4 @@
-"""One status out of many: what kubectl rollout status, kubectl wait and Helm look at."""
+"""Status aggregation across members, for the fields that kubectl rollout status, kubectl wait and Helm read."""
 
 from typing import Any
 
@@ -35,7 +35,7 @@ def test_a_deployment_is_observed_once_every_member_observed_it() -> None:
     assert (aggregate(deployment, [eu, old]) or {})["observedGeneration"] == 1
 
 
-def test_the_worst_condition_counts_and_names_its_clusters() -> None:
+def test_worst_condition_wins_and_names_its_clusters() -> None:
     good = condition("Available", "True")
     bad = condition("Available", "False", reason="MinimumReplicasUnavailable", message="too few")
     reports = [Reported("eu", {"conditions": [good]}), Reported("us", {"conditions": [bad]}), Reported("asia", None)]
@@ -57,7 +57,7 @@ def test_the_worst_condition_counts_and_names_its_clusters() -> None:
     assert silent["conditions"][0]["status"] == "Unknown"
 
 
-def test_a_rollout_that_goes_on_somewhere_is_not_done() -> None:
+def test_rollout_in_progress_in_any_cluster_is_not_done() -> None:
     done = condition("Progressing", "True", reason="NewReplicaSetAvailable")
     busy = condition("Progressing", "True", reason="ReplicaSetUpdated")
 
@@ -69,7 +69,7 @@ def test_a_rollout_that_goes_on_somewhere_is_not_done() -> None:
     assert status["conditions"][0]["reason"] == "ReplicaSetUpdated"
 
 
-def test_a_stateful_set_is_updated_when_it_is_everywhere() -> None:
+def test_stateful_set_is_updated_when_updated_in_all_clusters() -> None:
     same = Reported("eu", {"replicas": 1, "currentRevision": "a", "updateRevision": "a"})
     moving = Reported("us", {"replicas": 1, "currentRevision": "a", "updateRevision": "b"})
 
@@ -88,7 +88,7 @@ def types(status: dict[str, Any] | None) -> list[str]:
     return [one["type"] for one in status.get("conditions", ())]
 
 
-def test_a_job_is_complete_when_it_is_everywhere() -> None:
+def test_job_is_complete_when_complete_in_all_clusters() -> None:
     complete = job("SuccessCriteriaMet", "Complete", succeeded=2, completionTime="2026-01-01T00:05:00Z")
     running = job(active=1)
     one = template("Job", "batch/v1")
@@ -102,7 +102,7 @@ def test_a_job_is_complete_when_it_is_everywhere() -> None:
     assert types(half) == []
 
 
-def test_a_job_is_complete_only_with_all_its_completions_and_then_for_good() -> None:
+def test_job_is_complete_only_with_all_completions_and_then_stays_complete() -> None:
     complete = job("SuccessCriteriaMet", "Complete", succeeded=2, completionTime="2026-01-01T00:05:00Z")
     one = template("Job", "batch/v1") | {"spec": {"completions": 4}}
 
@@ -114,7 +114,7 @@ def test_a_job_is_complete_only_with_all_its_completions_and_then_for_good() -> 
     assert aggregate(one | {"status": done}, [Reported("eu", complete)]) == done
 
 
-def test_a_job_that_failed_somewhere_has_failed_once_it_runs_nowhere() -> None:
+def test_job_that_failed_in_one_cluster_fails_once_no_cluster_runs_it() -> None:
     failed, complete = job("FailureTarget", "Failed", failed=3), job("SuccessCriteriaMet", "Complete", succeeded=1)
     one = template("Job", "batch/v1")
 
@@ -122,7 +122,7 @@ def test_a_job_that_failed_somewhere_has_failed_once_it_runs_nowhere() -> None:
     assert types(aggregate(one, [Reported("eu", failed), Reported("us", complete)])) == ["FailureTarget", "Failed"]
 
 
-def test_addresses_are_those_of_all_members_each_once() -> None:
+def test_addresses_of_all_members_are_merged_without_duplicates() -> None:
     def at(*addresses: str) -> dict[str, Any]:
         return {"loadBalancer": {"ingress": [{"ip": address} for address in addresses]}}
 
@@ -133,7 +133,7 @@ def test_addresses_are_those_of_all_members_each_once() -> None:
     assert status == {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}, {"ip": "192.0.2.2"}]}}
 
 
-def test_a_claim_is_bound_when_it_is_everywhere() -> None:
+def test_claim_is_bound_when_bound_in_all_clusters() -> None:
     eu = Reported("eu", {"phase": "Bound", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "2Gi"}})
     us = Reported("us", {"phase": "Bound", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1500Mi"}})
     claim = template("PersistentVolumeClaim", "v1")
@@ -156,7 +156,7 @@ def test_unknown_kinds_show_what_members_agree_on() -> None:
     assert aggregate(template("Namespace", "v1"), [Reported("eu", {"phase": "Active"})]) is None
 
 
-def test_pods_count_where_they_run_and_not_where_nobody_answers() -> None:
+def test_pods_of_unreachable_clusters_are_not_counted() -> None:
     def runs(count: int) -> dict[str, Any]:
         counts = dict.fromkeys(("replicas", "updatedReplicas", "readyReplicas", "availableReplicas"), count)
         return {**counts, "observedGeneration": 1, "conditions": [condition("Available", "True")]}
@@ -173,7 +173,7 @@ def test_pods_count_where_they_run_and_not_where_nobody_answers() -> None:
     assert [(one["status"], one["message"]) for one in dead["conditions"]] == [("Unknown", "us: does not answer")]
 
 
-def test_a_cluster_whose_autoscaler_has_not_decided_yet_wants_what_it_has() -> None:
+def test_desired_replicas_default_to_current_until_the_autoscaler_decides() -> None:
     scaler = {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"}}
     decided, undecided = {"currentReplicas": 2, "desiredReplicas": 3}, {"currentReplicas": 3, "desiredReplicas": 0}
     found = aggregate(scaler, [Reported("east", decided, 1, True), Reported("west", undecided, 1, True)])

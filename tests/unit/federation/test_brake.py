@@ -1,4 +1,4 @@
-"""When the federation stops itself."""
+"""The safeguard against mass deletions."""
 
 import pytest
 
@@ -9,10 +9,12 @@ from federation.placement.brake import deletions_need_confirmation, why_deletion
     ("deletions", "held", "waits"),
     [(20, 20, False), (21, 21, True), (21, 210, False), (22, 210, True), (100, 1000, False), (101, 1000, True)],
 )
-def test_more_than_a_tenth_and_more_than_twenty_wait(deletions: int, held: int, waits: bool) -> None:
+def test_deleting_more_than_a_tenth_and_more_than_twenty_objects_needs_confirmation(
+    deletions: int, held: int, waits: bool
+) -> None:
     assert deletions_need_confirmation(deletions, held) is waits
 
 
-def test_the_message_says_how_many_and_what_to_do() -> None:
+def test_message_gives_the_count_and_the_next_step() -> None:
     assert "30 of the 100 objects in cluster eu" in why_deletions_wait("eu", 30, 100)
     assert "federation.hanse.io/confirm-deletions" in why_deletions_wait("eu", 30, 100)

@@ -1,4 +1,4 @@
-"""What a Cluster's status says, and when it is not written again."""
+"""The content of a Cluster's status, and when an update is skipped."""
 
 from federation.membership.cluster_status import status_of
 from federation.membership.health import Health, after_answer, after_miss
@@ -12,7 +12,7 @@ def conditions(status: dict[str, object]) -> dict[str, tuple[str, str]]:
     return {one["type"]: (one["status"], one["reason"]) for one in listed}
 
 
-def test_a_member_that_answers_is_ready_and_keeps_what_is_known_of_it() -> None:
+def test_responding_member_is_ready_and_keeps_its_known_facts() -> None:
     status = status_of({}, after_answer(Health(), 1.0), FACTS, "t1", isolated=False)
     assert status["phase"] == "Ready"
     assert conditions(status) == {"Ready": ("True", "ClusterReady"), "Offline": ("False", "ClusterReady")}
@@ -20,7 +20,7 @@ def test_a_member_that_answers_is_ready_and_keeps_what_is_known_of_it() -> None:
     assert again == status
 
 
-def test_what_others_say_of_a_member_stays_as_they_say_it() -> None:
+def test_status_written_by_other_controllers_is_preserved() -> None:
     theirs = {"type": "NamesResolve", "status": "False", "reason": "Timeout", "lastTransitionTime": "t0"}
     old_ones = [theirs, {"type": "Isolated", "status": "True"}, {"type": "DeletionsWait", "status": "True"}]
     before = {"conditions": old_ones, "remedies": [{"name": "names", "since": "t0"}]}
@@ -30,7 +30,7 @@ def test_what_others_say_of_a_member_stays_as_they_say_it() -> None:
     assert status["remedies"] == before["remedies"]
 
 
-def test_a_lost_member_is_offline_from_the_moment_it_was_given_up() -> None:
+def test_lost_member_is_offline_from_the_time_it_became_unreachable() -> None:
     health = after_answer(Health(), 0.0)
     status = status_of({}, health, FACTS, "t0", isolated=False)
     for now in (2.0, 4.0):
@@ -50,7 +50,7 @@ def test_a_lost_member_is_offline_from_the_moment_it_was_given_up() -> None:
     assert status_of(status, later, None, "t12", isolated=False) == status
 
 
-def test_isolation_is_said_while_it_lasts() -> None:
+def test_isolated_condition_is_set_only_during_isolation() -> None:
     health = after_answer(Health(), 0.0)
     status = status_of({}, health, None, "t0", isolated=True)
     assert conditions(status)["Isolated"] == ("True", "MembersLostAtOnce")

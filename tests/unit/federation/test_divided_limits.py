@@ -1,4 +1,4 @@
-"""Autoscalers and quotas of a federation: parts of clusters that are the whole together."""
+"""Federated autoscalers and quotas are divided into per-cluster shares that add up to the total."""
 
 import dataclasses
 import random
@@ -49,7 +49,7 @@ def by_cluster(found: Plan) -> dict[str, Assignment]:
     return {one.cluster: one for one in found.assignments}
 
 
-def test_an_autoscaler_is_divided_and_each_part_runs_something() -> None:
+def test_autoscaler_is_divided_and_each_share_has_at_least_one_replica() -> None:
     found = by_cluster(plan(autoscaler(10, 2), members("a", "b", "c")))
     assert sorted(one.replicas or 0 for one in found.values()) == [3, 3, 4]
     assert all((one.minimum or 0) >= 1 for one in found.values())
@@ -58,31 +58,31 @@ def test_an_autoscaler_is_divided_and_each_part_runs_something() -> None:
     assert (spec["maxReplicas"], spec["minReplicas"]) == (one.replicas, one.minimum)
 
 
-def test_who_could_not_run_one_replica_gets_no_autoscaler() -> None:
+def test_cluster_with_a_share_of_zero_gets_no_autoscaler() -> None:
     found = plan(autoscaler(2), members("a", "b", "c"))
     assert [one.replicas for one in found.assignments] == [1, 1]
     assert "with other clusters" in next(iter(found.passed_over.values()))
 
 
-def test_an_autoscaler_may_scale_to_nothing_when_it_says_so() -> None:
+def test_autoscaler_with_min_replicas_zero_can_scale_to_zero() -> None:
     found = plan(autoscaler(6, 0), members("a", "b"))
     assert [(one.replicas, one.minimum) for one in found.assignments] == [(3, 0), (3, 0)]
 
 
-def test_parts_follow_weights() -> None:
+def test_shares_follow_weights() -> None:
     found = by_cluster(plan(autoscaler(12, 6), members("a", "b"), weighted(a=2, b=1)))
     assert (found["a"].replicas, found["a"].minimum) == (8, 4)
     assert (found["b"].replicas, found["b"].minimum) == (4, 2)
 
 
-def test_duplicated_autoscalers_stay_whole() -> None:
+def test_duplicated_autoscalers_are_not_divided() -> None:
     policy = dataclasses.replace(QUOTAS, division=Division(mode=DUPLICATED))
     found = plan(autoscaler(10, 2), members("a", "b"), policy)
     assert [(one.replicas, one.minimum) for one in found.assignments] == [(None, None)] * 2
     assert render(autoscaler(10, 2), found.assignments[0])["spec"]["maxReplicas"] == 10
 
 
-def test_others_share_the_whole_when_a_member_is_lost() -> None:
+def test_remaining_members_share_the_total_when_a_member_is_lost() -> None:
     known = [Member("a"), Member("b"), Member("c", phase="Unreachable")]
     held = plan(autoscaler(9, 3), members("a", "b", "c")).assignments
     found = by_cluster(plan(autoscaler(9, 3), known, plan_input=PlanInput(held, lost=frozenset(["c"]))))
@@ -98,12 +98,12 @@ def test_a_quota_is_copied_without_a_policy_and_divided_with_one() -> None:
     assert render(whole, found["a"])["spec"]["hard"] == dict(found["a"].hard)
 
 
-def test_an_amount_that_cannot_be_read_is_left_to_the_members() -> None:
+def test_unparsable_quantity_is_propagated_unchanged() -> None:
     found = plan(quota(pods="many"), members("a", "b"), QUOTAS)
     assert [dict(one.hard) for one in found.assignments] == [{"pods": "many"}] * 2
 
 
-def test_a_quotas_status_is_what_all_allow_and_use() -> None:
+def test_quota_status_sums_limits_and_usage_of_all_members() -> None:
     reports = [
         Reported("a", {"hard": {"pods": "5", "requests.cpu": "1500m"}, "used": {"pods": "2", "requests.cpu": "250m"}}),
         Reported("b", {"hard": {"pods": "6", "requests.cpu": "2"}, "used": {"pods": "0"}}),
@@ -114,7 +114,7 @@ def test_a_quotas_status_is_what_all_allow_and_use() -> None:
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_parts_are_the_whole_together(seed: int) -> None:
+def test_shares_add_up_to_the_total(seed: int) -> None:
     rng = random.Random(seed)
     names = [f"m{n}" for n in range(rng.randint(1, 9))]
     weights = {name: rng.randint(0, 5) for name in names}

@@ -1,4 +1,4 @@
-"""A plan is told name by name, with what there was, what there will be, and why."""
+"""A DNS plan is explained per name, with the old records, the new records and the reason."""
 
 from federation.dns.explain import explain, lines
 from federation.dns.ownership import Owner
@@ -10,7 +10,7 @@ def group(*values: str, ttl: int = 5) -> Group:
     return {"A": RecordSet("n", "A", ttl, tuple(map(Target, values)))}
 
 
-def test_each_step_says_what_and_why() -> None:
+def test_each_step_has_an_action_and_a_reason() -> None:
     desired = {
         "changes": Desired(group("192.0.2.1", "192.0.2.2", ttl=7), "shop/web"),
         "is-new": Desired(group("192.0.2.1"), "shop/web"),
@@ -37,13 +37,13 @@ def test_each_step_says_what_and_why() -> None:
     assert "no owner record" in steps["is-taken"].why
 
 
-def test_what_is_held_is_told() -> None:
+def test_held_deletions_are_reported() -> None:
     plan = plan_changes({}, {"n": Observed(group("192.0.2.1"), Owner("us", 1, "a/b"))}, "us", synced=False)
     [step] = explain(plan, {"n": "a/b"})
     assert (step.action, step.of) == ("held", "a/b")
 
 
-def test_routing_is_part_of_a_value() -> None:
+def test_values_include_their_routing() -> None:
     targets = (Target("192.0.2.1", "a", 3), Target("192.0.2.2", "b", 1))
     weighted = {"A": RecordSet("n", "A", 5, targets)}
     assert lines(weighted) == ("A 5 192.0.2.1 (a) weight 3", "A 5 192.0.2.2 (b) weight 1")

@@ -1,4 +1,4 @@
-"""The file tests/scenarios/federation_dns/records.yaml: members and a policy in, records out."""
+"""DNS records from members and a policy, including the cases in tests/scenarios/federation_dns/records.yaml."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -33,7 +33,7 @@ def line(record: RecordSet) -> str:
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case["name"] for case in CASES])
-def test_a_service_has_these_records(case: dict[str, Any]) -> None:
+def test_service_has_the_expected_records(case: dict[str, Any]) -> None:
     policy = read_policy(case.get("policy") or {})
     memory = None
     if "before" in case:
@@ -44,7 +44,7 @@ def test_a_service_has_these_records(case: dict[str, Any]) -> None:
     assert from_spec(to_spec(after.records)) == after.records
 
 
-def test_a_name_that_fails_over_waits_before_it_goes_back_and_does_not_flap() -> None:
+def test_failback_is_delayed_and_does_not_flap() -> None:
     policy = read_policy({"strategy": "Failover", "order": ["a", "b"], "failbackSeconds": 60})
     b = MemberFacts("b", addresses=("192.0.2.2",), ready=1)
     memory, changes, last = DnsState(), 0, ""
@@ -69,7 +69,7 @@ def answered(memory: DnsState) -> str:
 
 
 def changes_while(flaps: Callable[[int], list[MemberFacts]], seconds: int = 600) -> tuple[int, DnsState]:
-    """How often the answer changed, looked at every second; it may never be empty."""
+    """Count answer changes, sampled every second, and check that the answer is never empty."""
     memory = decide(SERVICE, [member("a"), member("b")], now=0.0)
     changes, last = 0, answered(memory)
     for second in range(1, seconds):
@@ -98,7 +98,7 @@ def test_two_members_that_flap_in_turn_never_leave_an_answer_empty() -> None:
     changes_while(turns)
 
 
-def test_a_member_that_was_lost_once_comes_back_after_fifteen_seconds_and_a_new_one_at_once() -> None:
+def test_recovered_member_returns_after_fifteen_seconds_and_a_new_one_immediately() -> None:
     memory = decide(SERVICE, [member("a")], now=0.0)
     memory = decide(SERVICE, [member("a"), member("b")], memory=memory, now=1.0)
     assert answered(memory) == "a b"
@@ -106,13 +106,13 @@ def test_a_member_that_was_lost_once_comes_back_after_fifteen_seconds_and_a_new_
     memory = decide(SERVICE, [member("a"), member("b")], memory=memory, now=3.0)
     assert (answered(memory), memory.again) == ("b", 18.0)
     assert answered(decide(SERVICE, [member("a"), member("b")], memory=memory, now=18.0)) == "a b"
-    # unless the others go first, or the policy does not want to wait
+    # The delay does not apply if the other members fail first or the policy disables it.
     assert answered(decide(SERVICE, [member("a"), member("b", ready=0)], memory=memory, now=4.0)) == "a"
     at_once = read_policy({"failbackSeconds": 0})
     assert answered(decide(SERVICE, [member("a"), member("b")], at_once, memory, now=4.0)) == "a b"
 
 
-def test_the_last_answer_is_kept_for_as_long_as_the_policy_says() -> None:
+def test_last_answer_is_kept_for_the_policys_stale_seconds() -> None:
     policy = read_policy({"staleSeconds": 300})
     lost = MemberFacts("a", phase="Unreachable", addresses=("192.0.2.1",), ready=1)
     memory = decide(SERVICE, [MemberFacts("a", addresses=("192.0.2.1",), ready=1)], policy, now=0.0)
@@ -122,7 +122,7 @@ def test_the_last_answer_is_kept_for_as_long_as_the_policy_says() -> None:
     assert decide(SERVICE, [lost], policy, memory, now=310.0).records == ()
 
 
-def test_after_a_restart_the_stored_records_say_whom_failover_chose() -> None:
+def test_failover_choice_is_restored_from_stored_records_after_a_restart() -> None:
     policy = read_policy({"strategy": "Failover", "order": ["a", "b"], "failbackSeconds": 60})
     a, b = (
         MemberFacts(name, addresses=(address,), ready=1) for name, address in (("a", "192.0.2.1"), ("b", "192.0.2.2"))
@@ -131,7 +131,7 @@ def test_after_a_restart_the_stored_records_say_whom_failover_chose() -> None:
     assert decide(SERVICE, [a, b], policy, memory, now=1.0).chosen == "b"
 
 
-def test_the_policy_of_the_namespace_goes_before_the_one_for_all() -> None:
+def test_namespaced_policy_takes_precedence_over_the_cluster_wide_one() -> None:
     def policy(name: str, namespace: str = "", **spec: Any) -> dict[str, Any]:
         return {"metadata": {"name": name, "namespace": namespace}, "spec": spec}
 

@@ -1,4 +1,4 @@
-"""The federation's name server: what it answers, in dnspython's reading of its bytes."""
+"""Responses of the federation's DNS server, parsed by dnspython."""
 
 import random
 from collections import Counter
@@ -72,9 +72,9 @@ class Server:
         return sorted(one.to_text() for rrset in self.ask(name, rtype, **given).answer for one in rrset)
 
 
-def test_names_answer_with_the_chain_they_lead_along(zone: FederationZone) -> None:
+def test_answers_include_the_cname_chain(zone: FederationZone) -> None:
     server = Server(zone)
-    for _ in range(2):  # compiled at first, spliced then
+    for _ in range(2):  # compiled the first time, then served from the cache
         answer = server.ask("web.shop.fed.svc.z1.r1.example.com")
         assert [rrset.rdtype for rrset in answer.answer] == [5, 5, 1]
         assert answer.flags & dns.flags.AA
@@ -83,14 +83,14 @@ def test_names_answer_with_the_chain_they_lead_along(zone: FederationZone) -> No
     assert server.responder.fast_answers == 1
 
 
-def test_the_clients_spelling_comes_back(zone: FederationZone) -> None:
+def test_question_case_is_preserved(zone: FederationZone) -> None:
     question = WEB.swapcase()
     assert question in Server(zone).ask(question).question[0].to_text()
 
 
-def test_denials_say_whether_the_name_or_only_the_type_is_missing(zone: FederationZone) -> None:
+def test_negative_answers_distinguish_nxdomain_from_nodata(zone: FederationZone) -> None:
     server = Server(zone)
-    missing = server.ask("nobody.example.com")
+    missing = server.ask("missing.example.com")
     assert (missing.rcode(), missing.authority[0].ttl) == (dns.rcode.NXDOMAIN, 5)
     for name, rtype in ((WEB, "TXT"), ("shop.fed.svc.example.com", "A"), (ZONE, "A")):
         empty = server.ask(name, rtype)
@@ -98,10 +98,10 @@ def test_denials_say_whether_the_name_or_only_the_type_is_missing(zone: Federati
     assert server.ask("stranger.example.org").rcode() == dns.rcode.REFUSED
     zone.synced = False
     zone.clear_compiled()
-    assert server.ask("nobody.example.com").rcode() == dns.rcode.SERVFAIL
+    assert server.ask("missing.example.com").rcode() == dns.rcode.SERVFAIL
 
 
-def test_a_change_is_answered_at_once_and_the_serial_grows(zone: FederationZone) -> None:
+def test_change_is_served_immediately_and_increments_the_serial(zone: FederationZone) -> None:
     server, serial = Server(zone), zone.serial
     assert len(server.values(WEB)) == 2
     zone.put(Key("shop", "web"), [record(WEB, "A", "192.0.2.7")])
@@ -111,7 +111,7 @@ def test_a_change_is_answered_at_once_and_the_serial_grows(zone: FederationZone)
     assert server.ask(WEB).rcode() == dns.rcode.NXDOMAIN
 
 
-def test_a_client_gets_what_is_near_by_its_subnet_or_its_address(zone: FederationZone) -> None:
+def test_client_gets_the_nearest_targets_by_subnet_or_source_address(zone: FederationZone) -> None:
     server = Server(zone)
     option = dns.edns.ECSOption("198.51.100.0", 24)
     for _ in range(2):
@@ -125,7 +125,7 @@ def test_a_client_gets_what_is_near_by_its_subnet_or_its_address(zone: Federatio
     assert everybody.options[0].scopelen == 0
 
 
-def test_weights_decide_which_one_is_answered(zone: FederationZone) -> None:
+def test_weights_determine_the_answer(zone: FederationZone) -> None:
     random.seed(3)
     server = Server(zone)
     counts = Counter(tuple(server.values("some.example.com")) for _ in range(2000))
@@ -133,7 +133,7 @@ def test_weights_decide_which_one_is_answered(zone: FederationZone) -> None:
     assert 1350 < counts["192.0.2.1",] < 1650
 
 
-def test_long_answers_are_cut_over_udp_and_whole_over_tcp(zone: FederationZone) -> None:
+def test_long_answers_are_truncated_over_udp_and_complete_over_tcp(zone: FederationZone) -> None:
     server = Server(zone)
     for payload in (512, 1232, 4096):
         (cut,) = server.raw(dns.message.make_query("many.example.com", "A", use_edns=0, payload=payload).to_wire())
@@ -142,7 +142,7 @@ def test_long_answers_are_cut_over_udp_and_whole_over_tcp(zone: FederationZone) 
     assert len(server.values("many.example.com", tcp=True)) == 200
 
 
-def test_a_source_that_asks_too_much_is_sent_to_tcp_or_not_answered(zone: FederationZone) -> None:
+def test_rate_limited_source_is_sent_to_tcp_or_dropped(zone: FederationZone) -> None:
     server = Server(zone, limit=10)
     query = dns.message.make_query(WEB, "A").to_wire()
     answers = [server.raw(query) for _ in range(20)]
@@ -156,7 +156,7 @@ def test_a_source_that_asks_too_much_is_sent_to_tcp_or_not_answered(zone: Federa
     assert server.raw(query, "2001:db8:0:100::1")  # the next /56
 
 
-def test_ten_thousand_broken_packets_do_no_harm_and_are_not_made_bigger(zone: FederationZone) -> None:
+def test_ten_thousand_malformed_packets_cause_no_harm_or_amplification(zone: FederationZone) -> None:
     server, rng = Server(zone), random.Random(5)
     option = dns.edns.ECSOption("198.51.100.0", 24)
     ixfr = dns.message.make_query(ZONE, "IXFR")
@@ -179,7 +179,7 @@ def test_ten_thousand_broken_packets_do_no_harm_and_are_not_made_bigger(zone: Fe
     assert server.raw(b"\0\0\0\0\0\1\0\0\0\0\0\0\xc0\x0c\0\1\0\1")[0][3] & 0x0F == dns.rcode.FORMERR
 
 
-def test_what_is_no_address_is_left_away(zone: FederationZone) -> None:
+def test_invalid_addresses_are_omitted(zone: FederationZone) -> None:
     zone.put(
         Key("shop", "hand"), [record("x.example.com", "A", "not an address"), record("y.example.com", "A", "192.0.2.1")]
     )

@@ -1,4 +1,4 @@
-"""Transfers and their signatures: dnspython is the secondary, and the attacker."""
+"""Zone transfers and their TSIG signatures. dnspython acts as the secondary and as an unauthorized client."""
 
 import base64
 import time
@@ -34,7 +34,7 @@ NOW = 1_800_000_000
 
 
 class Clock:
-    """Ours and dnspython's."""
+    """A fake clock shared by the server and dnspython."""
 
     def __init__(self) -> None:
         self.now = float(NOW)
@@ -54,7 +54,7 @@ class Primary:
     def __init__(self, clock: Clock, names: int = 0) -> None:
         self.zone = FederationZone(ZONE, {f"ns1.{ZONE}": ["192.0.2.53"]}, epoch=1000)
         self.zone.complete(1)
-        clock.now -= 1  # what was signed in the second of the start is not accepted
+        clock.now -= 1  # messages signed in the second of startup are rejected
         self.keys = KeyRing([TsigSecret("fed", "hmac-sha256", SECRET)], clock)
         clock.now += 1
         self.clock = clock
@@ -76,7 +76,7 @@ class Primary:
         return self.raw(request(rtype, key=key, serial=serial).to_wire(), datagram=datagram)
 
     def fill(self, secondary: dns.zone.Zone, rtype: str, serial: int | None = None) -> int:
-        """Carry out a transfer as a secondary; the number of messages it took."""
+        """Perform a transfer as a secondary and return the number of messages."""
         query = request(rtype, serial=serial)
         wire = query.to_wire()
         context, count = None, 0
@@ -115,7 +115,7 @@ def serial_of(zone: dns.zone.Zone) -> int:
     return int(soa.serial)
 
 
-def test_a_secondary_gets_everything_and_then_only_what_changed(clock: Clock) -> None:
+def test_secondary_gets_a_full_transfer_and_then_incremental_ones(clock: Clock) -> None:
     primary, copy = Primary(clock, names=1000), secondary()
     assert primary.fill(copy, "AXFR") > 2
     assert len(held(copy)) == 1001
@@ -131,7 +131,7 @@ def test_a_secondary_gets_everything_and_then_only_what_changed(clock: Clock) ->
     assert ("n2.example.com.", "192.0.2.1") not in held(copy)
 
 
-def test_who_is_too_far_behind_or_ahead_of_the_history_gets_everything_or_the_serial(clock: Clock) -> None:
+def test_serial_outside_the_history_gets_a_full_transfer_or_only_the_soa(clock: Clock) -> None:
     primary, copy = Primary(clock, names=10), secondary()
     primary.fill(copy, "IXFR", 5)
     assert len(held(copy)) == 11
@@ -143,7 +143,7 @@ def test_who_is_too_far_behind_or_ahead_of_the_history_gets_everything_or_the_se
     assert over_udp[7] == 1
 
 
-def test_the_history_is_bounded_and_serials_go_round(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_history_is_bounded_and_serials_wrap_around(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(history, "MAX_RECORDS", 20)
     primary = Primary(clock)
     primary.zone.complete((1 << 32) - 1000 - 20)
@@ -180,7 +180,7 @@ def test_serials_follow_the_stores_versions_so_that_all_servers_and_restarts_agr
     assert serial([("a", 10), ("b", 20)], 1) == serial([("b", 20)], 10) == serial([], 20) == NOW + 20
 
 
-def test_a_choice_between_the_same_addresses_makes_no_new_serial_and_weight_0_is_not_transferred(clock: Clock) -> None:
+def test_routing_change_with_the_same_addresses_keeps_the_serial_and_weight_0_is_not_transferred(clock: Clock) -> None:
     primary = Primary(clock)
 
     def say(*targets: Target) -> None:
@@ -197,7 +197,7 @@ def test_a_choice_between_the_same_addresses_makes_no_new_serial_and_weight_0_is
     assert primary.zone.serial == serial + 1
 
 
-def test_beside_a_cname_nothing_is_transferred(clock: Clock) -> None:
+def test_no_other_records_are_transferred_for_a_cname(clock: Clock) -> None:
     primary, copy = Primary(clock), secondary()
     both = [
         RecordSet(f"c.{ZONE}", "CNAME", 5, (Target("a.example.org"), Target("b.example.org"))),
@@ -213,7 +213,7 @@ def rcode(data: bytes) -> int:
     return data[3] & 0x0F
 
 
-def test_strangers_get_nothing(clock: Clock) -> None:
+def test_unauthorized_clients_get_no_transfer(clock: Clock) -> None:
     primary = Primary(clock, names=3)
     other = dns.tsig.Key("other", SECRET, dns.tsig.HMAC_SHA256)
     for rtype, serial in (("AXFR", None), ("IXFR", 1)):
@@ -233,7 +233,7 @@ def test_strangers_get_nothing(clock: Clock) -> None:
 
 
 def refused_as(primary: Primary, query: dns.message.Message, wire: bytes) -> str:
-    """How dnspython understands the answer."""
+    """Return how dnspython classifies the response."""
     (answer,) = primary.raw(wire)
     assert rcode(answer) == dns.rcode.NOTAUTH
     try:
@@ -243,12 +243,12 @@ def refused_as(primary: Primary, query: dns.message.Message, wire: bytes) -> str
     return "nothing"
 
 
-def test_refusals_say_why_and_are_signed_for_who_has_the_key(clock: Clock) -> None:
+def test_refusals_give_a_reason_and_are_signed_for_key_holders(clock: Clock) -> None:
     primary = Primary(clock)
     query = request("SOA")
     wire = query.to_wire()
     assert rcode(primary.raw(wire)[0]) == dns.rcode.NOERROR
-    assert refused_as(primary, query, wire) == "PeerBadTime"  # the same once more
+    assert refused_as(primary, query, wire) == "PeerBadTime"  # a replay
     clock.now += 301
     late = request("SOA")
     signed = late.to_wire()
@@ -263,7 +263,7 @@ def test_refusals_say_why_and_are_signed_for_who_has_the_key(clock: Clock) -> No
     assert rcode(primary.raw(other.to_wire())[0]) == dns.rcode.NOTAUTH
 
 
-def test_what_was_signed_before_the_start_or_forgotten_is_not_accepted(
+def test_messages_signed_before_startup_or_evicted_from_the_replay_cache_are_rejected(
     clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tsig, "MAX_REMEMBERED", 5)
@@ -291,7 +291,7 @@ def test_updates_and_foreign_notifies_are_not_implemented_signed_or_not(clock: C
     assert primary.zone.names == 2
 
 
-def test_key_files_are_read_as_bind_writes_them_and_errors_show_no_secret(tmp_path: Any) -> None:
+def test_key_files_are_read_in_bind_format_and_errors_show_no_secret(tmp_path: Any) -> None:
     path = tmp_path / "keys" / "transfer.key"
     write_new_key(path, "fed-transfer")
     assert path.stat().st_mode & 0o777 == 0o600

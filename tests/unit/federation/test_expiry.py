@@ -1,4 +1,4 @@
-"""Finished Jobs of a federation live for as long as they say."""
+"""Finished federated Jobs are kept for their ttlSecondsAfterFinished."""
 
 from typing import Any
 
@@ -26,7 +26,7 @@ def ended(kind: str, minute: int, status: str = "True") -> dict[str, Any]:
         (60, [{"type": "Complete", "status": "True", "lastTransitionTime": "soon"}], ""),
     ],
 )
-def test_a_job_ends_so_long_after_it_finished_everywhere(
+def test_job_expires_its_ttl_after_finishing_in_all_clusters(
     seconds: int | None, conditions: list[dict[str, Any]], wanted: str
 ) -> None:
     found = expiry_of({"spec": {"ttlSecondsAfterFinished": seconds}, "status": {"conditions": conditions}})

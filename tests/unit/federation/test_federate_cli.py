@@ -1,4 +1,4 @@
-"""What `federate` refuses before it touches anything, and how it tells processes of its own from others'."""
+"""Input that `federate` rejects before it changes anything, and how it identifies its own processes."""
 
 import datetime as dt
 import json
@@ -54,7 +54,7 @@ def hanse_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (("taint", "east", "gpu=a b:NoSchedule"), "that is no taint"),
     ],
 )
-def test_wrong_input_is_told_and_makes_nothing(arguments: tuple[str, ...], said: str, hanse_home: Path) -> None:
+def test_invalid_input_is_reported_and_creates_nothing(arguments: tuple[str, ...], said: str, hanse_home: Path) -> None:
     refused = CliRunner().invoke(federate, arguments)
     assert refused.exit_code == 2
     assert said in refused.output
@@ -67,7 +67,7 @@ def test_errors_are_json_for_scripts() -> None:
     assert (said["exit_code"], said["what"]) == (2, "there is no federation prod")
 
 
-def test_of_several_federations_one_has_to_be_named() -> None:
+def test_name_is_required_when_several_federations_exist() -> None:
     for name in ("one", "two"):
         Home(name).write(FederationConfig(name, "a.b"))
     refused = CliRunner().invoke(federate, ("kubeconfig",))
@@ -75,13 +75,13 @@ def test_of_several_federations_one_has_to_be_named() -> None:
     assert "one, two" in refused.output
 
 
-def test_a_cluster_joins_by_a_kubeconfig_unless_an_agent_of_it_comes() -> None:
+def test_join_needs_a_kubeconfig_except_in_pull_mode() -> None:
     Home("here").write(FederationConfig("here", "a.b"))
     refused = CliRunner().invoke(federate, ("join", "east"))
     assert (refused.exit_code, "there is no --kubeconfig" in refused.output) == (2, True)
 
 
-def test_zones_are_written_in_one_way() -> None:
+def test_zone_names_are_normalized() -> None:
     assert checked_zone("Fed.Example.com.") == "fed.example.com"
 
 
@@ -92,7 +92,7 @@ def test_a_process_is_started_once_and_stopped(tmp_path: Path) -> None:
         first = processes.running("sleeper")
         assert first is not None
         assert not processes.start(SLEEP)
-        # Other arguments are another process.
+        # Different arguments mean a different process.
         assert processes.start(Service("sleeper", (*SLEEP.argv, "more")))
         second = processes.running("sleeper")
         assert second is not None
@@ -103,7 +103,7 @@ def test_a_process_is_started_once_and_stopped(tmp_path: Path) -> None:
     assert not processes.stop("sleeper")
 
 
-def test_a_pid_that_became_somebody_elses_is_left_alone(tmp_path: Path) -> None:
+def test_reused_pid_is_not_signalled(tmp_path: Path) -> None:
     (tmp_path / "sleeper.pid").write_text(json.dumps({"pid": os.getpid(), "started": 1.0, "argv": []}))
     processes = Processes(tmp_path)
     assert processes.running("sleeper") is None
@@ -113,7 +113,7 @@ def test_a_pid_that_became_somebody_elses_is_left_alone(tmp_path: Path) -> None:
         assert processes.running("sleeper") is None
 
 
-async def test_a_service_that_ends_at_once_is_told_with_its_last_words(tmp_path: Path) -> None:
+async def test_service_that_exits_immediately_is_reported_with_its_last_output(tmp_path: Path) -> None:
     processes = Processes(tmp_path / "run")
     processes.start(Service("short", (sys.executable, "-c", "raise SystemExit('--zone is wrong')")))
     processes.start(SLEEP)
@@ -125,7 +125,7 @@ async def test_a_service_that_ends_at_once_is_told_with_its_last_words(tmp_path:
         processes.stop("sleeper")
 
 
-def test_status_tells_ages_and_counts_as_people_do() -> None:
+def test_status_formats_ages_and_counts_for_humans() -> None:
     cluster: dict[str, Any] = {
         "name": "west",
         "phase": "Unreachable",
@@ -148,7 +148,7 @@ def test_status_tells_ages_and_counts_as_people_do() -> None:
     assert "2 records of 1 Service;" in shown[5]
 
 
-def test_a_terminal_has_to_type_the_name_of_what_is_destroyed() -> None:
+def test_interactive_destroy_requires_typing_the_name() -> None:
     described = FederationConfig("prod", "a.b")
     Home("prod").write(described)
     operator, terminal = pty.openpty()

@@ -1,4 +1,4 @@
-"""The federation's kinds are well formed, come with their cluster-wide twins, and refuse what makes no sense."""
+"""The federation's CRDs are well formed, have cluster-scoped counterparts and reject invalid objects."""
 
 from typing import Any
 
@@ -27,13 +27,13 @@ def validation_errors(name: str, spec: dict[str, Any]) -> list[str]:
 
 
 @pytest.mark.parametrize("definition", definitions(), ids=NAMES)
-def test_definitions_are_valid_themselves(definition: dict[str, Any]) -> None:
+def test_definitions_are_valid(definition: dict[str, Any]) -> None:
     for version in definition["spec"]["versions"]:
         assert not validate_schema(version["schema"]["openAPIV3Schema"], "schema")
     stored = [version["name"] for version in definition["spec"]["versions"] if version["storage"]]
     whole = copy_object({**definition, "status": {"storedVersions": stored}})
     default_custom_resource_definition(whole)
-    # The server's own group may be one word.
+    # The server's own API group may have no dot.
     assert [fault.field for fault in validate_definition(whole)] in ([], ["spec.group"])
 
 
@@ -51,7 +51,7 @@ def test_a_cluster_needs_an_address_and_keeps_its_identity() -> None:
     assert validation_errors("Cluster", {"syncMode": "Pull"}) == []
 
 
-def test_a_policy_selects_something_and_knows_its_modes() -> None:
+def test_policy_requires_a_selector_and_a_known_mode() -> None:
     assert validation_errors("PropagationPolicy", {"resourceSelectors": []}) == ["spec.resourceSelectors"]
     selector = {"apiVersion": "apps/v1", "kind": "Deployment"}
     wrong = {"resourceSelectors": [selector], "placement": {"replicaScheduling": {"mode": "Some"}}}

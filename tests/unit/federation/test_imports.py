@@ -1,4 +1,4 @@
-"""Exports of one Service in several clusters: what they come to, and what each cluster gets."""
+"""How exports of one Service from several clusters are merged, and what each cluster imports."""
 
 from typing import Any
 
@@ -57,7 +57,7 @@ def told(exports: list[Export], kind: str) -> dict[str, tuple[str, str]]:
     return {name: (one.status, one.reason) for name, all_ in found.items() for one in all_ if one.type == kind}
 
 
-def test_ports_are_joined_and_of_two_that_clash_the_older_exports_prevails() -> None:
+def test_ports_are_merged_and_the_older_export_wins_a_conflict() -> None:
     more = {"name": "admin", "protocol": "TCP", "port": 81}
     assert merge([export("a", age=1), export("b", ports=[HTTP, more])]).spec == {
         "type": "ClusterSetIP",
@@ -73,7 +73,7 @@ def test_ports_are_joined_and_of_two_that_clash_the_older_exports_prevails() -> 
     assert told([export("a"), export("b")], "Conflict") == dict.fromkeys("ab", ("False", "NoConflicts"))
 
 
-def test_every_other_contradiction_is_told_to_all_and_settled_by_age() -> None:
+def test_other_conflicts_are_reported_to_all_clusters_and_resolved_by_age() -> None:
     headless = export("a", age=9, clusterIP="None")
     both = [export("b"), headless]
     merged = merge(both)
@@ -105,7 +105,7 @@ def test_every_other_contradiction_is_told_to_all_and_settled_by_age() -> None:
         ),
     ],
 )
-def test_the_older_export_decides_whichever_cluster_it_is_of(
+def test_older_export_wins_regardless_of_its_cluster(
     older: dict[str, Any], younger: dict[str, Any], reason: str
 ) -> None:
     for old, new in (("a", "b"), ("b", "a")):
@@ -128,7 +128,7 @@ def test_each_cluster_is_reached_at_its_own_ports() -> None:
     assert addresses([a, b], "z", "n") == {"a": ["10.97.0.1:8080"], "b": ["10.98.0.1:9090"]}
 
 
-def test_what_cannot_be_exported_says_why_and_does_not_count() -> None:
+def test_invalid_export_reports_a_reason_and_is_ignored() -> None:
     missing = export("a", age=9)
     missing = Export("a", "", missing.export, None)
     outer = export("b", age=8, type="ExternalName")
@@ -138,7 +138,7 @@ def test_what_cannot_be_exported_says_why_and_does_not_count() -> None:
 
 
 def addresses(exports: list[Export], cluster: str, network: str = "") -> dict[str, list[str]]:
-    """By exporting cluster."""
+    """Return the imported addresses by exporting cluster."""
     found: dict[str, list[str]] = {}
     for each in imported(KEY, merge(exports), cluster, network).slices:
         name = each["metadata"]["labels"]["multicluster.kubernetes.io/source-cluster"]
@@ -147,7 +147,7 @@ def addresses(exports: list[Export], cluster: str, network: str = "") -> dict[st
     return found
 
 
-def test_pods_answer_in_their_network_and_load_balancers_elsewhere() -> None:
+def test_pod_addresses_are_used_within_a_network_and_load_balancers_across_networks() -> None:
     a, b = export("a", network="n1"), export("b", network="n1", ingress="192.0.2.2")
     c = export("c", network="n2", ingress="192.0.2.3")
     assert addresses([a, b, c], "a", "n1") == {"a": ["10.97.0.1:8080"], "b": ["10.98.0.1:8080"], "c": ["192.0.2.3:80"]}
@@ -171,7 +171,7 @@ def test_pods_answer_in_their_network_and_load_balancers_elsewhere() -> None:
     assert addresses([export("b", ingress="192.0.2.2", ready=False)], "z") == {"b": ["10.98.0.1:8080"]}
 
 
-def test_slices_carry_their_labels_and_nothing_of_the_other_clusters_pods() -> None:
+def test_slices_have_their_labels_and_no_references_to_remote_pods() -> None:
     wanted = imported(KEY, merge([export("a", clusterIP="None")]), "b", "")
     (each,) = wanted.slices
     labels = each["metadata"]["labels"]
@@ -185,7 +185,7 @@ def test_slices_carry_their_labels_and_nothing_of_the_other_clusters_pods() -> N
     assert "selector" not in service["spec"]
 
 
-def test_definitions_are_whole_and_what_is_there_is_recognized() -> None:
+def test_definitions_are_complete_and_existing_objects_are_recognized() -> None:
     assert {each["spec"]["names"]["kind"] for each in definitions()} == {"ServiceExport", "ServiceImport"}
     assert contains({"a": [{"x": 1, "y": 2}], "b": 3}, {"a": [{"x": 1}]})
     assert not contains({"a": [1, 2]}, {"a": [1]})

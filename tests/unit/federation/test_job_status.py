@@ -1,4 +1,4 @@
-"""A Job in several clusters has one status, and whatever they say, it is one that servers take."""
+"""A Job in several clusters has one aggregated status, which the API server accepts whatever the members report."""
 
 import random
 from typing import Any
@@ -27,7 +27,7 @@ def types(status: Status) -> list[str]:
     return [one["type"] for one in status.get("conditions", ())]
 
 
-def test_clusters_before_1_31_end_it_with_one_condition_and_here_there_are_two() -> None:
+def test_single_terminal_condition_from_clusters_before_1_31_becomes_two() -> None:
     old = {"succeeded": 2, "startTime": at(1), "completionTime": at(5), "conditions": [condition("Complete", 5)]}
     new = {**old, "conditions": [condition("SuccessCriteriaMet", 4), condition("Complete", 5)]}
     done = aggregate_job(job(), {"east": old, "west": new})
@@ -38,8 +38,8 @@ def test_clusters_before_1_31_end_it_with_one_condition_and_here_there_are_two()
     assert not validate_job_status(job(status=failed), job())
 
 
-def test_it_began_when_it_was_first_said_to() -> None:
-    """The cluster that tells last may have begun first."""
+def test_start_time_keeps_the_first_reported_value() -> None:
+    """The cluster that reports last may have started first."""
     first = aggregate_job(job(), {"east": {"active": 1, "startTime": at(9)}, "west": None})
     both = {"east": {"active": 1, "startTime": at(9)}, "west": {"active": 1, "startTime": at(8)}}
     second = aggregate_job(job(status=first), both)
@@ -47,7 +47,7 @@ def test_it_began_when_it_was_first_said_to() -> None:
 
 
 class Part:
-    """What one cluster says of its part, which was begun at some moment and goes on by chance."""
+    """The status that one cluster reports for its share of the Job. It advances randomly."""
 
     def __init__(self, chance: random.Random, second: int, completions: int) -> None:
         self.chance, self.wanted = chance, completions
@@ -77,7 +77,7 @@ class Part:
             status["completionTime"] = at(second)
 
 
-def test_no_history_of_clusters_makes_a_status_that_is_refused() -> None:
+def test_no_history_produces_an_invalid_status() -> None:
     chance = random.Random(31)
     ends = set()
     for _ in range(300):
@@ -90,7 +90,7 @@ def test_no_history_of_clusters_makes_a_status_that_is_refused() -> None:
             if part is None:
                 parts[name] = Part(chance, second, 2)
             elif chance.random() < 0.05:
-                parts[name] = None  # its cluster is lost, and it begins anew
+                parts[name] = None  # the cluster is lost, and its share restarts
             else:
                 part.go_on(second)
             said = {name: part.status if part is not None else None for name, part in parts.items()}

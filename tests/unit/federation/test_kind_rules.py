@@ -1,4 +1,4 @@
-"""Kinds that the federation does not know by itself, understood by KindRules."""
+"""KindRules teach the federation how to interpret custom kinds."""
 
 import datetime as dt
 from typing import Any
@@ -44,7 +44,7 @@ def rule(name: str = "fleets", created: str = "2026-11-28T10:00:00Z", **spec: An
 SIZED = rule(replicas=".spec.size.wanted", podTemplate=".spec.pod", memberOwned=[".spec.ports[*].node", ".spec.absent"])
 
 
-def test_replicas_are_divided_where_the_rule_says_that_they_are() -> None:
+def test_replicas_are_divided_at_the_rules_path() -> None:
     seen = read_as(FLEET, SIZED)
     assert is_divided(seen)
     assert demand_of(seen).cpu == 2000
@@ -54,18 +54,19 @@ def test_replicas_are_divided_where_the_rule_says_that_they_are() -> None:
     assert read_as(FLEET, rule()) is FLEET
 
 
-def test_each_member_gets_its_part_and_not_what_it_decides_itself() -> None:
+def test_each_member_gets_its_share_without_member_owned_fields() -> None:
     spec = render(FLEET, Assignment("east", 3), SIZED.paths)["spec"]
     assert spec["size"] == {"wanted": 3}
     assert spec["ports"] == [{"port": 1}, {"port": 2}]
-    assert render(FLEET, Assignment("east"), SIZED.paths)["spec"]["size"] == {}  # an autoscaler there decides
+    # the member's autoscaler sets the count
+    assert render(FLEET, Assignment("east"), SIZED.paths)["spec"]["size"] == {}
     assert FLEET["spec"]["size"] == {"wanted": 5}
     unlike: dict[str, Any] = {"spec": {"size": "large", "ports": "none"}}
     write_into(unlike, SIZED.paths, 3)
     assert unlike == {"spec": {"size": "large", "ports": "none"}}
 
 
-def test_what_pods_and_the_rule_name_is_needed() -> None:
+def test_dependencies_come_from_the_pod_template_and_the_rule() -> None:
     named = rule(dependencies="[{'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': object.spec.map}]")
     assert [one.name for one in dependencies_of(read_as(FLEET, SIZED))] == ["robot"]
     assert dependencies_by(named, FLEET) == (("v1", "ConfigMap", "play", "maps-1"),)
@@ -76,13 +77,13 @@ def test_what_pods_and_the_rule_name_is_needed() -> None:
 @pytest.mark.parametrize(
     ("status", "well"), [({"running": 3}, True), ({"running": 2}, False), ({}, False), ({"running": "x"}, False)]
 )
-def test_health_is_what_the_rule_says_and_not_given_where_it_says_nothing(status: dict[str, Any], well: bool) -> None:
+def test_health_follows_the_rule_and_is_false_without_a_result(status: dict[str, Any], well: bool) -> None:
     ready = rule(health="status.running >= replicas")
     assert is_ready(REF, Assignment("east", 3), Report("Applied", status=status), ready) is well
     assert not is_ready(REF, Assignment("east", 3), Report("Pending", status={"running": 3}), ready)
 
 
-def test_numbers_are_added_up_and_conditions_are_the_worst() -> None:
+def test_numbers_are_summed_and_the_worst_condition_wins() -> None:
     ready, not_ready = ({"type": "Ready", "status": status} for status in ("True", "False"))
     east = Reported("east", {"running": 3, "observedGeneration": 2, "conditions": [ready]}, 2)
     west = Reported("west", {"running": 2, "observedGeneration": 7, "conditions": [not_ready]}, 7)
@@ -112,7 +113,7 @@ def test_a_status_is_computed_from_all_members() -> None:
         ("{'x': [1,2,3,4,5,6,7,8,9].map(a, " + "[1,2,3,4,5,6,7,8,9].map(b, " * 6 + "a" + ")" * 6 + ")}", "cost"),
     ],
 )
-def test_an_expression_that_fails_is_told_and_nothing_else_changes(expression: str, why: str) -> None:
+def test_failing_expression_is_reported_and_changes_nothing_else(expression: str, why: str) -> None:
     times = [{"type": "Up", "status": "True", "lastTransitionTime": "2026-11-28T11:00:00Z"}]
     reports = [Reported("east", {"phase": "Up", "conditions": times})]
     found = aggregate(FLEET, reports, rule(status={"expression": expression}))
@@ -125,7 +126,7 @@ def test_an_expression_that_fails_is_told_and_nothing_else_changes(expression: s
     assert (told["type"], told["status"], told["reason"]) == ("StatusUnderstood", "False", "RuleFailed")
     assert "KindRule fleets" in told["message"]
     assert why in told["message"]
-    assert told["lastTransitionTime"] == "2026-11-28T11:00:00Z"  # kinds require one
+    assert told["lastTransitionTime"] == "2026-11-28T11:00:00Z"  # schemas require the field
 
 
 @pytest.mark.parametrize(
@@ -138,17 +139,17 @@ def test_an_expression_that_fails_is_told_and_nothing_else_changes(expression: s
         ({"target": {"group": "apps", "kind": "Deployment"}, "replicas": ".spec.x"}, "is known"),
     ],
 )
-def test_rules_that_cannot_be_used_say_why(spec: dict[str, Any], why: str) -> None:
+def test_invalid_rules_report_a_reason(spec: dict[str, Any], why: str) -> None:
     with pytest.raises(RuleError, match=why):
         rule(**spec)
 
 
-def test_of_two_rules_the_older_one_counts() -> None:
+def test_older_of_two_rules_wins() -> None:
     old, new = rule("b", "2026-11-28T10:00:00Z"), rule("a", "2026-11-28T11:00:00Z")
     assert in_force([new, old])["games.example.com", "Fleet"] is old
 
 
-def test_a_rule_is_told_once_whether_it_counts() -> None:
+def test_rule_status_is_written_only_when_it_changes() -> None:
     now = dt.datetime(2026, 11, 28, 12, tzinfo=dt.UTC)
     obj: dict[str, Any] = {"metadata": {"name": "fleets", "generation": 1}}
     first = accepted(obj, "", now)

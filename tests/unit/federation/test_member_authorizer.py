@@ -1,4 +1,4 @@
-"""What an agent may ask for is decided by what is stored, and by nothing that it says."""
+"""An agent's permissions depend only on stored objects, never on what the agent claims."""
 
 from typing import Any
 
@@ -12,11 +12,11 @@ from federation.apiserver.member_authorizer import MemberAuthorizer
 from federation.membership import agents
 
 EAST = UserInfo(agents.user_of("east"), (agents.GROUP, agents.uid_group("uid-east"), "system:authenticated"))
-COMER = UserInfo("system:bootstrap:abcdef", (agents.BOOTSTRAPPERS, "system:bootstrappers"))
+BOOTSTRAPPER = UserInfo("system:bootstrap:abcdef", (agents.BOOTSTRAPPERS, "system:bootstrappers"))
 
 
 class Stored:
-    """What a watch cache would have."""
+    """A stand-in for the watch cache."""
 
     def __init__(self) -> None:
         self.objects: dict[tuple[str, str, str], Object] = {}
@@ -58,7 +58,7 @@ async def decided(verb: str, path: str, *, user: UserInfo = EAST, **more: str) -
 
 
 @pytest.mark.parametrize("verb", ["get", "list", "watch"])
-async def test_a_secret_is_shown_where_a_placement_sends_it_and_as_it_was_when_that_was_decided(verb: str) -> None:
+async def test_secret_is_readable_only_where_placed_and_only_with_the_placed_uid(verb: str) -> None:
     async def shown(name: str) -> bool:
         if verb == "get":
             return (await decided(verb, "secrets", namespace="shop", name=name)).allowed
@@ -70,14 +70,14 @@ async def test_a_secret_is_shown_where_a_placement_sends_it_and_as_it_was_when_t
     assert not await shown("unplaced")
 
 
-async def test_secrets_are_never_shown_in_numbers() -> None:
+async def test_secrets_cannot_be_listed_in_bulk() -> None:
     for selector in ("", "metadata.name!=mine", "type=Opaque", "(("):
         for namespace in ("", "shop"):
             assert (await decided("list", "secrets", namespace=namespace, field_selector=selector)).denied, selector
     assert (await decided("list", "secrets", field_selector="metadata.name=mine")).denied
 
 
-async def test_a_certificate_is_worth_nothing_without_the_cluster_that_it_is_of() -> None:
+async def test_certificate_grants_nothing_without_its_cluster() -> None:
     for groups in (
         (agents.GROUP,),
         (agents.GROUP, agents.uid_group("uid-old")),
@@ -89,9 +89,9 @@ async def test_a_certificate_is_worth_nothing_without_the_cluster_that_it_is_of(
     assert (await decided("list", "configmaps")).allowed
 
 
-async def test_who_has_no_certificate_yet_asks_for_one_and_for_nothing_else() -> None:
+async def test_bootstrapping_agent_can_only_request_a_certificate() -> None:
     requests = "certificatesigningrequests.certificates.k8s.io"
-    assert (await decided("create", requests, user=COMER)).allowed
+    assert (await decided("create", requests, user=BOOTSTRAPPER)).allowed
     for verb, path in (
         ("list", requests),
         ("update", requests),
@@ -100,10 +100,10 @@ async def test_who_has_no_certificate_yet_asks_for_one_and_for_nothing_else() ->
         ("update", "certificatesigningrequests/approval.certificates.k8s.io"),
         ("create", "leases.coordination.k8s.io"),
     ):
-        assert (await decided(verb, path, user=COMER, name="x", namespace="shop")).denied, path
+        assert (await decided(verb, path, user=BOOTSTRAPPER, name="x", namespace="shop")).denied, path
 
 
-async def test_others_are_not_its_concern() -> None:
+async def test_other_users_are_not_handled() -> None:
     judge = MemberAuthorizer(stored())
     assert not judge.handles(UserInfo("alice", ("system:authenticated",)))
-    assert all(judge.handles(user) for user in (EAST, COMER, UserInfo("x", (agents.RETURNING,))))
+    assert all(judge.handles(user) for user in (EAST, BOOTSTRAPPER, UserInfo("x", (agents.RETURNING,))))

@@ -1,4 +1,4 @@
-"""Clients of members: made from their Secrets, kept while these stay, and refused where files of ours would be read."""
+"""Member clients are built from Secrets and cached until those change. References to local files are rejected."""
 
 import base64
 import json
@@ -33,7 +33,7 @@ def kubeconfig(**user: object) -> str:
     )
 
 
-def test_data_may_be_broken_into_lines_and_every_address_counts() -> None:
+def test_base64_may_contain_line_breaks_and_every_address_is_used() -> None:
     addresses = [ADDRESS, {**ADDRESS, "serverAddress": "https://192.0.2.9"}]
     authority = base64.encodebytes(b"PEM" * 40).decode()
     found = member_config(cluster(caBundle=authority, serverAddressByClientCIDRs=addresses), secret(token="abc"))
@@ -41,7 +41,7 @@ def test_data_may_be_broken_into_lines_and_every_address_counts() -> None:
     assert found.ca_data == b"PEM" * 40
 
 
-def test_a_kubeconfig_counts_and_else_a_token_for_the_clusters_address() -> None:
+def test_kubeconfig_is_preferred_over_a_token_with_the_clusters_address() -> None:
     assert member_config(cluster(), secret(kubeconfig=kubeconfig(token="t"))).servers == ("https://192.0.2.2:6443",)
     found = member_config(cluster(caBundle=base64.b64encode(b"PEM").decode()), secret(token="abc\n"))
     assert (found.servers, found.token, found.ca_data) == (("https://192.0.2.1:6443",), "abc", b"PEM")
@@ -60,7 +60,7 @@ def test_a_kubeconfig_counts_and_else_a_token_for_the_clusters_address() -> None
         (cluster(), {"metadata": {}, "data": {"token": "!"}}, "no base64"),
     ],
 )
-def test_what_cannot_be_used_says_why(given: Object, held: Object | None, why: str) -> None:
+def test_unusable_credentials_report_a_reason(given: Object, held: Object | None, why: str) -> None:
     with pytest.raises(MemberError, match=why):
         member_config(given, held)
 

@@ -1,4 +1,4 @@
-"""A member's own DNS settings: the federation's among them, once, and never over somebody else's."""
+"""The federation's zone is added to a member's DNS configuration once and never overwrites other settings."""
 
 import contextlib
 import json
@@ -33,7 +33,7 @@ COREFILE = """.:53 {
 """
 
 
-def test_kube_dns_keys_get_the_federation_beside_what_is_there() -> None:
+def test_kube_dns_keys_get_the_federation_and_keep_existing_entries() -> None:
     before = {"federations": "test=t.example.com", "stubDomains": '{"corp.example": ["192.0.2.9"]}'}
     data = with_keys(before, NAMES, None)
     read = read_config_map(data)
@@ -46,7 +46,7 @@ def test_kube_dns_keys_get_the_federation_beside_what_is_there() -> None:
     assert json.loads(moved["stubDomains"]) == {"corp.example": ["192.0.2.9"]}
 
 
-def test_what_somebody_else_said_of_the_zone_is_an_error() -> None:
+def test_conflicting_configuration_for_the_zone_is_an_error() -> None:
     for data, why in (
         ({"federations": "prod=other.example.com"}, "other.example.com"),
         ({"stubDomains": '{"fed.example.com": ["192.0.2.77"]}'}, "other servers"),
@@ -61,7 +61,7 @@ def test_what_somebody_else_said_of_the_zone_is_an_error() -> None:
         MemberDnsSettings("prod", "fed.example.com", (("2001:db8::1", 53),))
 
 
-def test_a_corefile_gets_one_block_and_is_as_before_without_it() -> None:
+def test_corefile_gets_one_block_and_is_restored_when_it_is_removed() -> None:
     once = with_block(COREFILE, NAMES)
     assert once.startswith(COREFILE)
     assert "forward . 192.0.2.1 192.0.2.2:10053" in once
@@ -71,7 +71,7 @@ def test_a_corefile_gets_one_block_and_is_as_before_without_it() -> None:
     assert without_block("# federation prod: begin\n", "prod") == "# federation prod: begin\n"
 
 
-def test_who_does_not_ask_is_told_what_to_add() -> None:
+def test_manual_instructions_show_what_to_add() -> None:
     text = "\n".join(advice(NAMES))
     assert "--configure-dns" in text
     assert "prod=fed.example.com" in text
@@ -81,14 +81,14 @@ def test_who_does_not_ask_is_told_what_to_add() -> None:
 IMPORTS = f"{COREFILE}import /etc/coredns/custom/*.server\n"
 
 
-def test_only_an_import_of_server_blocks_is_a_place_for_one() -> None:
+def test_only_a_server_block_import_can_hold_the_block() -> None:
     assert imports_servers(IMPORTS)
     assert imports_servers("import custom/*.server\n.:53 {\n}")
     assert not imports_servers(COREFILE)
     assert not imports_servers(".:53 {\n    import custom/*.override\n}\n")
 
 
-def test_two_blocks_of_a_zone_never_stand_beside_each_other() -> None:
+def test_zone_never_gets_two_blocks() -> None:
     ours = with_server({"log.override": "log"}, IMPORTS, NAMES)
     assert set(ours) == {"log.override", "federation-prod.server"}
     assert with_server(ours, IMPORTS, NAMES) == ours
@@ -100,8 +100,8 @@ def test_two_blocks_of_a_zone_never_stand_beside_each_other() -> None:
             with_server(data, corefile, NAMES)
 
 
-async def test_what_a_provider_puts_back_is_left_to_it() -> None:
-    """As AKS and k3s have it. An earlier join may have written into the Corefile."""
+async def test_provider_managed_corefile_is_left_alone() -> None:
+    """AKS and k3s manage the Corefile this way. An earlier join may have modified it."""
     async with FakeMember() as member, ApiClient(member.config) as client:
 
         async def put(name: str, data: dict[str, str], **metadata: object) -> None:
@@ -130,7 +130,7 @@ async def test_what_a_provider_puts_back_is_left_to_it() -> None:
         assert await data("coredns") == {"Corefile": COREFILE}
 
 
-def test_nobody_is_told_to_ask_a_name_server_on_loopback() -> None:
+def test_instructions_never_point_to_a_loopback_dns_server() -> None:
     told = "\n".join(advice(replace(NAMES, servers=(("127.0.0.1", 10053),))))
     assert "10053" not in told
     assert "--dns-server" in told

@@ -1,4 +1,4 @@
-"""What members' Prometheus are asked, and what becomes of their answers."""
+"""How queries are rewritten for each member's Prometheus, and how the results are merged."""
 
 import pytest
 
@@ -23,7 +23,7 @@ ALL, NONE = 'cluster=~".*"', 'cluster=~"",cluster!=""'
         ('up{cluster=""}', NONE),
     ],
 )
-def test_a_member_is_meant_or_not(asked: str, of_east: str) -> None:
+def test_cluster_matcher_includes_or_excludes_a_member(asked: str, of_east: str) -> None:
     assert query_for_member(asked, "east") == f"up{{{of_east}}}"
 
 
@@ -36,8 +36,8 @@ def test_a_member_is_meant_or_not(asked: str, of_east: str) -> None:
         ('up {cluster="east"} + {job="a"}', 'up {ALL} + {job="a"}'),
     ],
 )
-def test_all_series_of_a_member_may_be_asked_for(asked: str, of_east: str) -> None:
-    """Prometheus refuses a selector that could be empty."""
+def test_all_series_of_a_member_can_be_queried(asked: str, of_east: str) -> None:
+    """Prometheus rejects a selector that could match the empty label set."""
     wanted = of_east.replace("NAME", '__name__=~".+"').replace("ALL", ALL)
     assert query_for_member(asked, "east") == wanted
 
@@ -45,16 +45,16 @@ def test_all_series_of_a_member_may_be_asked_for(asked: str, of_east: str) -> No
 @pytest.mark.parametrize(
     "asked", ["sum by (cluster) (up)", 'up{my_cluster="x"}', 'label_replace(up, "cluster", "$1", "job", "(.*)")']
 )
-def test_the_rest_of_a_question_stays(asked: str) -> None:
+def test_rest_of_the_query_is_unchanged(asked: str) -> None:
     assert query_for_member(asked, "east") == asked
 
 
-def test_a_broken_pattern_is_the_askers_fault() -> None:
-    with pytest.raises(BadRequest, match="no regular expression"):
+def test_invalid_pattern_is_a_bad_request() -> None:
+    with pytest.raises(BadRequest, match="not a valid regular expression"):
         query_for_member('up{cluster=~"("}', "east")
 
 
-def test_series_are_of_the_cluster_that_told_them() -> None:
+def test_series_are_labelled_with_their_source_cluster() -> None:
     def answer(value: str, **labels: str) -> dict[str, object]:
         return {"resultType": "vector", "result": [{"metric": labels, "value": [1, value]}]}
 
@@ -63,7 +63,7 @@ def test_series_are_of_the_cluster_that_told_them() -> None:
     assert [one["metric"] for one in found["result"]] == [{"job": "a", "cluster": "east"}, {"cluster": "west"}]
 
 
-def test_lists_become_one() -> None:
+def test_lists_are_merged() -> None:
     assert merged("label/job/values", {"east": ["a", "b"], "west": ["b", "c"]}) == ["a", "b", "c"]
     assert merged("label/cluster/values", {"east": ["up"], "west": []}) == ["east"]
     assert merged("labels", {"east": ["job"]}) == ["cluster", "job"]

@@ -1,4 +1,4 @@
-"""What a link does about one object, given what is wished, what is there and what is remembered."""
+"""The sync decision for one object, given its desired state, live state and last synced state."""
 
 import pytest
 
@@ -98,14 +98,14 @@ def test_decision(
     assert decide(part, wanted, found, remembered) == action
 
 
-def test_a_field_that_somebody_took_is_drift_after_a_write_and_looked_into_after_a_restart() -> None:
+def test_field_taken_by_another_manager_is_drift_after_a_write_and_verified_after_a_restart() -> None:
     taken = {**FIELDS, "f:spec": {"f:template": FIELDS["f:spec"]["f:template"]}}
     changed = copy_of({**live(fields=taken), "spec": {**WANTED.obj["spec"], "replicas": 9}})
     assert decide(PART, WANTED, changed, settled(known())) == Apply(drift=True)
     assert decide(PART, WANTED, changed, None) == Verify("spec.replicas")
 
 
-def test_what_the_member_adds_is_no_drift() -> None:
+def test_fields_added_by_the_member_are_not_drift() -> None:
     sidecar = live()
     containers = [*WANTED.obj["spec"]["template"]["spec"]["containers"], {"name": "proxy", "image": "proxy:1"}]
     sidecar["spec"] = {**WANTED.obj["spec"], "paused": True, "template": {"spec": {"containers": containers}}}
@@ -114,7 +114,7 @@ def test_what_the_member_adds_is_no_drift() -> None:
     assert decide(PART, WANTED, copy_of(sidecar), None) == Nothing()
 
 
-def test_a_value_in_another_spelling_is_left_to_the_server() -> None:
+def test_differently_formatted_value_is_verified_by_the_server() -> None:
     wanted = rendered(replicas=2, quota="1000m")
     fields = {**FIELDS, "f:spec": {"f:replicas": {}, "f:quota": {}}}
     found = live(wanted, fields=fields)
@@ -123,7 +123,7 @@ def test_a_value_in_another_spelling_is_left_to_the_server() -> None:
     assert decide(PART, wanted, copy_of(found), None) == Verify("spec.quota")
 
 
-def test_nothing_is_applied_before_the_tombstone_of_the_same_template_is_taken_away() -> None:
+def test_nothing_is_applied_until_the_templates_tombstone_is_removed() -> None:
     part = ClusterAssignment(PART.home, "u1", 3, PART.assignment, tombstones=(PendingDeletion("u1"),))
     assert decide(part, WANTED, Missing.ABSENT, None) == Wait()
     other = ClusterAssignment(PART.home, "u1", 3, PART.assignment, tombstones=(PendingDeletion("u0"),))
@@ -149,13 +149,13 @@ def test_nothing_is_applied_before_the_tombstone_of_the_same_template_is_taken_a
         ),
     ],
 )
-def test_ending(
+def test_deletion_decision(
     tombstone: PendingDeletion, found: Copy | Missing, kind: tuple[str, str], ending: DeletionAction
 ) -> None:
     assert decide_deletion(tombstone, found, kind) == ending
 
 
-def test_who_took_a_field_is_named() -> None:
+def test_manager_that_took_a_field_is_named() -> None:
     found = live()
     theirs = {"manager": "kubectl-edit", "operation": "Update", "fieldsV1": {"f:spec": {"f:replicas": {}}}}
     found["metadata"]["managedFields"].append(theirs)

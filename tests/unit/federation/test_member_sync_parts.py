@@ -1,4 +1,4 @@
-"""The small pieces of a link: its queue, its budget, its order, its patience, its patches."""
+"""Building blocks of member sync: the queue, the rate budget, deletion order, backoff and patches."""
 
 import asyncio
 
@@ -19,7 +19,7 @@ from federation.controllers.priority_queue import PriorityQueue
 from federation.controllers.status.controller import changes
 
 
-async def test_what_a_user_changed_comes_before_what_a_resync_found() -> None:
+async def test_user_changes_have_priority_over_resyncs() -> None:
     lanes: PriorityQueue[str] = PriorityQueue(base_backoff=0.1, max_backoff=1.0)
     for key in ("a", "b", "c"):
         lanes.add_slow(key)
@@ -43,11 +43,11 @@ async def test_a_resync_waits_while_the_queue_is_long() -> None:
     await waiting
 
 
-def test_a_refusal_halves_the_budget_and_time_brings_it_back() -> None:
+def test_throttling_halves_the_budget_and_it_recovers_over_time() -> None:
     now = 0.0
     budget = Budget(lambda: now, rate=100.0)
     budget.refused(2)
-    budget.refused(2)  # what was on its way with it
+    budget.refused(2)  # a request that was already in flight
     assert budget.rate == 50.0
     assert budget.next_in() == 2.0
     now = 2.5
@@ -78,12 +78,12 @@ def test_deletions_come_in_the_reverse_order() -> None:
     assert not endings.close(WEB)
 
 
-def test_a_brake_counts_what_was_deleted_lately() -> None:
+def test_brake_counts_recent_deletions() -> None:
     now = 0.0
     brake = Brake("east", lambda: now)
     refs = [Ref("", "ConfigMap", "default", f"c{number}") for number in range(30)]
     done = 0
-    for ref in refs:  # one after the other, as a placer finds them
+    for ref in refs:  # one at a time, as the placement controller finds them
         brake.expect(ref)
         if not brake.holds(ref, 100 - done):
             brake.settle(ref, sent=True)
@@ -100,7 +100,7 @@ def test_a_brake_counts_what_was_deleted_lately() -> None:
     assert not brake.confirmation_consumed()
 
 
-def test_who_changes_a_field_again_and_again_is_answered_more_and_more_seldom() -> None:
+def test_repeated_changes_to_a_field_are_corrected_with_increasing_backoff() -> None:
     fight, now = None, 0.0
     pauses = []
     for _ in range(IMMEDIATE_CORRECTIONS + 2):
@@ -112,7 +112,7 @@ def test_who_changes_a_field_again_and_again_is_answered_more_and_more_seldom() 
     assert corrected(fight, "spec.replicas", now + 1000).corrections == 1
 
 
-def test_a_three_way_patch_leaves_alone_what_is_the_members() -> None:
+def test_three_way_patch_preserves_member_owned_fields() -> None:
     def spec(*containers: object, **fields: object) -> dict[str, object]:
         return {"spec": {"template": {"spec": {"containers": list(containers)}}, **fields}}
 
@@ -135,7 +135,7 @@ def test_a_three_way_patch_leaves_alone_what_is_the_members() -> None:
 
 
 @pytest.mark.parametrize("others", [True, False])
-def test_an_object_is_let_go_without_a_trace(others: bool) -> None:
+def test_orphaned_object_keeps_no_federation_metadata(others: bool) -> None:
     theirs = [{"manager": "kubectl", "operation": "Update"}] if others else []
     metadata = {
         "uid": "c1",

@@ -1,4 +1,4 @@
-"""What a promotion strips and refuses, and how a move changes policies."""
+"""What promotion strips and rejects, and how a move changes policies."""
 
 from dataclasses import replace
 from typing import Any
@@ -40,14 +40,14 @@ WEB: Object = {
     "status": {"replicas": 2},
 }
 VIEWED = replace(resources.NODES, verbs=frozenset({"get", "list", "watch"}))
-"""As a federation serves it."""
+"""Nodes as the federation serves them."""
 
 
 def live(**metadata: Any) -> Object:
     return {**WEB, "metadata": {**WEB["metadata"], **metadata}}
 
 
-def test_a_template_holds_nothing_that_its_member_decided() -> None:
+def test_template_has_no_member_assigned_fields() -> None:
     template = template_of(WEB)
     assert template["metadata"] == {"name": "web", "namespace": "shop", "annotations": {"team": "shop"}}
     assert "status" not in template
@@ -80,13 +80,13 @@ def test_a_template_holds_nothing_that_its_member_decided() -> None:
         ({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}}, VIEWED, "does not propagate"),
     ],
 )
-def test_what_cannot_be_promoted_is_told(obj: Object, resource: resources.Resource, why: str) -> None:
+def test_unpromotable_objects_report_a_reason(obj: Object, resource: resources.Resource, why: str) -> None:
     said = why_not(resource, obj)
     assert why in said
     assert bool(said) == bool(why)
 
 
-def test_services_of_pods_and_data_that_stays_are_recognized() -> None:
+def test_selecting_services_and_persistent_data_are_detected() -> None:
     assert selects({"spec": {"selector": {"app": "web"}}}, [WEB])
     assert not selects({"spec": {"selector": {"app": "other"}}}, [WEB])
     assert not selects({"spec": {}}, [WEB])  # no selector means no Pods, not all
@@ -96,7 +96,7 @@ def test_services_of_pods_and_data_that_stays_are_recognized() -> None:
     assert keeps_data({"kind": "StatefulSet", "spec": {"volumeClaimTemplates": [{}]}})
 
 
-def test_a_move_names_the_new_cluster_for_the_old_one_everywhere() -> None:
+def test_move_replaces_the_old_cluster_everywhere_in_the_policy() -> None:
     policy = pin("web", "web", "shop", [selector_for(WEB)], ["east", "north"], 0)
     assert clusters_of(moved(policy, "east", "west", both=True)) == ["east", "north", "west"]
     assert clusters_of(moved(policy, "east", "west", both=False)) == ["north", "west"]
@@ -107,7 +107,7 @@ def test_a_move_names_the_new_cluster_for_the_old_one_everywhere() -> None:
     assert weights[0]["clusters"] == {"clusterNames": ["east"]}
 
 
-def test_a_policy_for_one_object_keeps_what_the_one_in_force_says() -> None:
+def test_derived_policy_keeps_the_settings_of_the_effective_policy() -> None:
     old = pin("all", "x", "shop", [{"apiVersion": "apps/v1", "kind": "Deployment"}], ["east"], 4)
     old["spec"]["failover"] = {"tolerationSeconds": 5}
     old["spec"]["placement"] = {"clusterAffinities": [{"affinityName": "a"}], "spreadConstraints": [{"maxGroups": 2}]}
@@ -123,7 +123,7 @@ def test_a_policy_for_one_object_keeps_what_the_one_in_force_says() -> None:
     assert derived(None, "web-moved", "web", WEB, {"west"})["spec"]["priority"] == 1
 
 
-def test_a_promotion_goes_before_every_policy_that_is_there() -> None:
+def test_promotion_policy_outranks_all_existing_policies() -> None:
     other = pin("all", "x", "shop", [{"apiVersion": "apps/v1", "kind": "Deployment"}], ["east"], 7)
     del other["metadata"]["labels"]
     assert priority_over([WEB], [other]) == 8
@@ -135,17 +135,17 @@ def test_kinds_are_found_by_every_name_they_have(name: str) -> None:
     assert find_kind(name, resources.ALL).qualified == "deployments.apps"
 
 
-def test_a_kind_that_nobody_knows_is_told() -> None:
+def test_unknown_kind_is_reported() -> None:
     for name in ("lamp", "pods.apps", ""):
         with pytest.raises(WrongInputError, match="there is no kind"):
             find_kind(name, resources.ALL)
 
 
-def test_what_would_move_the_cursor_is_shown_as_its_code() -> None:
+def test_control_characters_are_escaped() -> None:
     assert list(aligned([("NAME", "X"), ("a\x1b[2J", "b")])) == ["NAME       X", "a\\x1b[2J   b"]
 
 
-def test_who_places_anew_hears_what_became_of_it_and_why_clusters_have_nothing() -> None:
+def test_reschedule_reports_the_result_and_why_clusters_have_no_replicas() -> None:
     clusters = (Assignment("east", 2), Assignment("north", 0, why="0 of 2 replicas by weight 1"))
     record = Record("apps/v1", "1", clusters=clusters, passed_over={"west": "it is cordoned"})
     one = Rebalanced(Ref("apps", "Deployment", "shop", "web"), "east (2)", "east (2)", skipped_clusters(record))

@@ -1,4 +1,4 @@
-"""When others' exports are looked at again for one member: nothing that was exported before it was known is missed."""
+"""Exports are reconciled again for a new member, so that it misses none that existed before it was known."""
 
 import asyncio
 from typing import Any, cast
@@ -10,7 +10,7 @@ from federation.multicluster.member import MulticlusterMember
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 
 
-async def test_a_member_asks_for_all_exports_when_it_is_known_and_for_those_of_each_new_namespace() -> None:
+async def test_member_requests_all_exports_on_sync_and_those_of_each_new_namespace() -> None:
     client: Any = MemoryClient(MemoryApi())
     await client.create(resources.NAMESPACES, {"metadata": {"name": "old"}})
     asked = asyncio.Queue[tuple[bool, str]]()

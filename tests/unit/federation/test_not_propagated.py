@@ -1,4 +1,4 @@
-"""What servers make for themselves stays where it is, and everything else goes to the members."""
+"""Objects that API servers create for themselves are not propagated. All other objects are."""
 
 from typing import Any
 
@@ -47,7 +47,7 @@ RBAC = "rbac.authorization.k8s.io/v1"
     ],
     ids=lambda obj: f"{obj['kind']}-{obj['metadata']['name']}",
 )
-def test_these_objects_are_left_alone(obj: dict[str, Any]) -> None:
+def test_these_objects_are_not_propagated(obj: dict[str, Any]) -> None:
     assert not is_propagated(obj)
 
 
@@ -64,11 +64,11 @@ def test_these_objects_are_left_alone(obj: dict[str, Any]) -> None:
     ],
     ids=lambda obj: f"{obj['kind']}-{obj['metadata']['name']}",
 )
-def test_these_objects_go_to_the_members(obj: dict[str, Any]) -> None:
+def test_these_objects_are_propagated(obj: dict[str, Any]) -> None:
     assert is_propagated(obj)
 
 
-def test_kinds_that_can_be_made_and_watched_go_but_those_of_one_cluster_alone() -> None:
+def test_creatable_and_watchable_kinds_are_propagated_unless_cluster_local() -> None:
     view = Resource("", "v1", "pods", "Pod", True, verbs=frozenset({"get", "list", "watch"}))
     custom = Resource("example.com", "v1", "things", "Thing", True, verbs=CLUSTERS.verbs)
     left = [view, CLUSTERS, PLACEMENTS, resources.LEASES]
@@ -77,7 +77,7 @@ def test_kinds_that_can_be_made_and_watched_go_but_those_of_one_cluster_alone() 
     assert is_propagated_kind(resources.CONFIG_MAPS)
 
 
-def test_an_object_is_called_the_same_in_every_version_and_by_its_placement() -> None:
+def test_reference_is_the_same_across_versions_and_for_its_placement() -> None:
     ref = Ref("apps", "Deployment", "shop", "web")
     assert ref_of(an("apps/v1", "Deployment", "web", "shop")) == ref_of(an("apps/v1beta1", "Deployment", "web", "shop"))
     template = {"apiVersion": "apps/v1", "kind": "Deployment", "namespace": "shop", "name": "web"}

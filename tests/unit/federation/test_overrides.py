@@ -1,4 +1,4 @@
-"""Overrides change what is meant and nothing else."""
+"""Overrides change only what they target."""
 
 import json
 from typing import Any
@@ -46,7 +46,7 @@ def overridden(overriders: dict[str, Any], obj: dict[str, Any] | None = None) ->
         f"a/b:1@{DIGEST}",
     ],
 )
-def test_images_survive_being_taken_apart(text: str) -> None:
+def test_image_references_round_trip(text: str) -> None:
     assert str(images.parse(text)) == text
 
 
@@ -104,7 +104,7 @@ def config_map(**data: str) -> dict[str, Any]:
     }
 
 
-def test_documents_inside_of_a_config_map_are_changed_as_documents() -> None:
+def test_documents_in_a_config_map_are_patched_structurally() -> None:
     obj = overridden(
         {
             "field": [
@@ -139,7 +139,7 @@ def test_documents_inside_of_a_config_map_are_changed_as_documents() -> None:
         ("json", "{}", "json operation 1 (remove /no) at /data/x does not apply to the document"),
     ],
 )
-def test_documents_that_cannot_be_changed_say_why(form: str, text: str, fault: str) -> None:
+def test_unpatchable_documents_report_a_reason(form: str, text: str, fault: str) -> None:
     overriders = {"field": [{"path": "/data/x", form: [{"op": "remove", "path": "/no"}]}]}
 
     result = override(config_map(x=text), EU, [override_policy_of(policy(overriders))])
@@ -159,7 +159,7 @@ def test_one_container_gets_another_image_and_the_others_keep_theirs() -> None:
     assert images_now == ["nginx:1.27", "envoy:2"]
 
 
-def test_a_policy_without_selectors_means_every_object_of_its_namespace() -> None:
+def test_policy_without_selectors_matches_every_object_in_its_namespace() -> None:
     given = policy({})
     given["spec"]["resourceSelectors"] = None
     elsewhere = {**config_map(), "metadata": {"name": "settings", "namespace": "other"}}
@@ -187,7 +187,7 @@ def test_rules_reach_only_the_clusters_they_target() -> None:
         ({"op": "add", "path": "", "value": {}}, "would replace the object altogether"),
     ],
 )
-def test_overrides_that_cannot_be_applied_say_why_and_change_nothing(operation: dict[str, Any], fault: str) -> None:
+def test_failed_overrides_report_a_reason_and_change_nothing(operation: dict[str, Any], fault: str) -> None:
     result = override(workload(), EU, [override_policy_of(policy({"plaintext": [operation]}))])
 
     assert fault in result.fault

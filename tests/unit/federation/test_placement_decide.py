@@ -1,4 +1,4 @@
-"""From plans to Placements: nothing that a member has is forgotten, nothing goes before its replacement is there."""
+"""From plans to Placements: every copy in a member stays tracked, and none is removed before its replacement runs."""
 
 import datetime as dt
 from dataclasses import replace
@@ -25,10 +25,10 @@ WEB = Ref("apps", "Deployment", "shop", "web")
 SETTINGS = Ref("", "ConfigMap", "shop", "settings")
 NOW = dt.datetime(2026, 1, 2, 3, 4, 5, tzinfo=dt.UTC)
 THEN = "2026-01-02T03:04:05Z"
-AROUND = TransitionInput(now=NOW, members={"east", "west", "north"})
+INPUT = TransitionInput(now=NOW, members={"east", "west", "north"})
 EAST, WEST = Assignment("east", 2, why="2 of 4"), Assignment("west", 2, why="2 of 4")
 MINUTE = Failover(grace_period_seconds=60)
-NOT_MEANT = Eviction("west", 2, "NotSelected")
+NOT_SELECTED = Eviction("west", 2, "NotSelected")
 
 
 def template(kind: str = "Deployment", uid: str = "u1") -> dict[str, Any]:
@@ -46,71 +46,71 @@ def runs(replicas: int) -> Report:
     return Report("Applied", "u1", "", {"readyReplicas": replicas})
 
 
-def test_a_new_object_is_where_its_plan_says_and_where_it_is_needed() -> None:
-    around = replace(AROUND, follows={"north": "objects in it are there", "left": "objects in it are there"})
+def test_new_object_is_placed_by_its_plan_and_where_it_is_a_dependency() -> None:
+    around = replace(INPUT, follows={"north": "objects in it are there", "left": "objects in it are there"})
     found = decide(SETTINGS, template("ConfigMap"), None, Plan((Assignment("east"),)), DEFAULT_POLICY, around).record
     assert [one.cluster for one in found.clusters] == ["east", "north"]
     assert (found.uid, found.generation, found.tombstones) == ("u1", 3, ())
 
 
-def test_an_evicted_copy_stays_until_its_replacement_runs_and_no_longer_than_grace() -> None:
+def test_evicted_copy_stays_until_its_replacement_runs_or_the_grace_period_ends() -> None:
     plan = Plan((replace(EAST, replicas=4),), (Eviction("west", 2, "ClusterLost"),), (Displaced("west", 2),))
     policy = replace(DEFAULT_POLICY, failover=MINUTE)
-    waiting = decide(WEB, template(), held(EAST, WEST), plan, policy, replace(AROUND, reports={"east": runs(2)}))
+    waiting = decide(WEB, template(), held(EAST, WEST), plan, policy, replace(INPUT, reports={"east": runs(2)}))
     assert waiting.record.evicting == (Evicting("west", 2, THEN, "ClusterLost"),)
     assert waiting.again == 60
     assert not waiting.record.tombstones
 
-    done = decide(WEB, template(), waiting.record, plan, policy, replace(AROUND, reports={"east": runs(4)})).record
+    done = decide(WEB, template(), waiting.record, plan, policy, replace(INPUT, reports={"east": runs(4)})).record
     assert (done.evicting, done.tombstones) == ((), (Tombstone("west", "u1", "Evicted", THEN),))
 
-    late = replace(AROUND, now=NOW + dt.timedelta(seconds=61), reports={"east": runs(2)})
+    late = replace(INPUT, now=NOW + dt.timedelta(seconds=61), reports={"east": runs(2)})
     over = decide(WEB, template(), waiting.record, plan, policy, late).record
     assert [(one.cluster, one.why) for one in over.tombstones] == [("west", "Evicted")]
 
-    # Without a limit it waits for as long as that takes.
+    # Without a grace period it waits indefinitely.
     for_ever = decide(WEB, template(), waiting.record, plan, DEFAULT_POLICY, replace(late, now=NOW.replace(year=2030)))
     assert (for_ever.record.evicting, for_ever.again) == (waiting.record.evicting, None)
 
 
 @pytest.mark.parametrize("plan", [Plan(), Plan((EAST,), unplaced=2)], ids=["nowhere", "not all of it"])
 def test_a_copy_without_full_replacement_stays(plan: Plan) -> None:
-    around = replace(AROUND, reports={"east": runs(2)})
+    around = replace(INPUT, reports={"east": runs(2)})
     found = decide(WEB, template(), held(WEST), plan, DEFAULT_POLICY, around).record
     assert [one.cluster for one in found.evicting] == ["west"]
 
 
-def test_what_needs_no_replacement_goes_at_once() -> None:
+def test_copy_that_needs_no_replacement_is_removed_immediately() -> None:
     before = Record("v1", "u1", clusters=(Assignment("east"), Assignment("west")))
-    found = decide(SETTINGS, template("ConfigMap"), before, Plan((Assignment("east"),)), DEFAULT_POLICY, AROUND).record
+    found = decide(SETTINGS, template("ConfigMap"), before, Plan((Assignment("east"),)), DEFAULT_POLICY, INPUT).record
     assert [(one.cluster, one.why, one.propagation) for one in found.tombstones] == [
         ("west", "NotSelected", "Background")
     ]
 
 
-def test_who_has_not_heard_of_the_template_as_it_is_replaces_nobody_yet() -> None:
-    """It still counts Pods that it was to end a moment ago."""
+def test_cluster_with_an_outdated_template_does_not_count_as_a_replacement() -> None:
+    """Its status still counts Pods that it was just asked to terminate."""
     plan = Plan((replace(EAST, replicas=4),), (Eviction("west", 2, "ClusterTainted"),))
     for observed, stays in ((2, True), (3, False)):
-        around = replace(AROUND, reports={"east": replace(runs(4), observed=observed)})
+        around = replace(INPUT, reports={"east": replace(runs(4), observed=observed)})
         found = decide(WEB, template(), held(EAST, WEST), plan, DEFAULT_POLICY, around).record
         assert bool(found.evicting) is stays
         paused = replace(DEFAULT_POLICY, suspended_in=("east",))
         assert not decide(WEB, template(), held(EAST, WEST), plan, paused, around).record.evicting
 
 
-def test_who_returns_in_time_loses_nothing_but_another_ones_tombstone_stays() -> None:
+def test_cluster_that_returns_in_time_keeps_its_copy_and_other_tombstones_stay() -> None:
     old, present = Tombstone("west", "u0", "Deleted", THEN), Tombstone("west", "u1", "Evicted", THEN)
     before = held(EAST, evicting=(Evicting("north", 1, THEN, "ClusterLost"),), tombstones=(old, present))
-    found = decide(WEB, template(), before, Plan((EAST, WEST, Assignment("north", 1))), DEFAULT_POLICY, AROUND).record
+    found = decide(WEB, template(), before, Plan((EAST, WEST, Assignment("north", 1))), DEFAULT_POLICY, INPUT).record
     assert found.tombstones == (old,)
     assert not found.evicting
     assert len(found.clusters) == 3
 
 
-def test_a_template_of_the_same_name_takes_the_place_of_the_one_before() -> None:
+def test_template_with_the_same_name_replaces_the_previous_one() -> None:
     before = held(EAST, evicting=(Evicting("west", 2, THEN, "ClusterLost"),))
-    found = decide(WEB, template(uid="u2"), before, Plan((EAST,)), DEFAULT_POLICY, AROUND).record
+    found = decide(WEB, template(uid="u2"), before, Plan((EAST,)), DEFAULT_POLICY, INPUT).record
     assert found.uid == "u2"
     assert {(one.cluster, one.uid, one.why) for one in found.tombstones} == {
         ("east", "u1", "Deleted"),
@@ -118,16 +118,16 @@ def test_a_template_of_the_same_name_takes_the_place_of_the_one_before() -> None
     }
 
 
-def test_tombstones_end_with_the_answer_or_with_the_member() -> None:
+def test_tombstones_are_removed_on_acknowledgement_or_with_the_member() -> None:
     stones = tuple(Tombstone(name, "u0", "Deleted", THEN) for name in ("east", "west", "left"))
-    around = replace(AROUND, reports={"east": Report("Gone", "u0"), "west": Report("Gone", "u1")})
+    around = replace(INPUT, reports={"east": Report("Gone", "u0"), "west": Report("Gone", "u1")})
     found = decide(WEB, template(), held(EAST, tombstones=stones), Plan((EAST,)), DEFAULT_POLICY, around).record
     assert [one.cluster for one in found.tombstones] == ["west"]
 
 
-def test_a_member_that_leaves_is_left_alone_until_it_is_gone() -> None:
+def test_leaving_member_is_left_alone_until_it_is_removed() -> None:
     plan = Plan((replace(EAST, replicas=4),), (Eviction("west", 2, "ClusterLeaving"),))
-    around = replace(AROUND, reports={"east": runs(4)}, leaving={"west"})
+    around = replace(INPUT, reports={"east": runs(4)}, leaving={"west"})
     found = decide(WEB, template(), held(EAST, WEST), plan, DEFAULT_POLICY, around).record
     assert [(one.cluster, one.reason) for one in found.evicting] == [("west", "ClusterLeaving")]
     stays = decide(WEB, template(), found, plan, DEFAULT_POLICY, replace(around, leaving=())).record
@@ -138,21 +138,19 @@ def test_a_member_that_leaves_is_left_alone_until_it_is_gone() -> None:
 
 
 @pytest.mark.parametrize(("delete", "propagation"), [(False, "Orphan"), (True, "Background")])
-def test_a_policy_that_is_gone_had_said_what_becomes_of_its_copies(delete: bool, propagation: str) -> None:
+def test_deleted_policy_still_determines_what_happens_to_its_copies(delete: bool, propagation: str) -> None:
     before = Record("v1", "u1", policy="p", delete_with_policy=delete, clusters=(Assignment("west"),))
-    around, plan = replace(AROUND, policy_gone=True), Plan((Assignment("east"),), (NOT_MEANT,))
+    around, plan = replace(INPUT, policy_gone=True), Plan((Assignment("east"),), (NOT_SELECTED,))
     found = decide(SETTINGS, template("ConfigMap"), before, plan, DEFAULT_POLICY, around).record
     assert [one.propagation for one in found.tombstones] == [propagation]
 
 
-def test_who_moves_to_another_policy_leaves_nothing_where_only_the_old_one_meant_it_to_be() -> None:
-    """Whether the placer sees the object's new labels before its old policy goes, or both at once."""
+def test_switching_policy_removes_copies_that_only_the_old_policy_placed() -> None:
+    """The controller may see the object's new labels before the old policy is deleted, or both together."""
     moved = template("ConfigMap")
-    before = decide(
-        SETTINGS, moved, None, Plan((Assignment("west"),)), replace(DEFAULT_POLICY, name="p"), AROUND
-    ).record
+    before = decide(SETTINGS, moved, None, Plan((Assignment("west"),)), replace(DEFAULT_POLICY, name="p"), INPUT).record
     moved["metadata"]["labels"] = {"group": "other"}
-    around, plan = replace(AROUND, policy_gone=True), Plan((Assignment("east"),), (NOT_MEANT,))
+    around, plan = replace(INPUT, policy_gone=True), Plan((Assignment("east"),), (NOT_SELECTED,))
 
     found = decide(SETTINGS, moved, record_of({"spec": spec_of(SETTINGS, before)}), plan, DEFAULT_POLICY, around).record
 
@@ -163,63 +161,63 @@ def test_who_moves_to_another_policy_leaves_nothing_where_only_the_old_one_meant
     ("purge", "stays", "tombstones"),
     [("Gracefully", ["west"], []), ("Directly", [], ["west"]), ("Never", ["west"], [])],
 )
-def test_what_is_evicted_goes_as_its_policy_says(purge: str, stays: list[str], tombstones: list[str]) -> None:
+def test_evicted_copy_is_purged_according_to_its_policy(purge: str, stays: list[str], tombstones: list[str]) -> None:
     plan = Plan((replace(EAST, replicas=4),), (Eviction("west", 2, "PodsNotReady"),))
     policy = replace(DEFAULT_POLICY, failover=Failover(grace_period_seconds=60, purge=purge))
-    found = decide(WEB, template(), held(EAST, WEST), plan, policy, AROUND).record
+    found = decide(WEB, template(), held(EAST, WEST), plan, policy, INPUT).record
     assert [one.cluster for one in found.evicting] == stays
     assert [one.cluster for one in found.tombstones] == tombstones
     assert all(one.why == "Evicted" for one in found.tombstones)
-    later = replace(AROUND, now=NOW + dt.timedelta(seconds=61), reports={"east": runs(4)})
+    later = replace(INPUT, now=NOW + dt.timedelta(seconds=61), reports={"east": runs(4)})
     after = decide(WEB, template(), found, plan, policy, later).record
     assert [one.cluster for one in after.evicting] == (["west"] if purge == "Never" else [])
 
 
 @pytest.mark.parametrize("purge", ["Directly", "Never"])
-def test_how_it_is_purged_matters_to_evictions_alone(purge: str) -> None:
+def test_purge_mode_applies_only_to_evictions(purge: str) -> None:
     plan = Plan((replace(EAST, replicas=4),), (Eviction("west", 2, "NotSelected"),))
     policy = replace(DEFAULT_POLICY, failover=Failover(purge=purge))
-    waiting = decide(WEB, template(), held(EAST, WEST), plan, policy, AROUND).record
+    waiting = decide(WEB, template(), held(EAST, WEST), plan, policy, INPUT).record
     assert [one.cluster for one in waiting.evicting] == ["west"]
-    done = decide(WEB, template(), waiting, plan, policy, replace(AROUND, reports={"east": runs(4)})).record
+    done = decide(WEB, template(), waiting, plan, policy, replace(INPUT, reports={"east": runs(4)})).record
     assert [one.cluster for one in done.tombstones] == ["west"]
 
 
 @pytest.mark.parametrize(("delete", "evicting", "propagation"), [(False, [], ["Orphan"]), (True, ["west"], [])])
-def test_a_workload_that_is_let_go_of_waits_for_nothing(
+def test_orphaned_workload_does_not_wait_for_a_replacement(
     delete: bool, evicting: list[str], propagation: list[str]
 ) -> None:
     before = replace(held(WEST), policy="p", delete_with_policy=delete)
-    around = replace(AROUND, policy_gone=True)
-    found = decide(WEB, template(), before, Plan((EAST,), (NOT_MEANT,)), DEFAULT_POLICY, around).record
+    around = replace(INPUT, policy_gone=True)
+    found = decide(WEB, template(), before, Plan((EAST,), (NOT_SELECTED,)), DEFAULT_POLICY, around).record
     assert [one.cluster for one in found.evicting] == evicting
     assert [one.propagation for one in found.tombstones] == propagation
 
 
-def test_what_was_to_go_before_its_policy_did_is_not_kept_for_that() -> None:
+def test_copy_already_being_evicted_is_not_orphaned_when_its_policy_is_deleted() -> None:
     before = replace(held(EAST), policy="p", evicting=(Evicting("west", 2, THEN, "NotSelected"),))
-    around = replace(AROUND, policy_gone=True, reports={"east": runs(2)})
-    found = decide(WEB, template(), before, Plan((EAST,), (NOT_MEANT,)), DEFAULT_POLICY, around).record
+    around = replace(INPUT, policy_gone=True, reports={"east": runs(2)})
+    found = decide(WEB, template(), before, Plan((EAST,), (NOT_SELECTED,)), DEFAULT_POLICY, around).record
     assert [(one.cluster, one.propagation) for one in found.tombstones] == [("west", "Background")]
 
 
-def test_who_has_no_share_of_fewer_replicas_is_not_kept_because_a_policy_went() -> None:
+def test_copy_removed_by_a_scale_down_is_not_orphaned_when_its_policy_is_deleted() -> None:
     before = replace(held(EAST, WEST), policy="p")
-    around = replace(AROUND, policy_gone=True, reports={"east": runs(2)})
+    around = replace(INPUT, policy_gone=True, reports={"east": runs(2)})
     found = decide(WEB, template(), before, Plan((EAST,)), DEFAULT_POLICY, around).record
     assert [(one.cluster, one.propagation) for one in found.tombstones] == [("west", "Background")]
 
 
-def test_nothing_moves_on_while_the_federation_is_cut_off() -> None:
+def test_evictions_pause_while_the_federation_is_isolated() -> None:
     before = held(EAST, evicting=(Evicting("west", 2, "2020-01-01T00:00:00Z", "ClusterLost"),))
     plan = Plan((replace(EAST, replicas=4),))
-    around, policy = replace(AROUND, isolated=True, reports={"east": runs(2)}), replace(DEFAULT_POLICY, failover=MINUTE)
+    around, policy = replace(INPUT, isolated=True, reports={"east": runs(2)}), replace(DEFAULT_POLICY, failover=MINUTE)
     assert decide(WEB, template(), before, plan, policy, around).record.evicting == before.evicting
     over = decide(WEB, template(), before, plan, policy, replace(around, isolated=False)).record
     assert [one.why for one in over.tombstones] == ["Evicted"]
 
 
-def test_the_end_makes_tombstones_of_everything_and_keeps_those_there_are() -> None:
+def test_deletion_tombstones_all_copies_and_keeps_existing_tombstones() -> None:
     before = held(
         EAST, evicting=(Evicting("west", 2, THEN, "x"),), tombstones=(Tombstone("north", "u0", "Deleted", "t"),)
     )
@@ -233,7 +231,7 @@ def test_the_end_makes_tombstones_of_everything_and_keeps_those_there_are() -> N
     assert tombstone_all(found, "Deleted", NOW) == found
 
 
-def test_a_deletion_goes_before_letting_go() -> None:
+def test_deletion_takes_precedence_over_orphaning() -> None:
     let_go = Tombstone("east", "u1", "NotSelected", THEN, "Orphan")
     deleted = Tombstone("east", "u1", "Deleted", THEN)
     assert merged([let_go], [deleted]) == (deleted,)
@@ -245,7 +243,7 @@ def test_one_column_shows_every_cluster() -> None:
     assert where([Assignment("east", None), Assignment("west", None)]) == "east, west"
 
 
-def test_a_record_survives_being_stored() -> None:
+def test_record_round_trips() -> None:
     whole = Record(
         "apps/v1",
         "u1",
@@ -271,7 +269,7 @@ def test_a_record_survives_being_stored() -> None:
     assert record_of({"spec": spec_of(SETTINGS, bare)}) == bare
 
 
-def test_words_about_a_member_that_misses_probes_are_no_reason_to_write() -> None:
+def test_reason_changes_from_missed_probes_cause_no_write() -> None:
     ready = held(EAST, passed_over={"west": "the one replica is elsewhere"})
     suspect = held(EAST, passed_over={"west": "it is not ready but Suspect"})
     assert not needs_write(ready, suspect)
@@ -281,7 +279,7 @@ def test_words_about_a_member_that_misses_probes_are_no_reason_to_write() -> Non
     assert needs_write(ready, replace(ready, generation=4))
 
 
-def test_ready_is_what_says_so_itself() -> None:
+def test_readiness_comes_from_the_reported_status() -> None:
     daemons = Ref("apps", "DaemonSet", "shop", "log")
     assert are_ready(WEB, [EAST], {"east": runs(2)})
     assert not are_ready(WEB, [EAST], {"east": runs(1)})
@@ -294,25 +292,25 @@ def test_ready_is_what_says_so_itself() -> None:
     assert not are_ready(SETTINGS, [Assignment("east")], {})
 
 
-def test_a_cluster_gets_another_part_of_a_job_when_the_copy_of_its_first_is_gone() -> None:
+def test_cluster_gets_another_share_of_a_job_after_its_first_copy_is_deleted() -> None:
     once, part = Ref("batch", "Job", "shop", "once"), Assignment("west", 1, 3)
     job = {**template(), "apiVersion": "batch/v1", "kind": "Job"}
     lost = Record("batch/v1", "u1", 3, clusters=(Assignment("east", 1, 2), part), evicting=())
     given_up = Plan((Assignment("east", 1, 2),), (Eviction("west", 1, "ClusterLost"),), unplaced=1)
-    waiting = decide(once, job, lost, given_up, DEFAULT_POLICY, AROUND).record
+    waiting = decide(once, job, lost, given_up, DEFAULT_POLICY, INPUT).record
     assert waiting.evicting == (Evicting("west", 1, THEN, "ClusterLost", 3),)
     assert record_of({"spec": spec_of(once, waiting)}).evicting == waiting.evicting
 
-    back = decide(once, job, waiting, Plan((Assignment("east", 1, 2), part)), DEFAULT_POLICY, AROUND).record
+    back = decide(once, job, waiting, Plan((Assignment("east", 1, 2), part)), DEFAULT_POLICY, INPUT).record
     assert ([one.cluster for one in back.clusters], back.evicting, back.tombstones) == (["east", "west"], (), ())
 
     other = Plan((Assignment("east", 1, 2), replace(part, completions=4)))
-    going = decide(once, job, waiting, other, DEFAULT_POLICY, AROUND).record
+    going = decide(once, job, waiting, other, DEFAULT_POLICY, INPUT).record
     assert [one.cluster for one in going.clusters] == ["east"]
     assert (going.evicting, going.tombstones) == ((), (Tombstone("west", "u1", "Evicted", THEN),))
-    assert decide(once, job, going, other, DEFAULT_POLICY, AROUND).record == going
+    assert decide(once, job, going, other, DEFAULT_POLICY, INPUT).record == going
 
-    around = replace(AROUND, reports={"west": Report("Gone", "u1")})
+    around = replace(INPUT, reports={"west": Report("Gone", "u1")})
     begun = decide(once, job, going, other, DEFAULT_POLICY, around).record
     assert begun.clusters == other.assignments
     assert not begun.tombstones

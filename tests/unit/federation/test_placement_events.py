@@ -1,4 +1,4 @@
-"""A Placement tells where its object is, where it is not, and what stands in the way."""
+"""A Placement's events explain where its object is placed, where it is not, and what blocks it."""
 
 from typing import Any
 
@@ -32,7 +32,7 @@ def placements(kind: str, key: Key) -> list[dict[str, Any]]:
     return [PLACEMENT] if (kind, key) == ("Deployment", Key("shop", "web")) else []
 
 
-def test_it_tells_everything_the_worst_last() -> None:
+def test_events_cover_everything_with_the_worst_last() -> None:
     found = {chapter.reason: (chapter.kind, chapter.message) for chapter in event_entries(PLACEMENT)}
     assert found == {
         "Placed": ("Normal", "Placed in 1 cluster by policy shop/near: east: 2 of 4 replicas by weight 1"),
@@ -50,7 +50,7 @@ def test_it_tells_everything_the_worst_last() -> None:
     assert [chapter.reason for chapter in event_entries(nowhere)] == ["NotPlaced", "PlacementFault"]
 
 
-def test_it_tells_of_autoscalers_that_are_missing_and_of_what_one_left_behind() -> None:
+def test_events_report_missing_autoscalers_and_kept_replicas() -> None:
     scaler = {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "namespace": "shop", "name": "web"}
     answered = {"conditions": [{"type": "AbleToScale", "status": "True"}]}
     clusters = [{"name": "east", "state": "Applied", "status": answered}, {"name": "west", "state": "Applied"}]
@@ -68,7 +68,7 @@ def test_it_tells_of_autoscalers_that_are_missing_and_of_what_one_left_behind() 
     assert [(one.message, one.at) for one in told if one.reason == "ReplicasKept"] == [(message, kept["since"])]
 
 
-def test_events_are_named_alike_each_time_and_about_the_template() -> None:
+def test_events_have_stable_names_and_refer_to_the_template() -> None:
     first = events(PLACEMENT)
     assert first == events(PLACEMENT)
     assert len({one["metadata"]["uid"] for one in first}) == len(first)
@@ -77,7 +77,7 @@ def test_events_are_named_alike_each_time_and_about_the_template() -> None:
     assert first[0]["metadata"]["namespace"] == "shop"
 
 
-def test_only_who_asks_about_one_object_is_told() -> None:
+def test_events_are_returned_only_for_queries_about_one_object() -> None:
     view = View()
     assert placement_events_for(resources.EVENTS, "shop", "", view, placements) is None
     assert placement_events_for(resources.EVENTS, "shop", "type=Warning", view, placements) is None
@@ -97,7 +97,7 @@ def test_only_who_asks_about_one_object_is_told() -> None:
     assert table["rows"][0]["cells"][1:4] == ["Normal", "Placed", "deployment/web"]
 
 
-def test_the_condition_says_what_has_no_place_and_keeps_its_time() -> None:
+def test_condition_reports_unplaced_replicas_and_keeps_its_transition_time() -> None:
     passed = [{"cluster": "north", "why": "it is cordoned"}]
     nowhere = scheduled_condition({"passedOver": passed}, None, "now")
     assert (nowhere["status"], nowhere["reason"]) == ("False", "NoClusterFits")

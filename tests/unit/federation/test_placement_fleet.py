@@ -1,4 +1,4 @@
-"""What the placer knows of the members: who is lost, who is only just back, who has not said a word yet."""
+"""The placement controller's view of members: lost, recently recovered, or yet to report capacity."""
 
 import datetime as dt
 from dataclasses import replace
@@ -14,7 +14,7 @@ START = dt.datetime(2026, 1, 2, tzinfo=dt.UTC)
 
 
 class Clusters:
-    """An informer that tells what a test says."""
+    """A fake informer that the test controls."""
 
     def __init__(self) -> None:
         self.now = START
@@ -35,7 +35,7 @@ def clusters() -> Clusters:
     return Clusters()
 
 
-def test_a_member_is_only_just_back_for_a_minute_after_it_was_lost(clusters: Clusters) -> None:
+def test_member_is_unconfirmed_for_a_minute_after_recovery(clusters: Clusters) -> None:
     for phase in ("Ready", "Suspect", "Ready"):
         clusters.tell("west", phase)
     assert clusters.fleet.unconfirmed(["west"]) == (frozenset(), None)
@@ -46,11 +46,11 @@ def test_a_member_is_only_just_back_for_a_minute_after_it_was_lost(clusters: Clu
     assert clusters.fleet.unconfirmed(["west"]) == (frozenset(), None)
 
 
-def test_new_workloads_wait_for_what_a_new_member_can_run_and_not_for_long(clusters: Clusters) -> None:
+def test_new_workloads_wait_briefly_for_a_new_members_capacity(clusters: Clusters) -> None:
     fleet, only_east = clusters.fleet, replace(DEFAULT_POLICY, affinities=(Affinity(frozenset({"east"})),))
     for name in ("east", "west"):
         clusters.tell(name)
-    assert fleet.seconds_until_capacity_known(DEFAULT_POLICY) is None  # nobody has told: all are alike
+    assert fleet.seconds_until_capacity_known(DEFAULT_POLICY) is None  # no member has reported, so all are equal
     clusters.wait(2)
     clusters.tell("east", nodes={"total": 0, "ready": 0})
     assert (fleet.seconds_until_capacity_known(DEFAULT_POLICY), fleet.seconds_until_capacity_known(only_east)) == (

@@ -1,7 +1,7 @@
 """
-Capacity only moves when it is there: histories by chance, around the real placement controller.
+Random histories against the real placement controller: replicas are removed only after their replacements run.
 
-A hundred thousand of them are in tests/soak. To see one again: `run_history(number)`.
+tests/soak runs a hundred thousand of them. To reproduce one, call `run_history(number)`.
 """
 
 import pytest
@@ -12,7 +12,7 @@ EACH = 25
 
 
 @pytest.mark.parametrize("first", range(0, 250, EACH))
-def test_nothing_that_was_wanted_is_taken_away(first: int) -> None:
+def test_desired_replicas_are_never_removed(first: int) -> None:
     for number in range(first, first + EACH):
         run_history(number)
 
@@ -20,12 +20,12 @@ def test_nothing_that_was_wanted_is_taken_away(first: int) -> None:
 @pytest.mark.parametrize(
     "number",
     [
-        1663,  # the nodes of the first group are gone, and its cluster keeps what it has until the second one is ready
-        2445,  # a Job that stays as it is, in one of several groups
-        21559,  # an autoscaler takes over what its user has just asked for, and not all of it has a place yet
-        52041,  # the same while a cluster has not heard of its share: others' come on top of what it was to have
-        77388,  # the same where each cluster has all of them
+        1663,  # the first group loses its nodes, and its cluster keeps its replicas until the second group is ready
+        2445,  # an unchanged Job in one of several groups
+        21559,  # an autoscaler takes over a count that the user just set, and some replicas are still unplaced
+        52041,  # the same, while one cluster has not seen its share: the other shares are added to it
+        77388,  # the same, with duplicated replicas
     ],
 )
-def test_rare_histories_end_well(number: int) -> None:
+def test_rare_histories_converge(number: int) -> None:
     run_history(number, wider=True)

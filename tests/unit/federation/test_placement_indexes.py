@@ -1,4 +1,4 @@
-"""What the placer keeps in mind: who needs whom, what was promised, who is lost."""
+"""The placement controller's in-memory indexes: dependencies, capacity reservations and lost members."""
 
 import datetime as dt
 
@@ -15,7 +15,7 @@ ONE = Demand(cpu=1000)
 NOW = dt.datetime(2026, 1, 2, tzinfo=dt.UTC)
 
 
-def test_only_the_first_and_the_last_that_needs_it_somewhere_count() -> None:
+def test_only_the_first_and_last_dependent_in_a_cluster_cause_a_change() -> None:
     dependencies = Dependencies()
     assert dependencies.put(FIRST, [SHOP], ["east"]) == [SHOP]
     assert dependencies.put(SECOND, [SHOP], ["east"]) == []
@@ -33,10 +33,10 @@ def free_replicas(reservations: Reservations, now: float = 0.0) -> int | None:
     return member.capacity.free_replicas(ONE)
 
 
-def test_a_promise_counts_until_the_member_runs_it_and_had_time_to_say_so() -> None:
+def test_reservation_lasts_until_the_member_runs_the_replicas_and_can_report_them() -> None:
     reservations, web = Reservations(), Ref("apps", "Deployment", "shop", "web")
     reservations.reserve(web, [], [Assignment("east", 4)], ONE)
-    reservations.reserve(web, [], [Assignment("east", 4)], ONE)  # the write failed, it is planned again
+    reservations.reserve(web, [], [Assignment("east", 4)], ONE)  # the write failed, so it is planned again
     assert free_replicas(reservations) == 6
     reservations.reserve(web, [Assignment("east", 4)], [Assignment("east", 6)], ONE)
     assert free_replicas(reservations) == 4
@@ -46,7 +46,7 @@ def test_a_promise_counts_until_the_member_runs_it_and_had_time_to_say_so() -> N
     assert not reservations.has_reservation(web)
 
 
-def test_only_what_is_more_is_promised_and_what_is_gone_is_not() -> None:
+def test_only_added_replicas_are_reserved_and_deletion_releases_them() -> None:
     reservations, web = Reservations(), Ref("apps", "Deployment", "shop", "web")
     reservations.reserve(web, [Assignment("east", 4)], [Assignment("east", 5)], ONE)
     assert free_replicas(reservations) == 9
@@ -69,7 +69,7 @@ def test_the_shortest_toleration_of_a_taint_counts() -> None:
     assert tolerated_seconds([], taint) is None
 
 
-def test_a_kind_counts_as_served_where_its_definition_goes() -> None:
+def test_kind_counts_as_served_where_its_definition_is_propagated() -> None:
     widget = Ref("example.com", "Widget", "shop", "one")
     members = {
         "east": Member("east", kinds={"v1": frozenset({"ConfigMap"})}),

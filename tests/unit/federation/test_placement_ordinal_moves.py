@@ -1,4 +1,4 @@
-"""Of each Pod of a StatefulSet there is one, whatever moves it, and its volumes are told of that stay behind."""
+"""Each StatefulSet Pod runs at most once during any move, and volumes left behind are reported."""
 
 import datetime as dt
 import random
@@ -19,7 +19,7 @@ DB = Ref("apps", "StatefulSet", "shop", "db")
 NOW = dt.datetime(2026, 1, 2, 3, 4, 5, tzinfo=dt.UTC)
 THEN = "2026-01-02T03:04:05Z"
 NAMES = ("east", "north", "west")
-AROUND = TransitionInput(now=NOW, members=NAMES)
+INPUT = TransitionInput(now=NOW, members=NAMES)
 
 
 def template(replicas: int = 4, **spec: Any) -> dict[str, Any]:
@@ -36,29 +36,29 @@ def runs(replicas: int) -> Report:
     return Report("Applied", "u1", status={"replicas": replicas, "readyReplicas": replicas})
 
 
-def test_pods_begin_in_a_cluster_when_they_have_ended_in_the_other() -> None:
+def test_pods_start_in_one_cluster_after_they_stop_in_the_other() -> None:
     before = Record("apps/v1", "u1", 1, clusters=(part("east", 0, 2), part("west", 2, 2)))
     wanted = Plan((part("east", 0, 4),))
     reports = {"east": runs(2), "west": runs(2)}
-    going = decide(DB, template(), before, wanted, DEFAULT_POLICY, replace(AROUND, reports=reports))
+    going = decide(DB, template(), before, wanted, DEFAULT_POLICY, replace(INPUT, reports=reports))
     assert going.record.clusters == (part("east", 0, 2),)
     assert [one.cluster for one in going.record.tombstones] == ["west"]
     assert going.again
-    around = replace(AROUND, reports={"east": runs(2), "west": Report("Gone", "u1")})
+    around = replace(INPUT, reports={"east": runs(2), "west": Report("Gone", "u1")})
     assert decide(DB, template(), going.record, wanted, DEFAULT_POLICY, around).record.clusters == wanted.assignments
 
 
-def test_who_cannot_be_told_is_not_waited_for() -> None:
+def test_unreachable_cluster_is_not_waited_for() -> None:
     before = Record("apps/v1", "u1", 1, clusters=(part("east", 0, 2), part("west", 2, 2)))
-    wanted, around = Plan((part("east", 0, 4),)), replace(AROUND, reports={"east": runs(2)}, unreachable={"west"})
+    wanted, around = Plan((part("east", 0, 4),)), replace(INPUT, reports={"east": runs(2)}, unreachable={"west"})
     found = decide(DB, template(), before, wanted, DEFAULT_POLICY, around).record
     assert found.clusters == wanted.assignments
     assert [one.cluster for one in found.evicting] == ["west"]
 
 
-def test_volumes_that_stay_behind_are_told_of_until_they_are_used_again() -> None:
+def test_volumes_left_behind_are_reported_until_they_are_used_again() -> None:
     before = Record("apps/v1", "u1", 1, clusters=(part("east", 0, 2), part("west", 2, 2)))
-    moved = decide(DB, template(), before, Plan((part("east", 0, 4),)), DEFAULT_POLICY, AROUND).record
+    moved = decide(DB, template(), before, Plan((part("east", 0, 4),)), DEFAULT_POLICY, INPUT).record
     assert moved.left_volumes == (LeftVolumes("west", 2, 2, THEN),)
     placement = {"metadata": {"creationTimestamp": THEN}, "spec": spec_of(DB, moved)}
     assert record_of(placement) == moved
@@ -67,20 +67,21 @@ def test_volumes_that_stay_behind_are_told_of_until_they_are_used_again() -> Non
         "west: volumes of db-2 to db-3 stay there; in other clusters these Pods begin with empty ones"
     )
     home = Plan((part("east", 0, 2), part("west", 2, 2)))
-    assert not decide(DB, template(), moved, home, DEFAULT_POLICY, AROUND).record.left_volumes
-    fewer = decide(DB, template(2), before, Plan((part("east", 0, 2),)), DEFAULT_POLICY, AROUND).record
-    assert not fewer.left_volumes  # nobody runs them elsewhere
+    assert not decide(DB, template(), moved, home, DEFAULT_POLICY, INPUT).record.left_volumes
+    fewer = decide(DB, template(2), before, Plan((part("east", 0, 2),)), DEFAULT_POLICY, INPUT).record
+    assert not fewer.left_volumes  # these ordinals do not run in another cluster
 
     retention = {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"}}
-    gone = decide(DB, template(**retention), before, Plan((part("east", 0, 4),)), DEFAULT_POLICY, AROUND).record
+    gone = decide(DB, template(**retention), before, Plan((part("east", 0, 4),)), DEFAULT_POLICY, INPUT).record
     assert gone.left_volumes == (LeftVolumes("west", 2, 2, THEN, deleted=True),)
 
 
 def test_no_history_of_policies_runs_a_pod_twice() -> None:
     """
-    Members do what they are told when they like to, one Pod after the other; nobody wants another thing meanwhile.
+    Members apply their assignments at random times, one Pod at a time, and the policy does not change meanwhile.
 
-    Clusters tell how many Pods there are, not which: what is cut while it still grows downwards is not seen through.
+    Clusters report how many Pods they run, not which ones. So the controller cannot detect a range that is cut while it
+    is still growing downwards.
     """
     for seed in range(20):
         _history(random.Random(seed), seed)
@@ -98,7 +99,7 @@ def _history(chance: random.Random, seed: int) -> None:
             policy, total = _policy(chance), chance.randint(1, 7)
         held = record.clusters if record is not None else ()
         found = plan(template(total), members, policy, PlanInput(held=held))
-        record = decide(DB, template(total), record, found, policy, replace(AROUND, reports=told)).record
+        record = decide(DB, template(total), record, found, policy, replace(INPUT, reports=told)).record
         for name in chance.sample(NAMES, chance.randint(1, 3)) if step < 70 else NAMES:
             _work(name, record, pods[name])
             twice = [one for one in pods[name] if any(one in pods[other] for other in NAMES if other != name)]
@@ -109,7 +110,7 @@ def _history(chance: random.Random, seed: int) -> None:
 
 
 def _work(name: str, record: Record, pods: set[int]) -> None:
-    """One Pod ends, or one begins."""
+    """Stop or start one Pod."""
     given = next((one for one in record.clusters if one.cluster == name), None)
     if given is None and any(one.cluster == name for one in record.evicting):
         return

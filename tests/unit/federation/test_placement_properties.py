@@ -1,4 +1,4 @@
-"""What is true of every plan, over random cases. tests/soak/test_placement.py tries a hundred thousand of them."""
+"""Invariants of every plan, over random cases. tests/soak/test_placement.py runs a hundred thousand of them."""
 
 from collections import Counter
 
@@ -7,7 +7,7 @@ from federation.placement.plan import plan
 from tests.unit.federation.placement_cases import case, faults
 
 
-def test_plans_of_random_cases_keep_the_rules() -> None:
+def test_plans_of_random_cases_satisfy_the_invariants() -> None:
     broken = {number: wrong for number in range(3000) if (wrong := faults(case(number)))}
 
     assert not broken, f"{len(broken)} cases, first {next(iter(broken.items()))}"

@@ -1,4 +1,4 @@
-"""The folder tests/scenarios/placement: an object, its policy and the members in, a plan out."""
+"""Run the cases in tests/scenarios/placement. Each gives an object, its policy, the members and the expected plan."""
 
 import pathlib
 from typing import Any
@@ -84,7 +84,7 @@ def assignment_of(kind: str, cluster: str, given: Any) -> Assignment:
     return Assignment(cluster, given[0], given[1]) if kind == "Job" else Assignment(cluster, given[0], None, given[1])
 
 
-def situation_of(case: dict[str, Any]) -> PlanInput:
+def plan_input_of(case: dict[str, Any]) -> PlanInput:
     kind = case.get("kind", "Deployment")
     displaced = [assignment_of(kind, name, given) for name, given in case.get("displaced", {}).items()]
     return PlanInput(
@@ -117,7 +117,7 @@ def test_placement(case: dict[str, Any]) -> None:
     kind = case.get("kind", "Deployment")
     members = [member_of(name, given) for name, given in case.get("members", {"A": {}, "B": {}, "C": {}}).items()]
 
-    found = plan(template_of(case), members, policy_of(case), situation_of(case))
+    found = plan(template_of(case), members, policy_of(case), plan_input_of(case))
 
     got = shown(kind, found)
     if "expect" in case:

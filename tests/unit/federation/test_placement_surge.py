@@ -1,4 +1,4 @@
-"""Capacity only moves when it is there: whatever moves replicas, as many stay ready as were."""
+"""Surge during moves: the number of ready replicas does not drop, whatever causes the move."""
 
 import random
 
@@ -25,18 +25,18 @@ def running(assigned: tuple[Assignment, ...]) -> dict[str, int | None]:
     return {one.cluster: one.running for one in assigned}
 
 
-def test_a_member_that_is_back_gets_its_replicas_before_the_others_give_theirs_up() -> None:
+def test_recovered_member_gets_its_replicas_before_the_others_scale_down() -> None:
     back = with_surge(WEB, shares(east=4), shares(east=2, west=2), ready(east=4))
     assert running(back) == {"east": 4, "west": 2}
     half = with_surge(WEB, back, shares(east=2, west=2), ready(east=4, west=1))
     assert running(half) == {"east": 3, "west": 2}
     assert running(with_surge(WEB, half, shares(east=2, west=2), ready(east=3, west=2))) == {"east": 2, "west": 2}
-    # One that answers and can run nothing changes nothing, however long that is.
+    # A member that responds but cannot run Pods changes nothing, however long that lasts.
     assert with_surge(WEB, back, shares(east=2, west=2), ready(east=4, west=0)) == back
 
 
-def test_a_member_that_is_only_just_back_is_not_believed_yet() -> None:
-    now, told = shares(east=4), ready(east=4, west=2)  # as it was before its machines lost power
+def test_status_of_a_recently_recovered_member_is_not_trusted_yet() -> None:
+    now, told = shares(east=4), ready(east=4, west=2)  # stale status from before its machines lost power
     back = with_surge(WEB, now, shares(east=2, west=2), told, unconfirmed={"west"})
     assert running(back) == {"east": 4, "west": 2}
     assert running(with_surge(WEB, back, shares(east=2, west=2), told)) == {"east": 2, "west": 2}
@@ -51,28 +51,30 @@ def test_a_member_that_is_only_just_back_is_not_believed_yet() -> None:
     ],
     ids=["fewer", "fewer, and one cluster has none ready", "none"],
 )
-def test_what_nobody_wants_any_more_goes_at_once(wanted: dict[str, int], west: int, runs: dict[str, int]) -> None:
+def test_replicas_that_are_no_longer_desired_are_removed_immediately(
+    wanted: dict[str, int], west: int, runs: dict[str, int]
+) -> None:
     assert running(with_surge(WEB, shares(east=3, west=3), shares(**wanted), ready(east=3, west=west))) == runs
 
 
-def test_what_is_not_ready_is_worth_nothing() -> None:
+def test_unready_replicas_are_not_kept_as_surge() -> None:
     assert running(with_surge(WEB, shares(east=4), shares(east=2, west=2), {})) == {"east": 2, "west": 2}
 
 
-def test_what_was_to_go_and_is_wanted_again_stays_where_it_still_is() -> None:
-    told = shares(east=1, north=0, west=0)  # north was away, and has not heard of it
+def test_replicas_that_are_desired_again_stay_where_they_still_run() -> None:
+    told = shares(east=1, north=0, west=0)  # north was unreachable and has not seen this
     there = {"north": Report("Applied", status={"replicas": 2, "readyReplicas": 2}), **ready(east=1, west=0)}
     assert running(with_surge(WEB, told, shares(east=4, north=0, west=0), there)) == {"east": 4, "north": 2, "west": 0}
     assert with_surge(WEB, told, told, there) == told
 
 
-def test_what_exists_once_has_no_surge() -> None:
+def test_stateful_sets_and_jobs_have_no_surge() -> None:
     for ref in (Ref("apps", "StatefulSet", "shop", "db"), Ref("batch", "Job", "shop", "once")):
         assert running(with_surge(ref, shares(east=4), shares(east=2, west=2), {})) == {"east": 2, "west": 2}
 
 
 def test_no_history_of_moves_takes_ready_replicas_below_what_is_wanted() -> None:
-    """Members start Pods when they like to, and stop at once what is taken from them."""
+    """Members start Pods at random times and stop removed Pods immediately."""
     chance = random.Random(15)
     for _ in range(300):
         total = chance.randint(1, 9)
@@ -89,13 +91,13 @@ def test_no_history_of_moves_takes_ready_replicas_below_what_is_wanted() -> None
                 most = one.running or 0
                 alive[one.cluster] = min(most, alive[one.cluster] + chance.randint(0, 2))
             assert sum(alive.values()) >= total, (now, alive)
-        for _ in range(12):  # and in the end everybody has what was planned
+        for _ in range(12):  # eventually every member has its planned share
             now = with_surge(WEB, now, shares(**{one.cluster: one.replicas or 0 for one in now}), ready(**alive))
             alive = {one.cluster: one.running or 0 for one in now}
         assert not any(one.surge for one in now)
 
 
-def test_autoscaled_clusters_stand_in_for_those_whose_copies_are_to_go() -> None:
+def test_autoscaled_clusters_replace_the_replicas_of_evicted_copies() -> None:
     def scaled(**counts: int) -> tuple[Assignment, ...]:
         return tuple(Assignment(name, initial=count) for name, count in sorted(counts.items()))
 
@@ -104,14 +106,15 @@ def test_autoscaled_clusters_stand_in_for_those_whose_copies_are_to_go() -> None
     moving = with_replacement_replicas(WEB, before, {}, after, told)
     assert sum(one.least or 0 for one in moving) == 9
     assert not are_ready(WEB, moving, told)
-    assert with_replacement_replicas(WEB, moving, {"north": 3}, after, told) == moving  # once, however long it takes
+    # added once, however long the move takes
+    assert with_replacement_replicas(WEB, moving, {"north": 3}, after, told) == moving
     assert with_replacement_replicas(WEB, moving, {}, after, told) == after
     [fresh] = with_replacement_replicas(WEB, scaled(east=3), {}, scaled(west=1), told)
     assert (fresh.initial, fresh.least) == (3, 3)
 
 
-def test_who_stands_in_counts_what_it_is_to_begin_with_and_has_not_heard_of() -> None:
-    """East had no power when its user asked for more."""
+def test_replacement_counts_initial_replicas_that_the_cluster_has_not_seen() -> None:
+    """East had no power when the user scaled up."""
     told = {name: Report("Applied", status={"replicas": count}) for name, count in (("east", 3), ("north", 4))}
     before = Assignment("east", initial=4), Assignment("north", initial=4)
     [left] = with_replacement_replicas(WEB, before, {}, before[:1], told)

@@ -1,4 +1,4 @@
-"""What is new waits while policies are not heard of: the one that keeps it from a cluster may be among them."""
+"""New objects wait while the policy watch is down, because an unseen policy may exclude a cluster."""
 
 import asyncio
 import datetime as dt
@@ -24,7 +24,7 @@ def named(resource: Any, name: str, **more: Any) -> Object:
 
 
 async def clusters_before_and_after() -> list[list[str]]:
-    """Where a workload is while its policy's watch is broken off, and where it is once that is heard again."""
+    """Return a workload's clusters while the policy watch is interrupted and after it recovers."""
     loop, api = asyncio.get_running_loop(), SimulatedApi(random.Random(1))
     client: ApiClient = api  # type: ignore[assignment]
     policies, found = api.of(PROPAGATION_POLICIES), []
@@ -52,6 +52,6 @@ async def clusters_before_and_after() -> list[list[str]]:
     return found
 
 
-def test_a_new_workload_never_goes_where_a_policy_that_was_not_heard_of_yet_keeps_it_from() -> None:
+def test_new_workload_is_never_placed_in_a_cluster_that_an_unseen_policy_excludes() -> None:
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
         assert runner.run(clusters_before_and_after()) == [[], ["east"]]

@@ -1,4 +1,4 @@
-"""Which policy applies, what the planner reads of members and policies, and what it makes of broken ones."""
+"""Policy selection, parsing of members and policies, and handling of invalid policies."""
 
 from typing import Any
 
@@ -50,7 +50,7 @@ def test_of_two_policies_one_wins_in_either_order(winner: dict[str, Any], loser:
     assert policy_for(WEB, both) == policy_for(WEB, both[::-1]) == both[0]
 
 
-def test_policies_that_mean_something_else_do_not_apply() -> None:
+def test_policies_that_select_other_objects_do_not_apply() -> None:
     others = [
         policy("other-namespace", ALL, namespace="bank"),
         policy("other-name", {"name": "api"}),
@@ -63,7 +63,7 @@ def test_policies_that_mean_something_else_do_not_apply() -> None:
     assert policy_for(WEB, [any_version]) is any_version
 
 
-def test_a_policy_that_cannot_be_understood_changes_nothing() -> None:
+def test_invalid_policy_changes_nothing() -> None:
     broken = policy("broken", ALL)
     expression = {"key": "a", "operator": "Near", "values": ["b"]}
     broken["spec"]["placement"] = {"clusterAffinity": {"labelSelector": {"matchExpressions": [expression]}}}
@@ -100,7 +100,7 @@ def test_members_are_read_from_their_cluster_objects() -> None:
     assert not member.serves("apps/v1", "DaemonSet")
 
 
-def test_members_of_whom_nothing_is_known_take_anything_once_they_are_ready() -> None:
+def test_members_without_reported_facts_accept_anything_once_ready() -> None:
     unknown = member_of({"metadata": {"name": "new"}, "spec": {}})
 
     assert (unknown.phase, unknown.capacity.room(Demand(1, 1)), unknown.serves("v1", "Pod")) == ("Pending", None, True)

@@ -1,4 +1,4 @@
-"""What the federation makes of `provision`'s output: progress as sentences, errors as its own, its last word."""
+"""How the federation handles the output of `provision`: progress messages, errors and the final event."""
 
 import json
 import pathlib
@@ -17,7 +17,7 @@ def lines(*events: object) -> list[str]:
     return [event if isinstance(event, str) else json.dumps(event) for event in events]
 
 
-def test_progress_is_told_and_the_last_other_event_is_returned() -> None:
+def test_progress_is_reported_and_the_last_other_event_is_returned() -> None:
     told: list[str] = []
     last = read_events(
         lines(
@@ -36,7 +36,7 @@ def test_progress_is_told_and_the_last_other_event_is_returned() -> None:
 @pytest.mark.parametrize(
     ("code", "kind"), [(1, FederateError), (2, WrongInputError), (3, UnfitHostError), (4, UnreachableError)]
 )
-def test_an_error_keeps_its_words_and_its_exit_code(code: int, kind: type[FederateError]) -> None:
+def test_error_keeps_its_message_and_exit_code(code: int, kind: type[FederateError]) -> None:
     said = {"what": "the host is unfit", "why": "it swaps", "next_step": "Run swapoff.", "host": "m1"}
     error = as_error({"event": "error", "exit_code": code, **said})
     assert type(error) is kind
@@ -44,7 +44,7 @@ def test_an_error_keeps_its_words_and_its_exit_code(code: int, kind: type[Federa
     assert str(error) == "m1: the host is unfit: it swaps. Run swapoff."
 
 
-def test_every_fault_of_a_description_is_named_with_its_place() -> None:
+def test_every_inventory_error_is_reported_with_its_location() -> None:
     faults = [
         {"path": ["hosts", 1, "address"], "message": '"x" is not an IP address', "line": 3, "column": 7},
         {"path": [], "message": "the file is empty", "line": 0, "column": 0},
@@ -69,7 +69,7 @@ def test_options_become_the_flags_of_the_same_name() -> None:
         (HostOptions(inventory=pathlib.Path("/nowhere.yaml")), "cannot read the file: No such file"),
     ],
 )
-def test_what_the_provisioner_refuses_leaves_nothing(
+def test_options_rejected_by_the_provisioner_leave_no_state(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, options: HostOptions, why: str
 ) -> None:
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
@@ -81,7 +81,7 @@ def test_what_the_provisioner_refuses_leaves_nothing(
     assert not (tmp_path / "federation-hosts").exists()
 
 
-def test_a_federation_that_was_never_laid_down_can_be_destroyed(
+def test_federation_that_was_never_installed_can_be_destroyed(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
@@ -112,7 +112,7 @@ def test_a_federation_whose_hosts_cannot_be_removed_yet_is_not_forgotten(
     assert home.path.exists()
 
 
-def test_a_federation_of_this_host_does_not_move(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_local_federation_cannot_move_to_other_hosts(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
     home = Home("prod")
     home.write(FederationConfig("prod", "fed.example.com"))
@@ -121,7 +121,7 @@ def test_a_federation_of_this_host_does_not_move(tmp_path: pathlib.Path, monkeyp
     assert home.read() == FederationConfig("prod", "fed.example.com")
 
 
-def test_a_provisioner_that_says_nothing_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_provisioner_without_output_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "executable", "/bin/true")
     with pytest.raises(FederateError, match="said nothing"):
         provision(["status", "x"], print)

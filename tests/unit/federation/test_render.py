@@ -1,4 +1,4 @@
-"""What a member gets is the template without what members decide, and with its share."""
+"""A member receives the resource template with its replica share and without member-owned fields."""
 
 from typing import Any
 
@@ -76,7 +76,7 @@ def test_a_claim_is_bound_by_each_cluster_whatever_it_was_read_from() -> None:
         assert made == {"metadata": {"name": "data"}, "spec": volume}
 
 
-def test_shares_are_written_and_left_out_where_an_autoscaler_decides() -> None:
+def test_shares_are_written_except_where_an_autoscaler_decides() -> None:
     assert render(workload("Deployment", replicas=9), Assignment("eu", 4))["spec"] == {"replicas": 4}
     assert render(workload("Deployment", replicas=9), Assignment("eu"))["spec"] == {}
     ordered = render(workload("StatefulSet", replicas=9), Assignment("eu", 4, None, 5))
@@ -98,7 +98,7 @@ def test_a_job_loses_the_selector_its_server_made_and_keeps_its_users() -> None:
 
 
 @pytest.mark.parametrize("manual", [False, True])
-def test_a_jobs_time_to_live_is_not_its_members_concern(manual: bool) -> None:
+def test_job_ttl_is_not_propagated(manual: bool) -> None:
     job = workload(
         "Job", parallelism=1, ttlSecondsAfterFinished=60, manualSelector=manual, selector={"matchLabels": {}}
     )
@@ -106,7 +106,7 @@ def test_a_jobs_time_to_live_is_not_its_members_concern(manual: bool) -> None:
     assert job["spec"]["ttlSecondsAfterFinished"] == 60
 
 
-def test_the_hash_names_the_content_and_not_itself() -> None:
+def test_hash_covers_the_content_and_not_itself() -> None:
     sealed, digest = with_hash(render(service(), Assignment("eu")))
 
     assert sealed["metadata"]["annotations"][APPLIED] == digest
@@ -115,7 +115,7 @@ def test_the_hash_names_the_content_and_not_itself() -> None:
     assert with_hash(sealed)[1] != digest
 
 
-def test_dependencies_are_what_pods_name() -> None:
+def test_dependencies_are_the_objects_that_pods_reference() -> None:
     container = {
         "name": "c",
         "envFrom": [{"configMapRef": {"name": "env-map"}}, {"secretRef": {"name": "env-secret"}}],
@@ -143,7 +143,7 @@ def test_dependencies_are_what_pods_name() -> None:
     assert {one.namespace for one in found} == {"n"}
 
 
-def test_what_is_needed_is_applied_first() -> None:
+def test_dependencies_are_applied_first() -> None:
     kinds = [("example.com/v1", "Widget"), ("apps/v1", "Deployment"), ("v1", "Secret"), ("v1", "Namespace")]
     kinds += [("apiextensions.k8s.io/v1", "CustomResourceDefinition")]
 

@@ -1,4 +1,4 @@
-"""What becomes of the replicas that an autoscaler has set, once it is gone."""
+"""What happens to the replica count that an autoscaler set, after the autoscaler is deleted."""
 
 from dataclasses import replace
 from typing import Any
@@ -19,7 +19,7 @@ from federation.placement.policies import DEFAULT_POLICY, DUPLICATED, Division
 from federation.placement.record import Record
 
 BEFORE = Record("apps/v1", "u1", 3, clusters=(Assignment("east"), Assignment("west")))
-TOLD = {"east": Report("Applied", status={"replicas": 15}), "west": Report("Applied", status={"replicas": 5})}
+REPORTS = {"east": Report("Applied", status={"replicas": 15}), "west": Report("Applied", status={"replicas": 5})}
 EVERYWHERE = replace(DEFAULT_POLICY, division=Division(DUPLICATED))
 
 
@@ -28,26 +28,28 @@ def template(replicas: int = 3, generation: int = 3) -> dict[str, Any]:
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": {"replicas": replicas}}
 
 
-def test_it_is_what_runs_together_or_of_copies_the_most() -> None:
-    assert replicas_to_keep(template(), BEFORE, TOLD, DEFAULT_POLICY) == 20
-    assert replicas_to_keep(template(), BEFORE, TOLD, EVERYWHERE) == 15
-    assert [one.replicas for one in with_running_replicas(BEFORE.clusters, TOLD)] == [15, 5]
+def test_kept_replicas_are_the_sum_when_divided_and_the_maximum_when_duplicated() -> None:
+    assert replicas_to_keep(template(), BEFORE, REPORTS, DEFAULT_POLICY) == 20
+    assert replicas_to_keep(template(), BEFORE, REPORTS, EVERYWHERE) == 15
+    assert [one.replicas for one in with_running_replicas(BEFORE.clusters, REPORTS)] == [15, 5]
 
 
 @pytest.mark.parametrize(
     ("obj", "before", "reports"),
     [
-        (template(20), BEFORE, TOLD),
-        (template(generation=4), BEFORE, TOLD),
-        (template(), None, TOLD),
-        (template(), replace(BEFORE, clusters=(Assignment("east", 2), Assignment("west", 1))), TOLD),
-        (template(), BEFORE, {"east": TOLD["east"]}),
-        (template(), BEFORE, {**TOLD, "west": Report("Failed")}),
-        (template(), BEFORE, dict.fromkeys(TOLD, Report("Applied", status={}))),
+        (template(20), BEFORE, REPORTS),
+        (template(generation=4), BEFORE, REPORTS),
+        (template(), None, REPORTS),
+        (template(), replace(BEFORE, clusters=(Assignment("east", 2), Assignment("west", 1))), REPORTS),
+        (template(), BEFORE, {"east": REPORTS["east"]}),
+        (template(), BEFORE, {**REPORTS, "west": Report("Failed")}),
+        (template(), BEFORE, dict.fromkeys(REPORTS, Report("Applied", status={}))),
     ],
     ids=["it has that", "its user spoke", "new", "not autoscaled", "one is silent", "one failed", "nothing runs"],
 )
-def test_nothing_is_written_where(obj: dict[str, Any], before: Record | None, reports: dict[str, Report]) -> None:
+def test_replicas_are_not_written_in_these_cases(
+    obj: dict[str, Any], before: Record | None, reports: dict[str, Report]
+) -> None:
     assert replicas_to_keep(obj, before, reports, DEFAULT_POLICY) is None
 
 
@@ -58,27 +60,27 @@ def started(held: tuple[Assignment, ...], replicas: int = 6, **policy: Any) -> d
     return {one.cluster: (one.initial, one.scaled) for one in found.assignments}
 
 
-def test_an_autoscaled_workload_starts_with_all_its_replicas_and_with_one_at_least_everywhere() -> None:
+def test_autoscaled_workload_starts_with_all_its_replicas_and_at_least_one_per_cluster() -> None:
     assert started(()) == dict.fromkeys(("east", "north", "west"), (2, None))
     assert started((), 1) == dict.fromkeys(("east", "north", "west"), (1, None))
     assert started((), 0) == dict.fromkeys(("east", "north", "west"), (0, None))
     assert started((), division=Division(DUPLICATED)) == dict.fromkeys(("east", "north", "west"), (6, None))
 
 
-def test_an_autoscaler_takes_over_from_what_runs_and_its_decisions_are_remembered() -> None:
+def test_autoscaler_starts_from_the_running_replicas_and_its_decisions_are_recorded() -> None:
     held = as_autoscaled((Assignment("east", 4), Assignment("west", 2)), {}, {})
     assert started(held) == {"east": (4, None), "north": (1, None), "west": (2, None)}
     assert started(as_autoscaled(held, {}, {"east": 9})) == {"east": (4, 9), "north": (1, None), "west": (2, None)}
-    # Where each has them all, what its user asked for last reaches those whose autoscaler has not decided.
+    # In Duplicated mode, the user's latest count reaches the clusters whose autoscaler has not decided.
     each = started(as_autoscaled(held, {}, {"west": 3}), division=Division(DUPLICATED))
     assert each == {"east": (6, None), "north": (6, None), "west": (2, 3)}
-    # What an earlier release placed has no such numbers yet.
-    old = as_autoscaled(BEFORE.clusters, TOLD, {})
+    # Placements from an earlier release do not have these counts yet.
+    old = as_autoscaled(BEFORE.clusters, REPORTS, {})
     assert [one.initial for one in old] == [15, 5]
 
 
 def test_the_template_stays_as_it_is_until_an_autoscaler_has_decided() -> None:
-    # Both have made only some of their Pods by now, and no autoscaler has changed a number.
+    # Both clusters have created only some of their Pods, and no autoscaler has changed a count.
     starting = {"east": Report("Applied", status={"replicas": 1}), "west": Report("Applied", status={"replicas": 1})}
     begun = (Assignment("east", initial=2), Assignment("west", initial=1))
     assert replicas_to_keep(template(), replace(BEFORE, clusters=begun), starting, DEFAULT_POLICY) is None

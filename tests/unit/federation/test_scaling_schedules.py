@@ -1,4 +1,4 @@
-"""Which rule is due: the latest that struck, and no strike from before the schedule was there."""
+"""The due rule is the one that fired last. Times before the schedule was created do not count."""
 
 import datetime as dt
 from typing import Any
@@ -29,11 +29,11 @@ def test_a_rule_is_due_once_at_its_time_in_its_zone() -> None:
     assert (found.rule, found.next_time) == (None, at(20))
 
 
-def test_nothing_is_made_up_for_from_before_the_schedule_was_there() -> None:
+def test_times_before_the_schedule_was_created_are_not_caught_up() -> None:
     assert due(schedule(DAY, NIGHT, made=at(7, 1)), at(8)).rule is None
 
 
-def test_of_what_was_missed_the_latest_counts() -> None:
+def test_latest_missed_rule_wins() -> None:
     assert due(schedule(DAY, NIGHT, made=at(6), last=at(7)), at(3, day=4)).rule == NIGHT
 
 
@@ -59,7 +59,7 @@ def test_an_autoscalers_bounds_stay_in_order(
     assert change({"name": "r", **rule}, {**AUTOSCALER, "spec": bounds}) == changed
 
 
-def test_a_rule_that_does_not_fit_its_target_says_so() -> None:
+def test_rule_that_does_not_fit_its_target_is_an_error() -> None:
     with pytest.raises(ValueError, match="rule day has replicas, and an autoscaler has minReplicas"):
         change(DAY, AUTOSCALER)
     with pytest.raises(ValueError, match="rule r has no replicas for Deployment"):

@@ -1,4 +1,4 @@
-"""Where a Service can be reached in a member, as tests/scenarios/federation_dns/addresses.yaml tells."""
+"""A Service's addresses in a member, for the cases in tests/scenarios/federation_dns/addresses.yaml."""
 
 from pathlib import Path
 from typing import Any
@@ -20,7 +20,7 @@ def node(name: str, raw: dict[str, Any]) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case["name"] for case in CASES])
-def test_a_service_is_reached_at(case: dict[str, Any]) -> None:
+def test_service_has_the_expected_addresses(case: dict[str, Any]) -> None:
     service = {"spec": case["spec"], "status": {"loadBalancer": {"ingress": case.get("ingress", [])}}}
     nodes = [node(name, raw) for name, raw in case.get("nodes", {}).items()]
     source = case.get("source", "Auto")
@@ -30,6 +30,6 @@ def test_a_service_is_reached_at(case: dict[str, Any]) -> None:
     assert facts.ready == case.get("ready", 0)
 
 
-def test_a_large_cluster_is_answered_with_a_few_nodes() -> None:
+def test_large_cluster_publishes_only_a_few_nodes() -> None:
     nodes = [node(f"n{number:03}", {"InternalIP": [f"10.0.0.{number}"]}) for number in range(100)]
     assert len(node_addresses(nodes)) == MAX_NODES

@@ -1,4 +1,4 @@
-"""The ReplicaSet that Helm 3 looks for beside a Deployment."""
+"""The shadow ReplicaSet that Helm 3 expects for a Deployment."""
 
 from typing import Any
 
@@ -12,7 +12,7 @@ def deployment(**status: Any) -> dict[str, Any]:
     return {"metadata": metadata, "spec": spec, "status": status}
 
 
-def test_it_is_found_by_owner_selector_and_template_and_stays_at_the_federation() -> None:
+def test_shadow_matches_by_owner_selector_and_template_and_is_not_propagated() -> None:
     owner = deployment()
     shadow = shadow_of(owner)
     assert shadow is not None
@@ -34,7 +34,7 @@ def test_a_deployment_that_helm_did_not_install_has_none() -> None:
     assert shadow_of(owner) is None
 
 
-def test_only_pods_of_the_present_template_count() -> None:
+def test_only_pods_of_the_current_template_count() -> None:
     shadow = {"metadata": {"generation": 1}}
     status = status_for(deployment(observedGeneration=2, replicas=4, updatedReplicas=1, readyReplicas=3), shadow)
     assert (status["replicas"], status["readyReplicas"]) == (1, 1)

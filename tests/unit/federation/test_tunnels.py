@@ -1,4 +1,4 @@
-"""Connections inside a tunnel: whole, bounded, each for itself; and what is no tunnel ends it."""
+"""Streams in a tunnel are complete, bounded and independent. A protocol violation closes the tunnel."""
 
 import asyncio
 import contextlib
@@ -18,11 +18,11 @@ MEBIBYTE = bytes(range(256)) * 4096
 
 
 @dataclass
-class Way:
-    """One end of a WebSocket that loses nothing."""
+class FakeWebSocket:
+    """One end of a lossless in-memory WebSocket."""
 
     inbox: "asyncio.Queue[aiohttp.WSMessage]" = field(default_factory=asyncio.Queue)
-    other: "Way | None" = None
+    other: "FakeWebSocket | None" = None
     sent: list[Frame] = field(default_factory=list)
 
     async def receive(self) -> aiohttp.WSMessage:
@@ -43,15 +43,15 @@ class Way:
 @dataclass
 class Pair:
     dialling: Tunnel
-    here: Way
-    there: Way
+    here: FakeWebSocket
+    there: FakeWebSocket
     accepted: "asyncio.Queue[socket.socket]"
     running: list["asyncio.Task[None]"]
 
 
 @pytest.fixture
 async def pair() -> AsyncIterator[Pair]:
-    here, there = Way(), Way()
+    here, there = FakeWebSocket(), FakeWebSocket()
     here.other, there.other = there, here
     accepted: asyncio.Queue[socket.socket] = asyncio.Queue()
     dialling, accepting = Tunnel(here), Tunnel(there, accepted.put)
@@ -71,7 +71,7 @@ async def read_all(sock: socket.socket) -> bytes:
     return bytes(got)
 
 
-async def test_what_is_sent_arrives_whole_both_ways_and_ends(pair: Pair) -> None:
+async def test_data_arrives_complete_in_both_directions_and_streams_close(pair: Pair) -> None:
     loop = asyncio.get_running_loop()
     with await pair.dialling.dial() as near, await pair.accepted.get() as far:
 
@@ -89,7 +89,7 @@ async def test_what_is_sent_arrives_whole_both_ways_and_ends(pair: Pair) -> None
     assert pair.dialling.streams == 0
 
 
-async def test_who_does_not_read_is_sent_no_more_than_the_window_and_keeps_nobody_waiting(pair: Pair) -> None:
+async def test_stalled_reader_gets_at_most_one_window_and_blocks_no_other_stream(pair: Pair) -> None:
     loop = asyncio.get_running_loop()
     with await pair.dialling.dial() as slow, await pair.accepted.get():
         sending = asyncio.create_task(loop.sock_sendall(slow, MEBIBYTE * 8))
@@ -106,7 +106,7 @@ async def test_who_does_not_read_is_sent_no_more_than_the_window_and_keeps_nobod
         await asyncio.gather(sending, return_exceptions=True)
 
 
-async def test_a_side_that_breaks_off_ends_the_other_and_a_tunnel_that_ends_all(pair: Pair) -> None:
+async def test_reset_closes_the_peer_and_a_closed_tunnel_closes_all_streams(pair: Pair) -> None:
     near = await pair.dialling.dial()
     far = await pair.accepted.get()
     far.close()
@@ -122,7 +122,7 @@ async def test_a_side_that_breaks_off_ends_the_other_and_a_tunnel_that_ends_all(
         await pair.dialling.dial()
 
 
-async def test_a_tunnel_carries_so_many_connections_and_no_more(pair: Pair) -> None:
+async def test_tunnel_limits_the_number_of_streams(pair: Pair) -> None:
     with contextlib.ExitStack() as stack:
         for _ in range(STREAMS):
             stack.enter_context(await pair.dialling.dial())
@@ -135,15 +135,15 @@ async def test_a_tunnel_carries_so_many_connections_and_no_more(pair: Pair) -> N
     [
         [Frame(DATA, 1, b"x")],  # never opened
         [Frame(OPEN, 1), Frame(OPEN, 1)],
-        [Frame(OPEN, 1), Frame(CREDIT, 1, credit=1)],  # for what was never sent
+        [Frame(OPEN, 1), Frame(CREDIT, 1, credit=1)],  # credit for data that was never sent
         [Frame(OPEN, 1), Frame(END, 1), Frame(DATA, 1, b"x")],
         [Frame(OPEN, 1), *[Frame(DATA, 1, bytes(32 << 10))] * (WINDOW // (32 << 10) + 1)],
         [Frame(OPEN, number) for number in range(1, STREAMS + 2)],
     ],
 )
-async def test_what_is_no_tunnel_ends_it(frames: list[Frame]) -> None:
-    way, taken = Way(), []
-    way.other = Way()
+async def test_protocol_violation_closes_the_tunnel(frames: list[Frame]) -> None:
+    way, taken = FakeWebSocket(), []
+    way.other = FakeWebSocket()
 
     async def accept(sock: socket.socket) -> None:
         taken.append(sock)
@@ -156,8 +156,8 @@ async def test_what_is_no_tunnel_ends_it(frames: list[Frame]) -> None:
         sock.close()
 
 
-async def test_the_dialling_side_takes_no_connections() -> None:
-    way = Way()
+async def test_dialling_side_accepts_no_streams() -> None:
+    way = FakeWebSocket()
     way.put(encode(Frame(OPEN, 1)))
     with pytest.raises(FrameError, match="cannot be opened"):
         await Tunnel(way).run()
@@ -166,17 +166,17 @@ async def test_the_dialling_side_takes_no_connections() -> None:
 @pytest.mark.parametrize(
     "message", [b"", b"\1\0\0\0", b"\2\0\0\0\1", b"\1\0\0\0\1x", b"\5\0\0\0\1\0", b"\x09\0\0\0\1", bytes(40 << 10)]
 )
-def test_a_frame_of_another_form_is_refused(message: bytes) -> None:
+def test_malformed_frame_is_rejected(message: bytes) -> None:
     with pytest.raises(FrameError):
         decode(message)
 
 
-def test_frames_survive_the_way() -> None:
+def test_frames_round_trip() -> None:
     for frame in (Frame(OPEN, 1), Frame(DATA, 2**32 - 1, b"x"), Frame(CREDIT, 7, credit=9), Frame(RESET, 3)):
         assert decode(encode(frame)) == frame
 
 
-def test_the_path_at_the_member_is_what_stands_behind_proxy_and_leads_nowhere_else() -> None:
+def test_member_path_is_the_part_after_proxy_and_cannot_escape() -> None:
     base = "/apis/federation/v1beta1/clusters/edge/proxy"
     assert member_path(base) == "/"
     assert member_path(f"/{base}/api/v1/pods/a%2Fb") == "/api/v1/pods/a%2Fb"

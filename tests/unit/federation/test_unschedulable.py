@@ -1,4 +1,4 @@
-"""Pods that wait for room tell how many replicas their cluster is able to run."""
+"""Unschedulable Pods show how many replicas their cluster can run."""
 
 import datetime as dt
 from typing import Any
@@ -22,14 +22,14 @@ def pod(owner: str, kind: str = "ReplicaSet", node: str = "", waits: float | Non
     return {"metadata": metadata, "spec": {"nodeName": node}, "status": {"conditions": conditions}}
 
 
-def test_a_pod_is_its_deployments_when_a_deployment_made_its_replica_set() -> None:
+def test_pod_belongs_to_the_deployment_that_created_its_replica_set() -> None:
     assert workload_of(pod("web-abc", digest="abc")) == Ref("apps", "Deployment", "shop", "web")
     assert workload_of(pod("web-abc")) == Ref("apps", "ReplicaSet", "shop", "web-abc")
     assert workload_of(pod("db", "StatefulSet", digest="x")) == Ref("apps", "StatefulSet", "shop", "db")
     assert workload_of({"metadata": {"name": "bare"}}) is None
 
 
-def test_only_what_waits_for_a_minute_is_short_and_what_runs_is_counted() -> None:
+def test_shortage_needs_a_pod_pending_for_a_minute_and_counts_running_pods() -> None:
     pods = [
         pod("web-abc", node="n1", digest="abc"),
         pod("web-abc", node="n2", digest="abc"),

@@ -1,4 +1,4 @@
-"""What requests on views ask for, and how the answers of members are put together."""
+"""Parsing of view requests and merging of members' responses."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def test_members_are_chosen_by_parameter_label_and_name(query: str, clusters: tu
     assert ask("/api/v1/pods", query).clusters == clusters
 
 
-def test_members_get_the_selectors_without_what_is_ours() -> None:
+def test_selectors_are_forwarded_without_the_cluster_terms() -> None:
     found = ask(
         "/api/v1/pods",
         "labelSelector=app=web,federation.hanse.io/cluster=east,!old&fieldSelector=spec.nodeName=east:n1",
@@ -41,7 +41,7 @@ def test_members_get_the_selectors_without_what_is_ours() -> None:
     assert (found.label_selector, found.field_selector) == ("app=web,!old", "spec.nodeName=n1")
 
 
-def test_a_name_may_have_its_cluster_in_front() -> None:
+def test_name_may_have_a_cluster_prefix() -> None:
     found = ask("/api/v1/namespaces/shop/pods/east:web-0")
     assert (found.clusters, found.name, found.shown_name) == (("east",), "web-0", "east:web-0")
     with pytest.raises(NotFound, match="south"):
@@ -58,7 +58,7 @@ def test_events_of_a_template_are_found_though_copies_have_other_uids() -> None:
     assert of_pod.field_selector == selector.format("Pod")
 
 
-def test_versions_of_members_are_one_token_and_nothing_else_is() -> None:
+def test_member_versions_pack_into_one_token_and_invalid_tokens_are_rejected() -> None:
     assert versions.unpack(versions.pack({"east": "7", "west": "9"})) == {"east": "7", "west": "9"}
     for wrong in ("7", "", "!", "a" * 70_000, "eyJhIjoxfQ"):  # the last is {"a":1}
         assert versions.unpack(wrong) is None
@@ -66,7 +66,7 @@ def test_versions_of_members_are_one_token_and_nothing_else_is() -> None:
         versions.unpack_continue("7")
 
 
-def test_cells_of_an_older_member_come_under_the_right_columns() -> None:
+def test_cells_from_an_older_member_map_to_the_right_columns() -> None:
     def table(*names: str) -> Object:
         return {
             "columnDefinitions": [{"name": name, "type": "string"} for name in names],

@@ -1,4 +1,4 @@
-"""What of a zone's provider goes to the hosts of a federation, and what changes when another one serves it."""
+"""Which DNS provider settings are passed to the federation's hosts, and what changes when the provider changes."""
 
 import base64
 from pathlib import Path
@@ -27,17 +27,17 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     return Home("prod")
 
 
-async def test_a_key_is_copied_and_goes_on_as_a_file(home: Home, tmp_path: Path) -> None:
+async def test_key_is_copied_and_passed_as_a_file(home: Home, tmp_path: Path) -> None:
     (tmp_path / "key").write_text(KEY)
     [doubt] = await configure_provider(home, None, BIND, ProviderFiles(key=tmp_path / "key"))
-    assert "cannot be changed from here" in doubt  # nobody listens there; the hosts may reach more
+    assert "cannot be changed from here" in doubt  # nothing listens there, but the hosts may have better access
     flags = zone_flags(home, BIND)
     assert flags == ["--dns-provider=rfc2136", "--dns-server=127.0.0.1:9", f"--dns-key-file={home.dns_key}"]
     assert home.dns_key.read_text() == KEY
-    assert await configure_provider(home, BIND, BIND, NO_FILES) == ()  # who was asked before is not asked again
+    assert await configure_provider(home, BIND, BIND, NO_FILES) == ()  # an unchanged provider is not checked again
 
 
-def test_secondaries_get_a_key_which_stays(home: Home) -> None:
+def test_secondaries_get_a_stable_key(home: Home) -> None:
     followed = FederationConfig("prod", "fed.example.com", dns_secondaries="192.0.2.7,192.0.2.8", provider="static")
     home.path.mkdir(parents=True)
     flags = zone_flags(home, followed)
@@ -49,13 +49,13 @@ def test_secondaries_get_a_key_which_stays(home: Home) -> None:
     assert zone_flags(home, HOSTS) == ["--dns-provider=embedded"]
 
 
-def test_a_provider_that_lacks_something_leaves_nothing(home: Home) -> None:
+def test_incomplete_provider_settings_leave_no_state(home: Home) -> None:
     with pytest.raises(WrongInputError, match="needs --dns-key-file"):
         hosts.init(home, BIND, HostOptions(hosts="192.0.2.1"), print)
     assert not home.path.exists()
 
 
-def test_another_provider_does_not_inherit_what_was_said_of_the_former(home: Home) -> None:
+def test_new_provider_does_not_inherit_the_previous_providers_settings(home: Home) -> None:
     home.write(FederationConfig("prod", "fed.example.com", "rfc2136", ("127.0.0.1:9",)))
     refused = CliRunner().invoke(federate, ("init", "prod", "--dns-provider=rfc2136"))
     assert "needs --dns-key-file" in refused.output
@@ -63,7 +63,7 @@ def test_another_provider_does_not_inherit_what_was_said_of_the_former(home: Hom
     assert "--dns-zone-id and --dns-private-zone belong to the DNS provider route53" in refused.output
 
 
-async def test_credentials_that_cannot_be_used_are_told_and_not_shown(tmp_path: Path) -> None:
+async def test_invalid_credentials_are_reported_without_being_shown(tmp_path: Path) -> None:
     file = tmp_path / "credentials"
     for content, why in ((None, "No such file"), ("[other]\naws_access_key_id = AKIA\n", "no profile"), ("AKIA", "no")):
         if content is not None:
@@ -79,4 +79,4 @@ def test_credentials_are_read_as_an_editor_saves_them(tmp_path: Path) -> None:
 
     for encoding in ("utf-8", "utf-8-sig", "utf-16"):
         file.write_bytes(text.encode(encoding))
-        assert Route53Api(0.0, file)._login() == {"aws_access_key_id": "AKIA", "aws_secret_access_key": "a%b"}
+        assert Route53Api(0.0, file)._credentials() == {"aws_access_key_id": "AKIA", "aws_secret_access_key": "a%b"}

@@ -1,4 +1,4 @@
-"""Two that want one host in a zone elsewhere: whoever comes second neither takes it away nor is forgotten."""
+"""Two objects claim one host in an external zone. The second does not take it over and is retried when it is free."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -19,7 +19,7 @@ RECORDS = (RecordSet(HOST, "A", 5, (Target("192.0.2.1", "eu"),)),)
 
 
 class Zone:
-    """A provider whose zone is a dictionary."""
+    """A provider that stores its zone in a dictionary."""
 
     def __init__(self) -> None:
         self.names: dict[str, Observed] = {}
@@ -48,7 +48,7 @@ class Zone:
 
 
 class NoObjects(ApiClient):
-    """DNSRecordSets are not there to be told anything."""
+    """A client without DNSRecordSets, so no status is written."""
 
     def __init__(self) -> None:
         pass
@@ -66,14 +66,14 @@ async def shared() -> tuple[Zone, ZonePublisher]:
     return zone, publisher
 
 
-async def test_who_was_refused_takes_nothing_along(shared: tuple[Zone, ZonePublisher]) -> None:
+async def test_deleting_the_refused_claimant_keeps_the_host(shared: tuple[Zone, ZonePublisher]) -> None:
     zone, publisher = shared
     assert "Ingress shop/b another host" in publisher.refused[SECOND][HOST]
     assert await publisher.publish(SECOND, (), {HOST}, synced=True)
     assert HOST in zone.names
 
 
-async def test_who_was_refused_is_known_when_the_host_is_free(shared: tuple[Zone, ZonePublisher]) -> None:
+async def test_refused_claimant_is_found_when_the_host_becomes_free(shared: tuple[Zone, ZonePublisher]) -> None:
     zone, publisher = shared
     await publisher.publish(FIRST, (), {HOST}, synced=True)
     assert HOST not in zone.names

@@ -1,4 +1,4 @@
-"""Who gets a member's certificate, and who does not."""
+"""Approval and denial of agents' certificate signing requests."""
 
 import datetime as dt
 from typing import Any
@@ -41,7 +41,7 @@ def verdict(
     return review_request(csr, request, known if known is not None else cluster(), token, others)
 
 
-def test_a_token_gets_the_certificate_of_its_cluster_and_settles_the_identity_once() -> None:
+def test_token_gets_its_clusters_certificate_and_sets_the_identity_once() -> None:
     assert verdict() == Verdict(True, "the agent of cluster east", "kube-1")
     assert verdict(known=cluster(uid="kube-1")) == Verdict(True, "the agent of cluster east", "")
 
@@ -68,21 +68,21 @@ def test_a_token_gets_the_certificate_of_its_cluster_and_settles_the_identity_on
         ({"token": None, "user": agents.user_of("west"), "groups": (agents.GROUP,)}, "does not speak for cluster east"),
     ],
 )
-def test_what_is_not_this_members_is_denied_in_words(given: dict[str, Any], why: str) -> None:
+def test_invalid_requests_are_denied_with_a_reason(given: dict[str, Any], why: str) -> None:
     found = verdict(**given)
     assert not found.approved
     assert why in found.why
 
 
 @pytest.mark.parametrize("group", [agents.GROUP, agents.RETURNING])
-def test_an_agent_renews_for_the_cluster_that_its_certificate_names_and_no_later_one(group: str) -> None:
+def test_agent_cannot_renew_for_a_later_cluster_with_the_same_name(group: str) -> None:
     mine: dict[str, Any] = {"token": None, "user": agents.user_of("east"), "known": cluster(uid="kube-1")}
     assert verdict(groups=(group, agents.uid_group("uid-east")), **mine).approved
     assert "an earlier member called east" in verdict(groups=(group, agents.uid_group("uid-old")), **mine).why
     assert "an earlier member" in verdict(groups=(group,), **mine).why
 
 
-def test_a_token_ends_after_a_day_and_is_shown_by_nothing() -> None:
+def test_token_expires_after_a_day_and_is_never_shown() -> None:
     token = make_token()
     secret = token_secret(token, "east", "uid-east", NOW)
     assert token_cluster(secret) == ("east", "uid-east")

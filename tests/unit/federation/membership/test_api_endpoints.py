@@ -1,4 +1,4 @@
-"""A member is known by all its masters, and one that is gone keeps nobody from the others."""
+"""The federation knows all masters of a member, and a failed master does not block access to the others."""
 
 import asyncio
 import base64
@@ -23,10 +23,10 @@ def endpoints(*addresses: str, port: int = 6443, ready: bool | None = None) -> O
     return {"endpoints": found, "ports": [{"port": port}]}
 
 
-def test_whoever_reaches_one_master_learns_of_all() -> None:
+def test_all_masters_are_discovered_from_one() -> None:
     alive = [endpoints("10.0.0.3", "10.0.0.2", "10.0.0.1"), endpoints("10.0.0.9", ready=False)]
     assert with_endpoints([B], B, alive) == (B, A, C)
-    # The virtual address that answers stays first, a master that is down now is not forgotten.
+    # The virtual IP that responds stays first, and a master that is down is kept.
     virtual = "https://10.0.0.100:6443"
     assert with_endpoints([virtual, A, B], virtual, [endpoints("10.0.0.1", "10.0.0.3")]) == (virtual, A, C, B)
     assert with_endpoints(["https://[fd00::1]:6443"], "https://[fd00::1]:6443", [endpoints("fd00::1", "fd00::2")]) == (
@@ -38,11 +38,11 @@ def test_whoever_reaches_one_master_learns_of_all() -> None:
 
 
 @pytest.mark.parametrize("server", ["https://x.eks.amazonaws.com", "https://10.0.0.1:443", "https://192.0.2.1:6443"])
-def test_behind_a_name_or_another_port_nothing_is_guessed(server: str) -> None:
+def test_no_endpoints_are_added_behind_a_hostname_or_another_port(server: str) -> None:
     assert with_endpoints([server], server, [endpoints("10.0.0.1", "10.0.0.2")]) == (server,)
 
 
-def test_the_kubeconfig_that_is_kept_has_every_way_and_no_file(tmp_path: Path) -> None:
+def test_stored_kubeconfig_has_every_endpoint_and_no_file_references(tmp_path: Path) -> None:
     (tmp_path / "ca.crt").write_bytes(b"the file's")
     config = ClientConfig(
         servers=(A, B),
@@ -59,7 +59,7 @@ def test_the_kubeconfig_that_is_kept_has_every_way_and_no_file(tmp_path: Path) -
     assert not kept.username
 
 
-async def test_a_master_that_says_nothing_is_passed_over(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unresponsive_master_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
     async def silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read()
         writer.close()

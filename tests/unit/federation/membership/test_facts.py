@@ -1,4 +1,4 @@
-"""A member's facts are counted page by page, whichever of its lists comes first."""
+"""A member's nodes and Pods are counted page by page, in either order."""
 
 from typing import Any
 
@@ -17,7 +17,7 @@ def pod(on: str, *requests: dict[str, str]) -> dict[str, Any]:
     return {"metadata": {"name": "p"}, "spec": {"nodeName": on, "containers": containers}}
 
 
-def test_room_is_what_nodes_that_take_pods_have_left() -> None:
+def test_free_capacity_counts_only_schedulable_nodes() -> None:
     pods, nodes = Pods(), Nodes()
     pods.count([pod("one", {"cpu": "250m", "memory": "64Mi"}, {"cpu": "1"}), pod("away", {"cpu": "3"})])
     nodes.count([node("one"), node("away", ready=False, zone="b")])
@@ -35,7 +35,7 @@ def test_room_is_what_nodes_that_take_pods_have_left() -> None:
     }
 
 
-def test_a_member_without_nodes_has_no_room_and_no_region() -> None:
+def test_member_without_nodes_has_no_capacity_and_no_region() -> None:
     found = facts_of("v1.36.2", [], Nodes(), Pods())
 
     assert (found["zones"], found["region"], found["resources"]["pods"]) == ([], "", 0)

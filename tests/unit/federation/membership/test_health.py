@@ -1,4 +1,4 @@
-"""Members' phases by answers and misses, and when the federation takes itself to be cut off."""
+"""Member phases from probe results, and detection of the federation's own isolation."""
 
 from federation.membership.health import (
     READY,
@@ -18,63 +18,63 @@ def missed(health: Health, *times: float, vouched: bool = False) -> Health:
     return health
 
 
-WELL = after_answer(Health(), 100.0)
+HEALTHY = after_answer(Health(), 100.0)
 
 
 def test_two_misses_make_a_member_suspect_and_eight_seconds_unreachable() -> None:
-    assert missed(WELL, 102).phase == READY
-    assert missed(WELL, 102, 104).phase == SUSPECT
-    assert missed(WELL, 102, 104, 106).phase == SUSPECT
-    assert missed(WELL, 102, 104, 106, 108).phase == UNREACHABLE
-    assert missed(WELL, 102.002, 104.003, 106.001, 107.995).phase == UNREACHABLE
+    assert missed(HEALTHY, 102).phase == READY
+    assert missed(HEALTHY, 102, 104).phase == SUSPECT
+    assert missed(HEALTHY, 102, 104, 106).phase == SUSPECT
+    assert missed(HEALTHY, 102, 104, 106, 108).phase == UNREACHABLE
+    assert missed(HEALTHY, 102.002, 104.003, 106.001, 107.995).phase == UNREACHABLE
 
 
-def test_one_answer_makes_it_ready_again_and_readiness_has_a_start() -> None:
-    back = after_answer(missed(WELL, 102, 104, 112), 114)
+def test_one_successful_probe_makes_a_member_ready_and_records_since_when() -> None:
+    back = after_answer(missed(HEALTHY, 102, 104, 112), 114)
     assert (back.phase, back.since, back.doubted) == (READY, 114, None)
     assert after_answer(back, 116).since == 114
 
 
-def test_who_is_reached_by_others_stays_suspect() -> None:
-    assert missed(WELL, 102, 104, 120, vouched=True).phase == SUSPECT
+def test_member_reached_by_peers_stays_suspect() -> None:
+    assert missed(HEALTHY, 102, 104, 120, vouched=True).phase == SUSPECT
 
 
-def test_a_member_that_we_never_reached_is_counted_from_our_first_look() -> None:
+def test_never_reached_member_is_timed_from_the_first_probe() -> None:
     assert missed(Health(), 500).phase == "Pending"
     assert missed(Health(), 500, 502).phase == SUSPECT
     assert missed(Health(), 500, 502, 508).phase == UNREACHABLE
 
 
-def test_half_of_the_members_lost_at_once_is_our_own_fault_until_fewer_are() -> None:
-    doubtful = missed(WELL, 102, 104)
-    members = {"a": doubtful, "b": doubtful, "c": WELL, "d": WELL}
+def test_losing_half_of_the_members_together_means_isolation_until_fewer_are_lost() -> None:
+    doubtful = missed(HEALTHY, 102, 104)
+    members = {"a": doubtful, "b": doubtful, "c": HEALTHY, "d": HEALTHY}
     cut_off = isolation_of(Isolation(), members, 105)
     assert (cut_off.isolated, set(cut_off.doubtful)) == (True, {"a", "b"})
     assert isolation_of(cut_off, members, 1000).isolated
-    assert not isolation_of(cut_off, {**members, "a": WELL, "b": WELL}, 1000).isolated
+    assert not isolation_of(cut_off, {**members, "a": HEALTHY, "b": HEALTHY}, 1000).isolated
 
 
-def test_who_answers_a_little_later_than_the_others_is_not_given_up_for_it() -> None:
-    doubtful = missed(WELL, 102, 104)
+def test_member_that_recovers_slightly_later_than_the_others_is_not_marked_unreachable() -> None:
+    doubtful = missed(HEALTHY, 102, 104)
     cut_off = isolation_of(Isolation(), {"a": doubtful, "b": doubtful, "c": doubtful}, 105)
-    returning = isolation_of(cut_off, {"a": WELL, "b": doubtful, "c": WELL}, 1000)
+    returning = isolation_of(cut_off, {"a": HEALTHY, "b": doubtful, "c": HEALTHY}, 1000)
     assert (returning.isolated, set(returning.doubtful)) == (True, {"b"})
-    assert isolation_of(returning, {"a": WELL, "b": doubtful, "c": WELL}, 1006).isolated
-    assert not isolation_of(returning, {"a": WELL, "b": WELL, "c": WELL}, 1006).isolated
-    assert not isolation_of(returning, {"a": WELL, "b": doubtful, "c": WELL}, 1008).isolated
-    again = isolation_of(returning, {"a": doubtful, "b": doubtful, "c": WELL}, 1002)
-    assert isolation_of(again, {"a": WELL, "b": doubtful, "c": WELL}, 1009).isolated
+    assert isolation_of(returning, {"a": HEALTHY, "b": doubtful, "c": HEALTHY}, 1006).isolated
+    assert not isolation_of(returning, {"a": HEALTHY, "b": HEALTHY, "c": HEALTHY}, 1006).isolated
+    assert not isolation_of(returning, {"a": HEALTHY, "b": doubtful, "c": HEALTHY}, 1008).isolated
+    again = isolation_of(returning, {"a": doubtful, "b": doubtful, "c": HEALTHY}, 1002)
+    assert isolation_of(again, {"a": HEALTHY, "b": doubtful, "c": HEALTHY}, 1009).isolated
 
 
-def test_one_lost_member_of_two_and_members_lost_one_after_the_other_are_no_isolation() -> None:
-    doubtful = missed(WELL, 102, 104)
-    assert not isolation_of(Isolation(), {"a": doubtful, "b": WELL}, 105).isolated
-    later = missed(after_answer(WELL, 200), 202, 204)
-    assert not isolation_of(Isolation(), {"a": doubtful, "b": later, "c": WELL, "d": WELL}, 205).isolated
+def test_one_lost_member_of_two_or_sequential_losses_are_not_isolation() -> None:
+    doubtful = missed(HEALTHY, 102, 104)
+    assert not isolation_of(Isolation(), {"a": doubtful, "b": HEALTHY}, 105).isolated
+    later = missed(after_answer(HEALTHY, 200), 202, 204)
+    assert not isolation_of(Isolation(), {"a": doubtful, "b": later, "c": HEALTHY, "d": HEALTHY}, 205).isolated
 
 
-def test_who_was_lost_long_before_does_not_keep_the_federation_cut_off() -> None:
-    dead, doubtful = missed(WELL, 102, 104), missed(after_answer(WELL, 900), 902, 904)
+def test_member_lost_long_ago_does_not_prolong_isolation() -> None:
+    dead, doubtful = missed(HEALTHY, 102, 104), missed(after_answer(HEALTHY, 900), 902, 904)
     members = {"a": dead, "b": dead, "c": doubtful, "d": doubtful}
     cut_off = isolation_of(Isolation(), members, 905)
     assert (cut_off.isolated, set(cut_off.doubtful)) == (True, {"c", "d"})
@@ -83,8 +83,8 @@ def test_who_was_lost_long_before_does_not_keep_the_federation_cut_off() -> None
     assert not isolation_of(cut_off, {**members, "c": back, "d": back}, 2001).isolated
 
 
-def test_when_the_last_member_is_lost_too_nobody_can_tell_whose_fault_it_is() -> None:
-    dead, doubtful = missed(WELL, 102, 104), missed(after_answer(WELL, 900), 902, 904)
+def test_losing_the_last_reachable_member_counts_as_isolation() -> None:
+    dead, doubtful = missed(HEALTHY, 102, 104), missed(after_answer(HEALTHY, 900), 902, 904)
     cut_off = isolation_of(Isolation(), {"a": dead, "b": doubtful}, 905)
     assert (cut_off.isolated, set(cut_off.doubtful)) == (True, {"b"})
     returning = isolation_of(cut_off, {"a": after_answer(dead, 1000), "b": doubtful}, 1000)

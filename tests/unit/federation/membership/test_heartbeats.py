@@ -1,4 +1,4 @@
-"""Members in pull mode are heard by our clock, whatever theirs says."""
+"""Heartbeats of pull-mode members are timed by the federation's clock, not the member's."""
 
 import datetime as dt
 from typing import Any
@@ -12,7 +12,7 @@ def lease(renewed: str, made: str = "2026-01-01T00:00:00Z") -> dict[str, Any]:
     return {"metadata": {"creationTimestamp": made}, "spec": {"renewTime": renewed}}
 
 
-def test_a_change_is_a_heartbeat_and_what_was_there_before_us_is_none() -> None:
+def test_lease_change_is_a_heartbeat_but_a_preexisting_lease_is_not() -> None:
     heard = Heartbeats()
     assert heard.observe("east", None, 100.0, CLOCK) is None
     assert heard.observe("east", lease("2031-01-01T00:00:00Z"), 102.0, CLOCK) is None
@@ -21,17 +21,17 @@ def test_a_change_is_a_heartbeat_and_what_was_there_before_us_is_none() -> None:
     assert heard.observe("east", None, 108.0, CLOCK) == 104.0
 
 
-def test_a_lease_that_was_made_just_now_is_a_heartbeat_at_once() -> None:
+def test_newly_created_lease_counts_as_a_heartbeat_immediately() -> None:
     assert Heartbeats().observe("east", lease("x", "2026-01-01T11:59:58Z"), 100.0, CLOCK) == 100.0
 
 
-def test_two_heartbeats_in_one_round_of_ours_make_no_miss_of_the_next() -> None:
+def test_two_heartbeats_in_one_round_do_not_cause_a_miss_in_the_next() -> None:
     assert not is_late(100.0, 102.9)
     assert is_late(100.0, 103.1)
     assert is_late(None, 0.0)
 
 
-def test_who_left_is_forgotten() -> None:
+def test_removed_member_is_forgotten() -> None:
     heard = Heartbeats()
     heard.observe("east", lease("x", "2026-01-01T11:59:58Z"), 100.0, CLOCK)
     heard.forget_others({"west"})

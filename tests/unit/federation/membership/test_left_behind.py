@@ -1,4 +1,4 @@
-"""What a member that leaves is told to keep."""
+"""The report of the objects that stay in a member when it leaves."""
 
 from typing import Any, cast
 
@@ -10,7 +10,7 @@ from tests.fakes.memory_api import MemoryApi, MemoryClient
 MANAGED = {"federation.hanse.io/managed": "true"}
 
 
-async def test_objects_of_the_federation_are_counted_by_kind_and_those_of_others_are_not() -> None:
+async def test_only_federation_managed_objects_are_counted_by_kind() -> None:
     client: Any = MemoryClient(MemoryApi())
     assert await left_behind(cast(ApiClient, client)) == []
     for name, labels in (("a", MANAGED), ("b", MANAGED), ("own", {})):

@@ -1,4 +1,4 @@
-"""Remedies begin when conditions ask for them, and end when these do not, or when what ends them is so."""
+"""A remedy starts when its conditions match. It ends when they stop matching or when its `until` conditions match."""
 
 import datetime as dt
 from typing import Any
@@ -23,7 +23,7 @@ def remedy(name: str = "names", **spec: Any) -> dict[str, Any]:
     return {"metadata": {"name": name}, "spec": {"when": WHEN, "taints": [TAINT], **spec}}
 
 
-def test_a_remedy_is_in_force_while_all_that_it_asks_for_is_so() -> None:
+def test_remedy_is_active_while_all_its_conditions_match() -> None:
     since = "2026-01-02T03:04:05Z"
     entry = {"name": "names", "since": since, "taints": [{**TAINT, "timeAdded": since}]}
     assert in_force(cluster(), [remedy()], NOW).entries == (entry,)
@@ -35,25 +35,25 @@ def test_a_remedy_is_in_force_while_all_that_it_asks_for_is_so() -> None:
     assert in_force(cluster(entry), [], later).entries == ()
 
 
-def test_a_condition_that_is_not_there_is_unknown_and_no_condition_is_always_so() -> None:
+def test_missing_condition_is_unknown_and_an_empty_condition_list_always_matches() -> None:
     unknown = [{"condition": "Absent", "status": "Unknown"}]
     assert len(in_force(cluster(), [remedy(when=unknown), remedy("always", when=[])], NOW).entries) == 2
 
 
-def test_it_waits_until_the_conditions_have_held_for_long_enough() -> None:
+def test_remedy_waits_until_conditions_have_held_long_enough() -> None:
     found = in_force(cluster(), [remedy(forSeconds=65)], NOW)
     assert (found.entries, found.again) == ((), 60.0)
     assert in_force(cluster(), [remedy(forSeconds=5)], NOW).entries
 
 
-def test_what_ends_it_can_be_something_else_than_what_began_it() -> None:
+def test_end_conditions_can_differ_from_start_conditions() -> None:
     until = [{"condition": "NamesResolve", "status": "True"}]
     entry = in_force(cluster(), [remedy()], NOW).entries[0]
     assert in_force(cluster(entry, names="Unknown"), [remedy(until=until)], NOW).entries == (entry,)
     assert in_force(cluster(entry, names="True"), [remedy(until=until)], NOW).entries == ()
 
 
-def test_taints_count_as_the_clusters_own_and_traffic_stops() -> None:
+def test_remedy_taints_apply_to_the_cluster_and_traffic_stops() -> None:
     [entry] = in_force(cluster(), [remedy(traffic="Stop")], NOW).entries
     told = cluster(entry)
     assert [one["key"] for one in member_of(told).taints] == ["dns"]

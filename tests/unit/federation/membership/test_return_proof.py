@@ -1,4 +1,4 @@
-"""Who holds the key of an expired certificate may come back; who holds anything less may not."""
+"""An agent with an expired certificate can rejoin only if it proves that it holds the private key."""
 
 import datetime as dt
 
@@ -14,26 +14,26 @@ from federation.membership.return_proof import MAX_EXPIRED_AGE, ProofError, is_p
 ISSUED = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 LIFE = dt.timedelta(days=90)
 NOW = ISSUED + LIFE + dt.timedelta(days=10)
-OURS, OTHER = (make_authority("kubernetes", now=ISSUED) for _ in range(2))
+FEDERATION_CA, OTHER_CA = (make_authority("kubernetes", now=ISSUED) for _ in range(2))
 EAST = CertificateContent(agents.user_of("east"), (agents.GROUP, agents.uid_group("uid-1")), usages=(Usage.CLIENT,))
 
 
-def pair(content: CertificateContent = EAST, authority: Authority = OURS) -> KeyPair:
+def pair(content: CertificateContent = EAST, authority: Authority = FEDERATION_CA) -> KeyPair:
     return issue_key_pair(authority, content, now=ISSUED, lifetime=LIFE)
 
 
 def read(held: KeyPair, now: dt.datetime = NOW, made: dt.datetime | None = None) -> tuple[str, tuple[str, ...]]:
     proof = make_proof(held.certificate_pem, held.key_pem, made or now)
-    return read_proof(proof, [OURS.certificate], now)
+    return read_proof(proof, [FEDERATION_CA.certificate], now)
 
 
-def test_who_holds_the_key_returns_as_that_member_of_that_time_and_as_nothing_more() -> None:
+def test_key_holder_authenticates_only_as_the_same_returning_member() -> None:
     assert read(pair()) == ("system:federation:member:east", (agents.RETURNING, agents.uid_group("uid-1")))
 
 
-def test_what_proves_less_is_refused_in_words() -> None:
+def test_insufficient_proofs_are_rejected_with_a_reason() -> None:
     with pytest.raises(ProofError, match="not the federation's"):
-        read(pair(authority=OTHER))
+        read(pair(authority=OTHER_CA))
     with pytest.raises(ProofError, match="has not ended"):
         read(pair(), ISSUED + dt.timedelta(days=1))
     with pytest.raises(ProofError, match="too long ago"):
@@ -45,7 +45,7 @@ def test_what_proves_less_is_refused_in_words() -> None:
             read(pair(), made=made)
 
 
-def test_another_key_proves_nothing() -> None:
+def test_proof_signed_with_another_key_is_rejected() -> None:
     held = pair()
     key = make_private_key().private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -54,7 +54,7 @@ def test_another_key_proves_nothing() -> None:
         read(KeyPair(held.certificate_pem, key))
 
 
-def test_a_proof_of_long_life_or_without_signature_is_none() -> None:
+def test_long_lived_or_unsigned_proof_is_rejected() -> None:
     held = pair()
     good = make_proof(held.certificate_pem, held.key_pem, NOW)
     header = jwt.get_unverified_header(good)
@@ -62,13 +62,13 @@ def test_a_proof_of_long_life_or_without_signature_is_none() -> None:
     claims = {"aud": "federation.hanse.io/return", "iat": NOW, "exp": NOW + dt.timedelta(days=1)}
     long = jwt.encode(claims, key, algorithm="ES256", headers={"typ": header["typ"], "x5c": header["x5c"]})  # type: ignore[arg-type]
     with pytest.raises(ProofError, match="not of now"):
-        read_proof(long, [OURS.certificate], NOW)
+        read_proof(long, [FEDERATION_CA.certificate], NOW)
     unsigned = good.rpartition(".")[0] + "."
     with pytest.raises(ProofError, match="not signed"):
-        read_proof(unsigned, [OURS.certificate], NOW)
+        read_proof(unsigned, [FEDERATION_CA.certificate], NOW)
 
 
-def test_tokens_of_others_are_left_to_them() -> None:
+def test_other_tokens_are_not_treated_as_proofs() -> None:
     held = pair()
     assert is_proof(make_proof(held.certificate_pem, held.key_pem, NOW))
     for other in ("", "abcdef.0123456789abcdef", jwt.encode({"aud": "x"}, "k" * 32, algorithm="HS256")):

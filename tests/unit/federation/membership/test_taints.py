@@ -22,12 +22,12 @@ NOW = "2026-11-28T12:00:00Z"
         (["gpu:NoSchedule"], ["gpu-", "new:NoExecute"], ["new:NoExecute"]),
     ],
 )
-def test_taints_are_put_replaced_and_taken_away(before: list[str], asked: list[str], after: list[str]) -> None:
+def test_taints_are_added_replaced_and_removed(before: list[str], asked: list[str], after: list[str]) -> None:
     found = changed([_taint(one) for one in before], [read_change(one) for one in asked], NOW)
     assert [as_text(one) for one in found] == after
 
 
-def test_who_has_to_go_is_told_since_when() -> None:
+def test_no_execute_taint_records_the_time_added() -> None:
     [taint] = changed([], [read_change("down:NoExecute")], NOW)
     assert taint == {"key": "down", "effect": "NoExecute", "timeAdded": NOW}
 

@@ -1,4 +1,4 @@
-"""Hosts of federated Ingresses: which are in the zone, and which members answer for them."""
+"""Hosts of federated Ingresses and routes: which are published in the zone, and which members serve them."""
 
 from typing import Any
 
@@ -19,7 +19,7 @@ def ingress(*hosts: str, ip: str = "192.0.2.1", services: tuple[str, ...] = ("we
     }
 
 
-def test_an_ingress_and_a_service_of_one_name_have_records_of_their_own() -> None:
+def test_ingress_and_service_with_the_same_name_have_separate_records() -> None:
     key = record_key("Ingress", Key("team", "shop"))
     assert (route_of(key), route_of(Key("team", "shop"))) == (("Ingress", Key("team", "shop")), None)
     assert (display_name(str(key)), display_name("team/shop")) == ("Ingress team/shop", "Service team/shop")
@@ -34,12 +34,12 @@ def test_only_hosts_in_the_zone_are_published() -> None:
     ("known", "ready"),
     [({"web": 2, "api": 1}, 3), ({"web": 0, "api": 0}, 0), ({"web": 0}, 1), ({}, 1)],
 )
-def test_a_member_serves_while_something_is_behind_its_ingress(known: dict[str, int], ready: int) -> None:
+def test_member_serves_while_its_ingress_has_ready_backends(known: dict[str, int], ready: int) -> None:
     found = ingress_facts(ingress("a.example.com", services=("web", "api")), lambda service: known.get(service.name))
     assert found == ServiceFacts(("192.0.2.1",), (), ready)
 
 
-def test_a_route_is_reached_at_the_gateways_that_took_it() -> None:
+def test_route_resolves_to_the_gateways_that_accepted_it() -> None:
     def parent(name: str, status: str) -> dict[str, Any]:
         return {"parentRef": {"name": name}, "conditions": [{"type": "Accepted", "status": status}]}
 
@@ -56,7 +56,7 @@ def test_a_route_is_reached_at_the_gateways_that_took_it() -> None:
     assert route_facts(route, gateways.get, {Key("team", "web"): 2}.get) == ServiceFacts(("192.0.2.1",), (), 2)
 
 
-def test_hosts_answer_with_every_member_that_serves_and_have_no_names_of_regions() -> None:
+def test_hosts_resolve_to_every_serving_member_and_have_no_regional_names() -> None:
     service = FederatedService("team", "shop", "fed", "example.com", ("www.example.com", "shop.example.com"))
     members = [
         MemberFacts("a", "north", ("z",), addresses=("192.0.2.1",), ready=1),

@@ -1,4 +1,4 @@
-"""A member that another one reaches is not given up."""
+"""Peer probes: a member that its peers can reach is not marked Unreachable."""
 
 from typing import Any
 
@@ -7,7 +7,7 @@ import pytest
 from federation.membership.health import Health, after_answer, after_miss
 from federation.membership.peer_probes import PeerVotes, peer_votes, probe_targets, updated
 
-WELL = after_answer(Health(), 100.0)
+HEALTHY = after_answer(Health(), 100.0)
 NOW = "2026-01-01T00:00:00Z"
 
 
@@ -17,11 +17,11 @@ def cluster(name: str, phase: str = "Ready", seen: dict[str, bool] | None = None
     return {"metadata": {"name": name}, "spec": {**known, **spec}, "status": {"phase": phase, "sightings": sightings}}
 
 
-def test_who_is_heard_himself_vouches_for_whom_he_reaches() -> None:
+def test_only_reachable_peers_vote_for_the_members_they_reach() -> None:
     east, west = cluster("east", seen={"north": True}), cluster("west", seen={"north": False})
-    known = {"east": WELL, "west": WELL}
+    known = {"east": HEALTHY, "west": HEALTHY}
     assert peer_votes("north", [east, west], known) == PeerVotes(("east",), ("west",))
-    missed = {"east": after_miss(WELL, 104.0, ""), "west": WELL}
+    missed = {"east": after_miss(HEALTHY, 104.0, ""), "west": HEALTHY}
     assert peer_votes("north", [east, west], missed) == PeerVotes((), ("west",))
     assert peer_votes("north", [east, west], {}) == PeerVotes()
     assert peer_votes("east", [cluster("east", seen={"east": True})], known) == PeerVotes()
@@ -40,25 +40,25 @@ def test_who_is_heard_himself_vouches_for_whom_he_reaches() -> None:
         (3, 2, True),
     ],
 )
-def test_a_member_is_given_up_when_more_than_half_of_the_voices_miss_it(
+def test_member_is_unreachable_when_more_than_half_of_the_voters_miss_it(
     reached: int, missed: int, vouched: bool
 ) -> None:
     names = [f"c{number}" for number in range(reached + missed)]
     assert PeerVotes(tuple(names[:reached]), tuple(names[reached:])).vouched is vouched
 
 
-def test_opinions_are_told_in_words() -> None:
+def test_votes_are_formatted_as_text() -> None:
     assert str(PeerVotes(("a", "b"), ("c",))) == "reached by a, b, not reached by c either"
     assert str(PeerVotes()) == ""
 
 
-def test_an_agent_looks_at_others_in_doubt_of_which_it_knows_address_and_ca() -> None:
+def test_agent_probes_unhealthy_peers_with_a_known_address_and_ca() -> None:
     doubted = [cluster("a", "Suspect"), cluster("b", "Unreachable"), cluster("c"), cluster("own", "Suspect")]
     unknown = [cluster("d", "Suspect", caBundle=""), cluster("e", "Suspect", serverAddressByClientCIDRs=[])]
     assert [one["metadata"]["name"] for one in probe_targets([*doubted, *unknown], "own")] == ["a", "b"]
 
 
-def test_what_is_seen_is_written_when_it_changes() -> None:
+def test_probe_results_are_written_only_when_they_change() -> None:
     first = updated([], {"a": True}, "t1")
     assert first == [{"cluster": "a", "answers": True, "time": "t1"}]
     assert updated(first, {"a": True}, "t2") == first

@@ -1,4 +1,4 @@
-"""The kubeconfig that a user joins with: found and tried as kubectl does, and of use on the federation's hosts."""
+"""The kubeconfig for a join is located and tested as kubectl does it, and must work from the federation's hosts."""
 
 import json
 import socket
@@ -21,7 +21,7 @@ NAMES = {
 
 @pytest.fixture(autouse=True)
 def _names(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No name is looked up by anybody else."""
+    """Resolve names locally, so that no DNS query leaves the test."""
     original = socket.getaddrinfo
 
     def look_up(host: str, port: Any, *_: Any, **__: Any) -> Any:
@@ -49,11 +49,11 @@ def _names(monkeypatch: pytest.MonkeyPatch) -> None:
         ("https://unknown.example", False),
     ],
 )
-async def test_whatever_leads_to_this_machine_alone_is_known(url: str, loopback: bool) -> None:
+async def test_loopback_urls_are_detected(url: str, loopback: bool) -> None:
     assert await is_loopback(url) is loopback
 
 
-async def test_hosts_elsewhere_are_told_no_address_of_this_machine() -> None:
+async def test_remote_hosts_are_not_given_loopback_addresses() -> None:
     config = ClientConfig(servers=("https://127.0.0.1:6443", "https://192.0.2.1:6443"))
     assert (await reachable_from_hosts("east", config)).servers == ("https://192.0.2.1:6443",)
     with pytest.raises(WrongInputError, match=r"names https://127\.0\.0\.1:6443.*this machine alone") as refused:
@@ -62,7 +62,7 @@ async def test_hosts_elsewhere_are_told_no_address_of_this_machine() -> None:
     assert "--pull" in refused.value.next_step
 
 
-async def test_a_proxy_of_this_machine_is_none_for_others() -> None:
+async def test_loopback_proxy_is_not_passed_to_remote_hosts() -> None:
     config = ClientConfig(servers=("https://unknown.example",), proxy_url="socks5://me:hidden@127.0.0.1:1080")
     with pytest.raises(WrongInputError, match="proxy socks5://127") as refused:
         await reachable_from_hosts("east", config)
@@ -80,7 +80,9 @@ def write(file: Path, server: str, **user: Any) -> None:
     file.write_text(json.dumps(text))
 
 
-async def test_kubectls_own_files_and_proxies_count(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_kubectl_default_files_and_proxy_settings_are_used(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     write(tmp_path / "a", "https://api.example", token="t")
     monkeypatch.setenv("KUBECONFIG", f"{tmp_path / 'absent'}:{tmp_path / 'a'}")
     monkeypatch.setenv("HTTPS_PROXY", "proxy.example:3128")
@@ -90,8 +92,10 @@ async def test_kubectls_own_files_and_proxies_count(tmp_path: Path, monkeypatch:
     assert (await load_member_config("east", None, "east")).proxy_url == ""
 
 
-async def test_a_cluster_that_hanse_made_is_asked_directly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As `provision` asks it, whatever the shell says of proxies."""
+async def test_cluster_provisioned_by_hanse_is_contacted_without_a_proxy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`provision` also ignores the shell's proxy variables."""
     (tmp_path / "ca.crt").touch()
     for name in ("admin.crt", "admin.key"):
         (tmp_path / name).write_text("PEM")
@@ -101,11 +105,11 @@ async def test_a_cluster_that_hanse_made_is_asked_directly(tmp_path: Path, monke
     assert (await load_member_config("east", tmp_path / "kubeconfig", None)).proxy_url == ""
 
 
-async def test_a_program_that_is_missing_is_told_before_anybody_is_asked(
+async def test_missing_exec_plugin_is_reported_before_any_request(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     how = {"apiVersion": "client.authentication.k8s.io/v1beta1", "command": "gke-auth", "installHint": "Install it so."}
     write(tmp_path / "a", "https://api.example", exec=how)
-    monkeypatch.setenv("PATH", str(tmp_path))  # whatever is installed here
+    monkeypatch.setenv("PATH", str(tmp_path))  # hide any installed plugin
     with pytest.raises(WrongInputError, match=r"gke-auth was not found\. Install it so\."):
         await load_member_config("east", tmp_path / "a", "east")

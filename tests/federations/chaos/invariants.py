@@ -1,7 +1,8 @@
 """
-What must be when all is whole again: every template where it belongs, nothing else, and nothing of others touched.
+Checks the invariants after recovery: every template is where it belongs, nothing else exists, and unmanaged objects are
+untouched.
 
-Nothing lost, nothing resurrected, nothing twice.
+No object may be lost, resurrected or duplicated.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -23,17 +24,17 @@ from tests.federations.world import World
 
 
 @dataclass
-class Judge:
+class InvariantChecker:
     world: World
     foreign: dict[tuple[str, str, str], Object] = field(default_factory=dict)
-    """Objects of somebody else, by member, plural and name, as they have to stay."""
+    """Unmanaged objects by member, plural and name, in the state that they must keep."""
     deleted: list[tuple[str, str, str]] = field(default_factory=list)
-    """Member, plural/name and the template's uid of every copy that went in this round."""
+    """Member, plural/name and template UID of every copy deleted in this round."""
     stolen: set[tuple[str, str]] = field(default_factory=set)
-    """Member and name of copies that somebody in the member deleted."""
+    """Member and name of the copies that a client in the member deleted."""
 
     def settle(self) -> None:
-        """Put things of others into the members, before the federation comes."""
+        """Create unmanaged objects in the members before the federation starts."""
         for name, member in self.world.members.items():
             member.api.create_namespace(NAMESPACE)
             for of, data in (("theirs", "theirs"), *([(TAKEN, "taken")] if name == TAKEN_IN else [])):
@@ -52,8 +53,8 @@ class Judge:
         uid = (metadata.get("annotations") or {}).get(TEMPLATE_UID, "")
         self.deleted.append((member, f"{change.place[1]}/{change.stored.key.name}", uid))
 
-    async def faults(self) -> list[str]:
-        """Empty when all is as it must be. Raises ApiError while the federation's API is not there."""
+    async def violations(self) -> list[str]:
+        """Return the invariant violations. Raises ApiError while the federation API is down."""
         groups = await self._groups()
         wrong: list[str] = []
         for kind, resource in RESOURCES.items():
@@ -61,10 +62,10 @@ class Judge:
             for name, template in templates.items():
                 wrong += self._copies(kind, resource, name, template, groups)
             wrong += self._left_over(resource, templates)
-        return [*wrong, *self._foreign_faults()]
+        return [*wrong, *self._foreign_violations()]
 
     async def _groups(self) -> Mapping[str, list[str]]:
-        """Members by group, as policies say now."""
+        """Return the members of each group according to the current policies."""
         found = (await self.world.api.list(PROPAGATION_POLICIES, namespace=NAMESPACE))["items"]
         return {
             policy["metadata"]["name"].removeprefix("group-"): policy["spec"]["placement"]["clusterAffinity"][
@@ -103,18 +104,18 @@ class Judge:
             for copy in member.objects(resource, NAMESPACE):
                 name = copy["metadata"]["name"]
                 managed = (copy["metadata"].get("labels") or {}).get(MANAGED) == "true"
-                if managed and name not in templates and name != SCALED:  # that one is judged by itself
+                if managed and name not in templates and name != SCALED:  # checked separately
                     yield f"resurrected: {copy['kind']} {name} is in {of}, and has no template"
 
-    def _foreign_faults(self) -> Iterable[str]:
+    def _foreign_violations(self) -> Iterable[str]:
         for (of, plural, name), before in self.foreign.items():
             if self.world.members[of].get(CONFIG_MAPS, name, NAMESPACE) != before:
-                yield f"touched: {plural}/{name} in {of} is somebody else's"
+                yield f"touched: {plural}/{name} in {of} is an unmanaged object"
 
     async def needless_deletions(self, touched: Collection[str], drained: Collection[str] = ()) -> list[str]:
         """
-        Copies that went in this round although nobody changed their template, it is under no policy, and their cluster
-        was not drained.
+        Return copies deleted in this round although their template was unchanged, has no policy, and their cluster was
+        not drained.
         """
         templates = await _templates(self.world.api, CONFIG_MAPS)
         quiet = {
@@ -141,7 +142,7 @@ async def _templates(api: ApiClient, resource: Resource) -> dict[str, Object]:
 
 
 def meddle(member: FakeMember, name: str, value: int, *, steal: bool) -> bool:
-    """Somebody in the member changes a copy, or deletes it. Whether there was one."""
+    """Modify or delete a copy as a client in the member would. Return whether the copy existed."""
     there = member.get(CONFIG_MAPS, name, NAMESPACE)
     if there is None or (there["metadata"].get("labels") or {}).get(MANAGED) != "true":
         return False

@@ -1,4 +1,4 @@
-"""The federation's board in a real Chromium: what it shows, that it stays true, and that no object runs code in it."""
+"""The dashboard in a real Chromium: its content, live updates, and protection against script injection."""
 
 import asyncio
 import datetime as dt
@@ -77,7 +77,7 @@ async def add_namespace(api: ApiClient, name: str) -> None:
 async def place(
     api: ApiClient, namespace: str, name: str, clusters: dict[str, dict[str, Any]], job: bool = False, **spec: Any
 ) -> None:
-    """`clusters`: what each member says of its copy, and how many replicas, or completions, are `wanted` there."""
+    """Create a Placement. `clusters` has each member's status and its `wanted` replicas or completions."""
     version, kind, counted = ("batch/v1", "Job", "completions") if job else ("apps/v1", "Deployment", "replicas")
     template = {"apiVersion": version, "kind": kind, "namespace": namespace, "name": name, "uid": "1"}
     wanted = [{"name": cluster, counted: said.pop("wanted", 1)} for cluster, said in clusters.items()]
@@ -107,11 +107,11 @@ async def names_read_aloud(page: Page, role: str) -> list[str]:
     ]
 
 
-async def test_the_page_is_static_closed_to_foreign_code_and_open_to_all(federation: Endpoint) -> None:
-    async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False)) as nobody:
-        async with nobody.get(f"{federation.url}/board", allow_redirects=False) as moved:
+async def test_page_is_static_public_and_has_a_strict_csp(federation: Endpoint) -> None:
+    async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False)) as anonymous:
+        async with anonymous.get(f"{federation.url}/board", allow_redirects=False) as moved:
             assert (moved.status, moved.headers["Location"]) == (308, "/board/")
-        async with nobody.get(f"{federation.url}/board/") as answer:
+        async with anonymous.get(f"{federation.url}/board/") as answer:
             policy = answer.headers["Content-Security-Policy"]
             html = await answer.text()
             assert "default-src 'none'" in policy
@@ -120,20 +120,18 @@ async def test_the_page_is_static_closed_to_foreign_code_and_open_to_all(federat
             assert TOKEN not in html
             assert "<title>Federation demo</title>" in html
             again = {"If-None-Match": answer.headers["ETag"]}
-        async with nobody.get(f"{federation.url}/board/", headers=again) as same:
+        async with anonymous.get(f"{federation.url}/board/", headers=again) as same:
             assert same.status == 304
         for path in ("/board/serving.py", "/board/..%2fserving.py", "/board/static/", "/boards"):
-            async with nobody.get(federation.url + path) as answer:
+            async with anonymous.get(federation.url + path) as answer:
                 assert answer.status in (401, 404), path
-        async with nobody.post(f"{federation.url}/board/") as answer:
+        async with anonymous.post(f"{federation.url}/board/") as answer:
             assert answer.status == 405
-        async with nobody.get(f"{federation.url}/apis/federation/v1beta1/clusters") as answer:
+        async with anonymous.get(f"{federation.url}/apis/federation/v1beta1/clusters") as answer:
             assert answer.status == 401
 
 
-async def test_the_board_shows_where_things_are_and_how_they_are(
-    page: Page, federation: Endpoint, api: ApiClient
-) -> None:
+async def test_dashboard_shows_placement_and_health(page: Page, federation: Endpoint, api: ApiClient) -> None:
     await add_namespace(api, "shop")
     for name, region, phase in (
         ("east", "us-east-1", "Ready"),
@@ -181,7 +179,7 @@ async def test_the_board_shows_where_things_are_and_how_they_are(
 
     await page.run("document.querySelector('.row').click()")
     shown = await text(page, "#details")
-    for words in (
+    for expected in (
         "shop/web",
         "Failed",
         "3/3",
@@ -191,24 +189,24 @@ async def test_the_board_shows_where_things_are_and_how_they_are(
         "Moved from",
         "Evicted",
     ):
-        assert words in shown
+        assert expected in shown
     assert await text(page, ".tile[data-health=Ready] .badge") == "3/3"
     await page.run("document.getElementById('tab-names').click()")
     await page.run("document.querySelector('.row').click()")
     await page.until("document.getElementById('details').innerText.includes('by-weight')")
     shown = await text(page, "#details")
     assert "Weighted: east 3, west 1" in shown
-    for words in ("web.shop.prod.svc.fed.example.com", "192.0.2.7", "east", "serving stale records"):
-        assert words in shown
+    for expected in ("web.shop.prod.svc.fed.example.com", "192.0.2.7", "east", "serving stale records"):
+        assert expected in shown
 
-    # A tab that is loaded again is signed in still; one that signs out keeps nothing.
+    # A reloaded tab stays signed in, and signing out clears the token.
     await page.open(f"{federation.url}/board/")
     await page.until(LIVE)
     await page.run("document.getElementById('sign-out').click()")
     assert await page.run("sessionStorage.length") == 0
 
 
-async def test_what_is_wrong_comes_first_with_what_was_done_and_what_is_left_to_do(
+async def test_problems_are_listed_first_with_response_and_next_step(
     page: Page, federation: Endpoint, api: ApiClient
 ) -> None:
     def ago(minutes: int) -> str:
@@ -230,14 +228,14 @@ async def test_what_is_wrong_comes_first_with_what_was_done_and_what_is_left_to_
     await page.until(LIVE)
     await page.until("document.querySelectorAll('.trouble').length === 3")
     shown = await text(page, "#troubles")
-    for words in (
+    for expected in (
         "Cluster west is unreachable",
         "1 application that ran there runs in east.",
         "federate leave west --force",
         "Deployment shop/cart: 1 of 4 replicas are ready",
         "Job shop/import: its Pods do not start",
     ):
-        assert words in shown
+        assert expected in shown
     assert len(re.findall(r"for \d+ min", shown)) == 3
     assert "had 3 nodes" in await text(page, ".tile[data-health=Unreachable]")
     assert "1/4 done" in await text(page, "#lists")
@@ -251,7 +249,7 @@ async def test_what_is_wrong_comes_first_with_what_was_done_and_what_is_left_to_
         assert await page.run("document.documentElement.scrollWidth") == width
 
 
-async def test_pods_are_told_with_their_last_error(page: Page, federation: Endpoint) -> None:
+async def test_pods_are_shown_with_their_last_error(page: Page, federation: Endpoint) -> None:
     await page.open(f"{federation.url}/board/")
     owner = {"kind": "ReplicaSet", "name": "web-5d4"}
     ended = {"exitCode": 1, "reason": "Error", "message": "no database"}
@@ -276,7 +274,9 @@ async def test_pods_are_told_with_their_last_error(page: Page, federation: Endpo
     }
 
 
-async def test_it_follows_changes_and_finds_back_to_a_server_that_was_gone(page: Page, tmp_path: pathlib.Path) -> None:
+async def test_dashboard_follows_changes_and_reconnects_after_a_server_restart(
+    page: Page, tmp_path: pathlib.Path
+) -> None:
     [port] = free_ports(1)
     with federation_apiserver(tmp_path, port=port) as federation:
         async with ApiClient.from_kubeconfig(federation.kubeconfig) as api:
@@ -295,7 +295,7 @@ async def test_it_follows_changes_and_finds_back_to_a_server_that_was_gone(page:
             await set_status(api, "east", {"conditions": [waits]})
             await page.until("document.getElementById('notices').innerText.includes('40 of 100 are to go')")
             assert "deletions blocked" in await text(page, ".tile[data-health=Unreachable] .word")
-            page.expected = ("ERR_CONNECTION", "ERR_EMPTY")  # soon
+            page.expected = ("ERR_CONNECTION", "ERR_EMPTY")  # the server stops below
             await api.delete(CLUSTERS, "west")
             await page.until("document.querySelectorAll('.tile').length === 1")
     await page.until("document.getElementById('live').textContent === 'Reconnecting'")
@@ -308,8 +308,8 @@ async def test_it_follows_changes_and_finds_back_to_a_server_that_was_gone(page:
             await page.until("document.querySelector('.tile[data-health=Suspect]')")
 
 
-async def test_what_objects_say_is_shown_and_never_run(page: Page, federation: Endpoint, api: ApiClient) -> None:
-    page.expected = ("404",)  # the Service of the record set is not there
+async def test_object_content_is_displayed_and_never_executed(page: Page, federation: Endpoint, api: ApiClient) -> None:
+    page.expected = ("404",)  # the record set's Service does not exist
     await add_namespace(api, "shop")
     told = {"type": "Ready", "status": "False", "reason": HOSTILE, "message": HOSTILE}
     await add_cluster(api, "east", HOSTILE[:63], "Unreachable", kubernetesVersion=HOSTILE, conditions=[told])
@@ -330,7 +330,9 @@ async def test_what_objects_say_is_shown_and_never_run(page: Page, federation: E
     assert await page.run("window.ran") is None
 
 
-async def test_who_may_read_one_namespace_sees_that_one(page: Page, federation: Endpoint, api: ApiClient) -> None:
+async def test_user_limited_to_one_namespace_sees_that_namespace(
+    page: Page, federation: Endpoint, api: ApiClient
+) -> None:
     for namespace in ("shop", "billing"):
         await add_namespace(api, namespace)
         await place(api, namespace, f"{namespace}-web", {"east": {"state": "Applied"}})
@@ -356,7 +358,7 @@ async def test_who_may_read_one_namespace_sees_that_one(page: Page, federation: 
     assert await page.run("document.querySelectorAll('.row').length") == 1
 
 
-async def test_hundreds_of_objects_on_a_hundred_clusters_are_found_by_keyboard(
+async def test_keyboard_navigation_with_hundreds_of_objects_and_100_clusters(
     page: Page, federation: Endpoint, api: ApiClient
 ) -> None:
     await add_namespace(api, "shop")
