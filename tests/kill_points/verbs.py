@@ -66,7 +66,7 @@ class World:
         hosts = sorted(host["name"] for host in status["hosts"])
         etcd = sorted(host["name"] for host in status["hosts"] if "etcd" in host["roles"])
         if (members := site.members()) != [(name, False) for name in etcd]:
-            found.append(f"members of etcd are {members}")
+            found.append(f"etcd members are {members}")
         if (nodes := sorted(node["metadata"]["name"] for node in site.objects("nodes"))) != hosts:
             found.append(f"nodes are {nodes}, hosts {hosts}")
         if cordoned := [n["metadata"]["name"] for n in site.objects("nodes") if n["spec"].get("unschedulable")]:
@@ -77,10 +77,10 @@ class World:
         found += [f"{pod} is {now.get(pod)}, was {was}" for pod, was in self.containers.items() if now.get(pod) != was]
         if self.written:
             value = site.kubectl("get", "configmap", "written", "-o", "jsonpath={.data.value}")
-            found += [] if value == self.written else [f"stored is {value}, written was {self.written}"]
+            found += [] if value == self.written else [f"stored value is {value}, expected {self.written}"]
         again = site.provision("cluster", site.name)
         if "Nothing to do" not in again.out:
-            found.append(f"a second run does something: {again.err}{again.out}")
+            found.append(f"a second run made changes: {again.err}{again.out}")
         return found + self.remains()
 
     def remains(self) -> list[str]:

@@ -114,7 +114,7 @@ def test_rejected_nftables_ruleset_is_reported(cluster: Operator) -> None:
     on_host(cluster, VICTIM, f"systemd-run --unit=owner sh -c {shlex.quote(own)}")
     try:
         eventually(lambda: "hanse-proxy" in on_host(cluster, VICTIM, f"{nft} list tables"), "the table is taken")
-        for _ in ("it is started", "it runs already"):
+        for _ in ("first start", "already running"):
             done = cluster.provision("cluster", NAME)
             assert done.code == 1
             assert "kube-proxy is running but reports an error" in done.err
@@ -135,7 +135,7 @@ def test_node_partitioned_from_the_masters(cluster: Operator) -> None:
     with dropping(cluster, [VICTIM], f"ip saddr {{ {masters} }}", f"ip daddr {{ {masters} }}"):
         began = time.monotonic()
         eventually(lambda: condition(cluster, NODE, "Ready") == "Unknown", "the node is given up", timeout=GRACE + 30)
-        print(f"given up after {time.monotonic() - began:.1f} s")
+        print(f"marked unreachable after {time.monotonic() - began:.1f} s")
         assert time.monotonic() - began > GRACE - 15, "the node must not be marked unreachable before the grace period"
         eventually(
             lambda: (
@@ -222,7 +222,7 @@ def test_full_disk_evicts_the_offending_pod(cluster: Operator) -> None:
     began = time.monotonic()
 
     eventually(lambda: condition(cluster, NODE, "DiskPressure") == "True", "the node says so")
-    print(f"told after {time.monotonic() - began:.1f} s")
+    print(f"DiskPressure reported after {time.monotonic() - began:.1f} s")
     greedy = eventually(
         lambda: (pod := cluster.get("pod", "greedy", "-n", "faults"))["status"].get("reason") == "Evicted" and pod,
         "who filled it is evicted",

@@ -78,7 +78,7 @@ def test_same_command_finishes_adding_the_worker(cluster: Operator) -> None:
     done = cluster.provision("nodes", "add", NAME)
 
     assert done.code == 0, done.err + done.out
-    assert logins(cluster) == [times + 1 for times in visited], "other hosts have nothing to do with it"
+    assert logins(cluster) == [times + 1 for times in visited], "other hosts must not be contacted"
     cluster.kubectl("wait", "--for=condition=Ready", f"node/{NAME}-6", "--timeout=5s")
     assert {name: value for name, value in starts(cluster).items() if name != f"{NAME}-6"} == before
     again = cluster.provision("cluster", NAME)
@@ -103,7 +103,7 @@ def test_worker_is_removed_once_its_pods_can_be_evicted(cluster: Operator) -> No
     done = cluster.provision("nodes", "remove", NAME, f"{NAME}-6")
 
     assert done.code == 0, done.err + done.out
-    assert logins(cluster) == [times + 1 for times in visited], "other hosts have nothing to do with it"
+    assert logins(cluster) == [times + 1 for times in visited], "other hosts must not be contacted"
     assert len(cluster.get("nodes")["items"]) == 5
     assert not (cluster.home / "clusters" / NAME / "machines" / f"{NAME}-6").exists()
     assert not (cluster.home / "clusters" / NAME / "pki" / "hosts" / f"{NAME}-6").exists()

@@ -106,7 +106,7 @@ def test_member_is_partitioned_from_the_others(cluster: Operator) -> None:
                 [cluster.kubectl_binary, f"--kubeconfig={cluster.kubeconfig}", f"--server=https://{where}:6443",
                  "--request-timeout=15s", "get", "configmap", "after-the-cut"]
             )  # fmt: skip
-            assert "NotFound" not in seen.err, "a read that is not the latest"
+            assert "NotFound" not in seen.err, "a stale read was served"
 
     cluster.kubectl("delete", "configmap", "after-the-cut")
     assert_no_writes_lost("leader cut off", writes)
@@ -125,7 +125,7 @@ def test_temporary_loss_of_quorum(cluster: Operator) -> None:
                     [cluster.kubectl_binary, f"--kubeconfig={cluster.kubeconfig}", f"--server=https://{one}:6443",
                      "create", "configmap", "no-quorum", "--from-literal=a=b"], timeout=90,
                 )  # fmt: skip
-                assert done.code != 0, "a write without a quorum"
+                assert done.code != 0, "a write succeeded without quorum"
                 print(f"{one}: refused after {time.monotonic() - began:.1f} s: {done.err.strip()[-160:]}")
         eventually(lambda: writes.since(3), "writes go on by themselves", timeout=60)
 

@@ -88,7 +88,7 @@ def test_single_host_is_upgraded_and_rolled_back(one: Federation, other: Callabl
 
     assert f"Federation {one.name} runs release {digest}." in one.must("upgrade", "NAME", f"--to={digest}")
     assert [host["release"] for host in one.hosts()] == [digest]
-    assert "Nothing to do" in one.must("init", "NAME"), "it stays on the release that it has"
+    assert "Nothing to do" in one.must("init", "NAME"), "init must not change the release"
     one.must("upgrade", "NAME", "--back")
 
     assert [host["release"] for host in one.hosts()] == [before["release"]]
@@ -143,7 +143,7 @@ def test_three_hosts_are_upgraded_one_at_a_time(three: Federation, other: Callab
     digest = other()
     with staying_available(three):
         paused = three.must("upgrade", "NAME", f"--to={digest}", f"--pause-after={three.name}-1")
-        assert f"`provision federation upgrade {three.name}`, which goes on" in paused
+        assert f"`provision federation upgrade {three.name}` to resume" in paused
         three.must("upgrade", "NAME")
     assert {host["release"] for host in three.hosts()} == {digest}
 

@@ -60,5 +60,5 @@ def test_cost_estimate_lists_what_it_excludes() -> None:
     strange = [CloudResource("machine/x", {"type": "x9.huge", "gib": 20})]
 
     assert monthly_cost([*NETWORK, *machines]).startswith("about 205 USD per month (machines 152,")
-    assert "price of x9.huge is not known" in monthly_cost(strange)
+    assert "price of x9.huge is unknown" in monthly_cost(strange)
     assert monthly_cost([CloudResource("vpc")]) == ""

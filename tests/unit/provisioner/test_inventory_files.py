@@ -81,7 +81,7 @@ def test_binary_file_is_reported_with_its_line(tmp_path: pathlib.Path) -> None:
 
     with pytest.raises(InvalidInventoryError, match=f"^{file}:2:1: byte 0xfc is not valid UTF-8"):
         read_inventory(file)
-    with pytest.raises(InvalidInventoryError, match="cannot be read: No such file"):
+    with pytest.raises(InvalidInventoryError, match="cannot read the file: No such file"):
         read_inventory(tmp_path / "none.yaml")
 
 
@@ -141,7 +141,7 @@ def test_https_proxy_causes_a_warning_with_the_fix(
 
     result = call("preflight", "--offline", "--inventory", written(tmp_path))
 
-    said = "warning: kubectl will ask 192.0.2.11 through the proxy proxy.example [operator.proxy]."
-    fix = f"If that is not meant, run `export NO_PROXY={f'{spared},' if spared else ''}192.0.2.11`."
+    said = "warning: kubectl will connect to 192.0.2.11 through the proxy proxy.example [operator.proxy]."
+    fix = f"If that is not intended, run `export NO_PROXY={f'{spared},' if spared else ''}192.0.2.11`."
     assert (result.exit_code, f"{said} {fix}" in result.stdout) == (0, warned)
     assert "secret" not in result.stdout

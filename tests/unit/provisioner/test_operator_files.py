@@ -45,7 +45,7 @@ def test_addons_follow_the_inventory(home: ClusterHome, tmp_path: Path) -> None:
     assert {file.stat().st_mode & 0o777 for file in _own(spec, home).values()} == {0o600}
 
     fewer = read_operator_files(dataclasses.replace(spec, addons=spec.addons[1:]))
-    assert pending_operator_files(fewer, home.files) == ["forget addons/a.yaml"]
+    assert pending_operator_files(fewer, home.files) == ["remove addons/a.yaml"]
     keep_operator_files(fewer, home.files)
     assert _own(spec, home).keys() == {"b.yaml", "c.yaml"}
 

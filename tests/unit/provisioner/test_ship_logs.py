@@ -97,7 +97,7 @@ def test_a_receiver_is_read_from_the_inventory_with_its_files(tmp_path: pathlib.
 @pytest.mark.parametrize("to", ["http://logs/a b", "http://logs/%20", "http://logs/$HOME"])
 def test_url_that_is_unsafe_in_a_unit_is_rejected(tmp_path: pathlib.Path, to: str) -> None:
     options = ClusterOptions(inventory=InventoryFile(HOSTS, "f"), logs=LogSettings(to=to))
-    with pytest.raises(InvalidInventoryError, match="write an address like"):
+    with pytest.raises(InvalidInventoryError, match="expected an address like"):
         describe_options(ClusterHome(tmp_path, "dev"), options)
 
 

@@ -137,20 +137,18 @@ def test_interrupted_rollback_is_resumed_by_the_same_command(tmp_path: pathlib.P
     for digest in ("old", "new"):
         keep_release(home, Bundle(digest))
 
-    assert begun(home, "newer").endswith(
-        "Run `provision upgrade c`, which goes on, or with --back, which goes back to new."
-    )
+    assert begun(home, "newer").endswith("Run `provision upgrade c` to resume, or with --back to roll back to new.")
     assert earlier_release(home) == "new"
     # Rolling back an unfinished upgrade has no other possible target.
     assert begun(home, "new", back=True) == (
         "The way back to new has not come to its end. Done: c-1; not yet: c-2. "
-        "Run `provision upgrade c --back`, which goes on."
+        "Run `provision upgrade c --back` to resume."
     )
     assert earlier_release(home) == "new"
     end_upgrade(home)
     # Roll back a completed upgrade.
     assert begun(home, earlier_release(home), back=True).endswith(
-        "Run `provision upgrade c --back`, which goes on, or with --to new, which returns to that."
+        "Run `provision upgrade c --back` to resume, or with --to new to return to that release."
     )
     assert earlier_release(home) == "old"
-    assert begun(home, "old").endswith("--back`, which goes on, or with --to new, which returns to that.")
+    assert begun(home, "old").endswith("--back` to resume, or with --to new to return to that release.")
