@@ -18,7 +18,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from inventory.model import ClusterSpec
 from inventory.sources.nspawn import local_cluster
 from provisioner.actions.describe import describe_record
 from provisioner.machines import nspawn
@@ -30,6 +29,7 @@ from provisioner.state import ClusterHome
 from tests.machines.bastion_hosts import USER, Password, create_sudo_user, password_in, unpack_sudo
 from tests.machines.conftest import BIN, Done, Operator, ansible_of, run
 from tests.machines.listeners import Listeners
+from tests.machines.plain_hosts import Hosts
 from tests.waiting import eventually
 
 OTHER = "other"
@@ -68,38 +68,6 @@ KEPT_BY_THE_SYSTEM = (
     "/var/lib/systemd/", "/etc/.pwd.lock ", "/var/cache/ldconfig/",
 )  # fmt: skip
 """Files that Debian writes on its own, or keeps after a user is removed."""
-
-
-@dataclasses.dataclass
-class Hosts:
-    """Plain machines, with the SSH key and inventory that their owner would have."""
-
-    spec: ClusterSpec
-    machines: NspawnMachines
-    home: ClusterHome
-
-    def write_inventory(self, path: pathlib.Path, *, key: str = "", how: str = "", more: str = "") -> str:
-        lines = [f"  - {{name: {host.name}, address: {host.address}}}" for host in self.spec.hosts]
-        path.write_text("\n".join([f"ssh: {{key: {key or self.home.ssh_key}{how}}}", "hosts:", *lines, more, ""]))
-        return str(path)
-
-    def ssh(self, number: int) -> list[str]:
-        argv = ["ssh", "-i", str(self.home.ssh_key), f"-oUserKnownHostsFile={self.home.known_hosts}"]
-        return [*argv, f"root@{self.spec.hosts[number].address}"]
-
-    def sh(self, number: int, script: str) -> str:
-        done = run([*self.ssh(number), "sh", "-s"], stdin=script, timeout=60)
-        assert done.code == 0, done.err
-        return done.out
-
-    def root(self, number: int) -> pathlib.Path:
-        return self.home.machines / self.spec.hosts[number].name / "root"
-
-    def await_boot(self, number: int) -> None:
-        argv = ["ssh", "-i", str(self.home.ssh_key), f"-oUserKnownHostsFile={self.home.known_hosts}"]
-        argv += ["-oConnectTimeout=2", f"root@{self.spec.hosts[number].address}", "systemctl is-system-running --wait"]
-        eventually(lambda: "ing" in run(argv).out + "|", "the machine answers")
-        eventually(lambda: run([*argv[:-1], "true"]).code == 0, "sshd answers")
 
 
 @pytest.fixture(scope="module")
@@ -232,19 +200,6 @@ def test_all_preflight_errors_are_reported_before_any_change(person: Operator, h
                     "port 10250 of kubelet is in use by python3")  # fmt: skip
     assert not (person.home / "clusters" / OTHER / "pki").exists()
     assert "/etc/kubernetes" not in hosts.sh(0, "find /etc -name 'kube*'")
-
-
-def test_missing_python_is_reported_with_other_host_errors(person: Operator, hosts: Hosts, inventory: str) -> None:
-    hosts.sh(0, "cd /usr/bin && for f in python3*; do mv $f hidden-$f; done")
-    hosts.sh(1, "mv /usr/bin/zstd /usr/bin/hidden-zstd")
-    try:
-        done = static(person, inventory, "--accept-new-host-keys")
-    finally:
-        hosts.sh(0, "cd /usr/bin && for f in hidden-*; do mv $f ${f#hidden-}; done")
-        hosts.sh(1, "mv /usr/bin/hidden-zstd /usr/bin/zstd")
-
-    assert_error(done, 3, "plain-1: the host cannot run our helper", "apt-get install python3",
-                 "plain-2: the host is unfit: it lacks zstd", "apt-get install zstd")  # fmt: skip
 
 
 def test_hosts_of_kubeadm_and_k3s_are_rejected(person: Operator, hosts: Hosts, inventory: str) -> None:

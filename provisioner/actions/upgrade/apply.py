@@ -15,7 +15,14 @@ from collections.abc import Mapping, Sequence
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import admin_client, log_actions
-from provisioner.actions.upgrade.plan import EtcdVersions, check_etcd, check_skew, plan_upgrade, releases_of
+from provisioner.actions.upgrade.plan import (
+    EtcdVersions,
+    check_containerd,
+    check_etcd,
+    check_skew,
+    plan_upgrade,
+    releases_of,
+)
 from provisioner.actions.upgrade.steps import UpgradeSteps, is_upgraded
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, minor_of
@@ -147,6 +154,9 @@ def check_versions(run: Run, bundle: Bundle) -> None:
         f"{bundle.digest}`; `{run.home.command('etcd snapshots')}` lists those that there are."
     )
     check_etcd(_versions_of_members(run), bundle.versions.etcd, way_out)
+    # An unfinished upgrade can always be rolled back, as it is after a failed health check.
+    if (state := read_kept(run.home)) and not run.spec.federation:
+        check_containerd(state.current.versions.containerd, bundle.versions.containerd)
     require_prometheus(run, bundle.digest)
     require_bird(run, bundle.digest)
 

@@ -173,6 +173,17 @@ def check_etcd(members: Collection[str], wanted: str, way_out: str) -> None:
         _check_step("etcd", min(members, key=minor_of), wanted, way_out)
 
 
+def check_containerd(current: str, wanted: str) -> None:
+    """Raise InventoryError for a downgrade to an older major version of containerd. Empty versions are unknown."""
+    if current and wanted and minor_of(wanted)[0] < minor_of(current)[0]:
+        raise InventoryError(
+            f"the cluster cannot be downgraded to containerd {wanted}",
+            why=f"that version cannot reattach to containers that containerd {current} started, and would kill them",
+            next_step="Upgrade to a newer release that fixes the problem, or restore a snapshot that was taken before "
+            "the upgrade with `provision etcd restore --release`, which interrupts the workloads.",
+        )
+
+
 def _check_step(what: str, have: str, wanted: str, way_out: str) -> None:
     now, then = minor_of(have), minor_of(wanted)
     if then < now:

@@ -1,0 +1,42 @@
+"""Local machines that stand in for an operator's existing hosts."""
+
+import dataclasses
+import pathlib
+
+from inventory.model import ClusterSpec
+from provisioner.machines.nspawn import NspawnMachines
+from provisioner.state import ClusterHome
+from tests.machines.conftest import run
+from tests.waiting import eventually
+
+
+@dataclasses.dataclass
+class Hosts:
+    """Plain machines, with the SSH key and inventory that their owner would have."""
+
+    spec: ClusterSpec
+    machines: NspawnMachines
+    home: ClusterHome
+
+    def write_inventory(self, path: pathlib.Path, *, key: str = "", how: str = "", more: str = "") -> str:
+        lines = [f"  - {{name: {host.name}, address: {host.address}}}" for host in self.spec.hosts]
+        path.write_text("\n".join([f"ssh: {{key: {key or self.home.ssh_key}{how}}}", "hosts:", *lines, more, ""]))
+        return str(path)
+
+    def ssh(self, number: int) -> list[str]:
+        argv = ["ssh", "-i", str(self.home.ssh_key), f"-oUserKnownHostsFile={self.home.known_hosts}"]
+        return [*argv, f"root@{self.spec.hosts[number].address}"]
+
+    def sh(self, number: int, script: str) -> str:
+        done = run([*self.ssh(number), "sh", "-s"], stdin=script, timeout=60)
+        assert done.code == 0, done.err
+        return done.out
+
+    def root(self, number: int) -> pathlib.Path:
+        return self.home.machines / self.spec.hosts[number].name / "root"
+
+    def await_boot(self, number: int) -> None:
+        ssh, *options = self.ssh(number)
+        argv = [ssh, "-oConnectTimeout=2", *options, "systemctl is-system-running --wait"]
+        # Degraded: systemd-modules-load fails in a container without libkmod.
+        eventually(lambda: run(argv).out.strip() in ("running", "degraded"), "the machine has booted")

@@ -1,0 +1,163 @@
+"""A cluster that the released version created moves to this one, from containerd 1.6 to 2.x, and loses nothing."""
+
+import collections
+import contextlib
+import json
+import pathlib
+import shutil
+import threading
+
+import pytest
+
+from tests.machines.conftest import ROOT, WEB, Operator, long_run, run
+from tests.machines.writes import writing
+from tests.packages import call, installed
+from tests.waiting import eventually
+
+pytestmark = long_run
+
+RELEASED = "9abb33b1"
+OLD = "released"
+OBJECTS = f"""
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {{name: data}}
+spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Mi}}}}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {{name: database}}
+spec:
+  containers: [{{name: main, image: "{WEB}", volumeMounts: [{{name: data, mountPath: /data}}]}}]
+  volumes: [{{name: data, persistentVolumeClaim: {{claimName: data}}}}]
+---
+apiVersion: v1
+kind: Secret
+metadata: {{name: password}}
+stringData: {{password: kept}}
+---
+apiVersion: v1
+kind: Service
+metadata: {{name: web}}
+spec: {{type: NodePort, selector: {{app: web}}, ports: [{{port: 80, nodePort: 30080}}]}}
+"""
+
+
+class OldCluster(Operator):
+    @property
+    def kubeconfig(self):
+        return self.home / "clusters" / OLD / "kubeconfig"
+
+    def runtimes(self):
+        return {node["status"]["nodeInfo"]["containerRuntimeVersion"][:15] for node in self.get("nodes")["items"]}
+
+    def containers(self):
+        return {
+            pod["metadata"]["uid"]: [status["containerID"] for status in pod["status"]["containerStatuses"]]
+            for pod in self.get("pods")["items"]
+        }
+
+    def must(self, *arguments):
+        done = self.provision(*arguments, timeout=900)
+        assert done.code == 0, done.err + done.out
+        return done.out
+
+
+@pytest.fixture(scope="module")
+def old(operator, tmp_path_factory):
+    work = tmp_path_factory.mktemp("released")
+    call("git", "archive", "--prefix=source/", f"--output={work / 'source.tar'}", RELEASED, cwd=ROOT)
+    call("tar", "-xf", "source.tar", cwd=work)
+    provision = installed(work / "venv", f"{work / 'source'}[operator]") / "provision"
+    cluster = OldCluster(pathlib.Path(f"{operator.home}-released"), operator.kubectl_binary)
+    cluster.provision("destroy", OLD, "--purge")
+    try:
+        arguments = ["cluster", OLD, "--nodes=4", "--masters=3", "--ingress", "--monitoring", "--no-merge"]
+        done = run([str(provision), *arguments], env=cluster.env, timeout=900)
+        assert done.code == 0, done.err + done.out
+        cluster.kubectl("create", "deployment", "web", f"--image={WEB}", "--replicas=2")
+        cluster.kubectl("create", "-f", "-", stdin=OBJECTS)
+        cluster.kubectl("rollout", "status", "deployment/web", "--timeout=100s")
+        cluster.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=100s")
+        cluster.kubectl("exec", "database", "--", "sh", "-c", "echo kept > /data/file")
+        assert cluster.runtimes() == {"containerd://1."}
+        yield cluster
+    finally:
+        cluster.provision("destroy", OLD, "--purge")
+        shutil.rmtree(cluster.home, ignore_errors=True)
+
+
+@contextlib.contextmanager
+def requests_to_the_service(cluster):
+    """Send requests to the node port of every node during the block. Yield the count of each exit code of curl."""
+    addresses = [node["status"]["addresses"][0]["address"] for node in cluster.get("nodes")["items"]]
+    results, stop = collections.Counter(), threading.Event()
+
+    def send():
+        while not stop.wait(0.2):
+            results.update(run(["curl", "-sf", "-m", "20", f"http://{one}:30080/"]).code for one in addresses)
+
+    thread = threading.Thread(target=send)
+    thread.start()
+    try:
+        yield results
+    finally:
+        stop.set()
+        thread.join()
+
+
+def test_new_version_manages_the_cluster_on_its_old_release(old):
+    containers = old.containers()
+
+    old.must("cluster", OLD, "--no-merge")
+
+    old.must("verify", OLD)
+    assert (old.runtimes(), old.containers()) == ({"containerd://1."}, containers)
+
+
+def test_unfinished_upgrade_can_be_rolled_back(old):
+    containers = old.containers()
+    old.must("upgrade", OLD, "--pause-after=canary")
+
+    old.must("upgrade", OLD, "--back")
+
+    eventually(lambda: old.runtimes() == {"containerd://1."}, "all nodes run containerd 1.6")
+    old.must("verify", OLD)
+    assert old.containers() == containers
+    assert json.loads(old.must("status", OLD, "--json").splitlines()[-1])["healthy"]
+
+
+def test_upgrade_loses_no_object_volume_or_request(old):
+    containers = old.containers()
+
+    with writing(old.kubeconfig, rate=10) as writes, requests_to_the_service(old) as requests:
+        old.must("upgrade", OLD)
+
+    assert (writes.lost, writes.failed) == ([], 0), str(writes)
+    assert set(requests) == {0}, requests
+    eventually(lambda: old.runtimes() == {"containerd://2."}, "all nodes run containerd 2")
+    assert old.containers() == containers
+    assert old.kubectl("exec", "database", "--", "cat", "/data/file") == "kept\n"
+    assert old.get("secret", "password")["data"] == {"password": "a2VwdA=="}
+    old.must("verify", OLD)
+
+
+def test_pods_that_containerd_1_started_restart_and_terminate(old):
+    old.try_kubectl("exec", "database", "--", "kill", "1")
+
+    def has_restarted():
+        [status] = old.get("pod", "database")["status"]["containerStatuses"]
+        return status["restartCount"] == 1 and status["ready"]
+
+    eventually(has_restarted, "the container has restarted in its old sandbox")
+    assert old.kubectl("exec", "database", "--", "cat", "/data/file") == "kept\n"
+    old.kubectl("delete", "pods", "--all", "--timeout=100s")
+    old.kubectl("rollout", "status", "deployment/web", "--timeout=100s")
+
+
+def test_rollback_of_the_finished_upgrade_is_rejected_beforehand(old):
+    done = old.provision("upgrade", OLD, "--back")
+
+    assert done.code == 2, done.err + done.out
+    assert "cannot be downgraded to containerd 1.6" in done.err
+    assert json.loads(old.must("status", OLD, "--json").splitlines()[-1])["upgrade"] is None
