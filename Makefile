@@ -123,6 +123,7 @@ bench: setup  ## Run the benchmarks and write bench.json (SUITES=... selects som
 	HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(BIN)/python -m tests.bench $(SUITES)
 
 soak: setup  ## Run the long tests: operation histories, fault injection, invalid manifests, repeated machine tests (ROUNDS=5)
+	@$(call install,qemu-user)
 	@$(call install,$(SOAK_PACKAGES))
 	test -x $(VENV)/release/bin/etcd || $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
 	HANSE_HYPOTHESIS=searching $(PYTEST) tests/unit -q
