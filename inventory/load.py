@@ -70,7 +70,7 @@ def load_cluster(
         federation: Set if the hosts form a federation's control plane. They must not specify roles then.
 
     Raises:
-        DescriptionError: Lists every error.
+        InvalidInventoryError: Lists every error.
     """
     document = parse(text)
     checker = _Checker()

@@ -175,7 +175,7 @@ def cloud_cluster(
         federation: Set if the machines serve a federation; the two overrides do not apply then.
 
     Raises:
-        DescriptionError: The options do not form a valid cluster.
+        InvalidInventoryError: The options do not form a valid cluster.
     """
     sizes = topology.validate_federation_size(machines) if federation else ()
     errors = [

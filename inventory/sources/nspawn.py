@@ -55,7 +55,7 @@ def local_cluster(
         network: Overrides the default network settings. Machines get an address of each of its IP families.
 
     Raises:
-        DescriptionError: The options do not form a valid cluster.
+        InvalidInventoryError: The options do not form a valid cluster.
     """
     network = network or NetworkSettings()
     errors = topology.validate_counts(machines, masters, etcd_members)

@@ -84,7 +84,7 @@ class DescribedCluster(NamedTuple):
 
 
 def describe_options(home: ClusterHome, options: ClusterOptions) -> DescribedCluster:
-    """Return the desired cluster. Writes nothing. Raises InventoryError or DescriptionError."""
+    """Return the desired cluster. Writes nothing. Raises InventoryError or InvalidInventoryError."""
     known = home.read_record()
     if known and known.destroying:
         raise ProvisionError(
@@ -172,7 +172,7 @@ def _ingress(network: NetworkSettings, known: ClusterRecord | None, options: Clu
 
 
 def _logs(known: ClusterRecord | None, options: ClusterOptions) -> LogSettings:
-    """Return the log settings. Raises DescriptionError for a URL that is unsafe in a systemd unit."""
+    """Return the log settings. Raises InvalidInventoryError for a URL that is unsafe in a systemd unit."""
     if options.logs is None:
         return known.logs if known else LogSettings()
     if errors := section_faults("logs", {"to": options.logs.to}):
@@ -399,7 +399,7 @@ def _topology_labels(record: ClusterRecord) -> dict[str, str]:
 
 
 def _networks(service_cidr: str, pod_cidr: str) -> NetworkSettings:
-    """Build the network settings. Raises DescriptionError for an invalid CIDR."""
+    """Build the network settings. Raises InvalidInventoryError for an invalid CIDR."""
     given = {"service_cidr": service_cidr, "pod_cidr": pod_cidr}
     if errors := section_faults("network", given):
         raise InvalidInventoryError("command line", errors)

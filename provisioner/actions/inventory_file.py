@@ -39,7 +39,7 @@ class InventoryFile:
 
 
 def read_inventory(path: Path) -> InventoryFile:
-    """Read the file without parsing it. Raises DescriptionError if it is unreadable or not text."""
+    """Read the file without parsing it. Raises InvalidInventoryError if it is unreadable or not text."""
     try:
         with path.open("rb") as file:
             data = file.read(MAX_BYTES + 1)

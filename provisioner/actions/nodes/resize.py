@@ -38,7 +38,7 @@ def with_new_hosts(
         control_plane: Whether the new hosts become masters with an etcd member.
 
     Raises:
-        InventoryError, DescriptionError: The options do not match the cluster, or the inventory is invalid.
+        InventoryError, InvalidInventoryError: The options do not match the cluster, or the inventory is invalid.
     """
     wider = _enlarged_record(cluster.record, count or 1 if inventory is None else count, inventory)
     new, kept = _new_hosts(home, cluster.spec, wider, {})
@@ -64,7 +64,7 @@ def with_replaced_hosts(
         inventory: For existing hosts, an inventory that includes the new ones. It may omit the old ones.
 
     Raises:
-        InventoryError, DescriptionError: As in `with_new_hosts`, or the number of new hosts differs.
+        InventoryError, InvalidInventoryError: As in `with_new_hosts`, or the number of new hosts differs.
     """
     wider = _enlarged_record(cluster.record, len(old) if inventory is None else None, inventory)
     leaving = {host.name: tuple(sorted(host.roles)) for host in old}
