@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from inventory import fields, topology
-from inventory.faults import FieldError, InvalidInventoryError, Path, did_you_mean, not_allowed
+from inventory.errors import FieldError, InvalidInventoryError, Path, did_you_mean, not_allowed
 from inventory.fields import Field
 from inventory.model import (
     BgpRouter,

@@ -13,7 +13,7 @@ Every machine is a node. Masters are tainted as long as an untainted node remain
 import dataclasses
 from collections.abc import Collection, Mapping
 
-from inventory.faults import FieldError
+from inventory.errors import FieldError
 from inventory.model import ClusterSpec, HostSpec, Role
 
 CONTROL_PLANE_TAINT = "node-role.kubernetes.io/control-plane:NoSchedule"

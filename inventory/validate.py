@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from itertools import combinations
 
-from inventory.faults import FieldError, Path, not_allowed
+from inventory.errors import FieldError, Path, not_allowed
 from inventory.fields import CLUSTER_NAME_HINT, CLUSTER_NAME_PATTERN, LABEL_PATTERN
 from inventory.model import ZONE_PROVIDERS, ClusterSpec, HostSpec, Network, Role, ZoneSettings
 from inventory.snapshot_times import SHORTEST

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import yaml
 
-from inventory.faults import FieldError, Path
+from inventory.errors import FieldError, Path
 
 MAX_BYTES = 1024 * 1024
 MAX_DEPTH = 32

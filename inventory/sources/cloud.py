@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from inventory import topology
-from inventory.faults import FieldError, InvalidInventoryError
+from inventory.errors import FieldError, InvalidInventoryError
 from inventory.model import (
     CloudAccess,
     ClusterSpec,

@@ -8,7 +8,7 @@ import ipaddress
 from collections.abc import Mapping, Sequence
 
 from inventory import topology
-from inventory.faults import InvalidInventoryError
+from inventory.errors import InvalidInventoryError
 from inventory.model import (
     ClusterSpec,
     ControlPlaneSettings,

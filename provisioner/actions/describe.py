@@ -10,7 +10,7 @@ import yaml
 
 from cluster.settings import REGION_LABEL, ZONE_LABEL
 from inventory import topology
-from inventory.faults import InvalidInventoryError
+from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster, section_faults
 from inventory.model import (
     ClusterSpec,

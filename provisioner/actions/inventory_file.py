@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster import text_file
-from inventory.faults import FieldError, InvalidInventoryError
+from inventory.errors import FieldError, InvalidInventoryError
 from inventory.model import ClusterSpec, Provider
 from inventory.yaml_tree import MAX_BYTES, parse
 from provisioner.state import ClusterHome, ClusterRecord

@@ -33,7 +33,7 @@ from cluster.cli_support.options import (
     SKIP as SKIP,
 )
 from cluster.shell_quoting import shell_command
-from inventory.faults import InvalidInventoryError
+from inventory.errors import InvalidInventoryError
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
 from provisioner.actions.inventory_file import InventoryFile, home_for, read_inventory
 from provisioner.errors import InventoryError, ProvisionError

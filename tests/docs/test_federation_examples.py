@@ -38,10 +38,10 @@ def kind_of(document: dict[str, Any]) -> CustomResource:
     return served(next(one for one in definitions() if one["spec"]["names"]["kind"] == document["kind"]))[0]
 
 
-def planned(name: str, *members: Member, replicas: int = 4, situation: PlanInput | None = None) -> dict[str, int]:
+def planned(name: str, *members: Member, replicas: int = 4, plan_input: PlanInput | None = None) -> dict[str, int]:
     policies = [propagation_policy_of(one) for one in EXAMPLES[name] if one["kind"].endswith("PropagationPolicy")]
     web = {**WEB, "spec": {**WEB["spec"], "replicas": replicas}}
-    found = plan(web, members or ALL, policy_for(web, policies), situation or PlanInput())
+    found = plan(web, members or ALL, policy_for(web, policies), plan_input or PlanInput())
     assert not found.fault
     return {one.cluster: one.replicas or 0 for one in found.assignments}
 
@@ -83,7 +83,7 @@ def test_weights_split_replicas_three_to_one_up_to_a_limit() -> None:
 def test_the_spare_cluster_is_used_when_the_first_is_lost() -> None:
     assert planned("spare_cluster.yaml") == {"east": 4}
     lost = PlanInput(held=(Assignment("east", 4),), lost=frozenset({"east"}))
-    assert planned("spare_cluster.yaml", replace(EAST, phase="Unreachable"), WEST, situation=lost) == {"west": 4}
+    assert planned("spare_cluster.yaml", replace(EAST, phase="Unreachable"), WEST, plan_input=lost) == {"west": 4}
 
 
 def test_replicas_follow_capacity_and_skip_test_clusters() -> None:

@@ -15,6 +15,6 @@ SECONDS = float(os.environ.get("HANSE_CHAOS_PATIENCE", CONVERGENCE_TIMEOUT))
 
 @pytest.mark.timeout(7200)
 async def test_two_hundred_chaos_rounds_converge() -> None:
-    report = await run(SEED, ROUNDS, first=FIRST, patience=SECONDS, workloads=True)
+    report = await run(SEED, ROUNDS, first=FIRST, converge_seconds=SECONDS, workloads=True)
     print(f"seed {SEED}", *report.lines(), sep="\n  ")
     assert not report.findings, "\n".join([*report.lines(), report.logs])

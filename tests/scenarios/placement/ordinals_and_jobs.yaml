@@ -76,7 +76,7 @@
   held: {A: [2, 2], B: [2, 2]}
   affinity: {clusterNames: [A]}
   expect: {A: [2, 2], B: [2, 2]}
-  why: {B: its part of the Job ends where it was begun}
+  why: {B: its part of the Job finishes where it started}
 - name: a lost part of a Job stays assigned if no other cluster can take it
   kind: Job
   replicas: 4
@@ -100,7 +100,7 @@
   held: {B: [2, 2]}
   members: {A: {}, B: {}}
   expect: {A: [2, 2], B: [2, 2]}
-  why: {A: what nobody else completes of it}
+  why: {A: the remaining completions}
 - name: completions of a lost cluster are not repeated
   kind: Job
   replicas: 4

@@ -6,7 +6,7 @@
   members: {A: {pods: 2}, B: {pods: 2}}
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: 2}
-  passed_over: {B: the groups before have room for all}
+  passed_over: {B: earlier groups have capacity for all replicas}
 - name: on scale-up the excess goes to the second group
   replicas: 4
   preference: Aggregated

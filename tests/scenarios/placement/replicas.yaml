@@ -113,7 +113,7 @@
   held: {A: 7}
   annotations: {federation.kubernetes.io/deployment-preferences: '{"clusters": {"A": {"weight": -3}}}'}
   expect: {A: 7}
-  fault: "annotation federation.kubernetes.io/deployment-preferences cannot be used: cluster A: weight is -3, not a whole number from 0 on"
+  fault: "annotation federation.kubernetes.io/deployment-preferences cannot be used: cluster A: weight is -3, expected a non-negative integer"
 - name: a fresh placement divides running replicas evenly
   replicas: 6
   fresh: true
@@ -169,7 +169,7 @@
   cpu: 500m
   members: {A: {nodes: 3, pods: 100, cpu: 8000}, B: {nodes: 2, pods: 100, cpu: 400}, C: {nodes: 2, pods: 100, cpu: 8000}}
   expect: {A: 3, C: 3}
-  passed_over: {B: it has no room for another of its Pods}
+  passed_over: {B: it has no capacity for another Pod}
 - name: a cluster with unknown capacity does not become the only candidate
   replicas: 6
   members: {A: {nodes: 0, pods: 0}, B: {}, C: {nodes: 0, pods: 0}}

@@ -83,13 +83,13 @@
   members: {A: {region: eu}, B: {region: eu}, C: {region: us}}
   spread: [{spreadByField: region, minGroups: 3}]
   expect: {A: null}
-  fault: 3 regions are asked for; clusters that fit are in 2 (eu, us)
+  fault: 3 regions are required; eligible clusters are in 2 (eu, us)
 - name: clusters of two zones count in both
   kind: ConfigMap
   members: {A: {zones: [a, b]}, B: {}, C: {phase: Pending}}
   spread: [{spreadByField: zone, minGroups: 2}]
   expect: {A: null}
-  passed_over: {B: it says no zone for the spread constraint, C: it is not ready but Pending}
+  passed_over: {B: it has no zone for the spread constraint, C: it is not ready but Pending}
 - name: spread over two label values, with aggregated replicas
   replicas: 6
   preference: Aggregated

@@ -8,7 +8,7 @@ import tarfile
 
 import pytest
 
-from inventory.faults import InvalidInventoryError
+from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster
 from provisioner.bundle.architectures import Architecture, architecture_of
 from provisioner.bundle.errors import DownloadError

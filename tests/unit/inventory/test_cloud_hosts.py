@@ -5,7 +5,7 @@ import ipaddress
 
 import pytest
 
-from inventory.faults import InvalidInventoryError
+from inventory.errors import InvalidInventoryError
 from inventory.model import ClusterSpec, Role
 from inventory.sources.cloud import CloudSettings, cloud_cluster, zone_networks
 

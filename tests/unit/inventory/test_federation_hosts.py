@@ -2,7 +2,7 @@
 
 import pytest
 
-from inventory.faults import InvalidInventoryError
+from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster
 from inventory.model import FederationSettings, Role, ZoneSettings
 from inventory.sources.nspawn import local_cluster, local_federation

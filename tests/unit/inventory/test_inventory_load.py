@@ -5,7 +5,7 @@ import pathlib
 import pytest
 
 from cluster import settings
-from inventory.faults import InvalidInventoryError
+from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec, PodNetwork, Role
 from inventory.yaml_tree import MAX_BYTES

@@ -3,7 +3,7 @@
 import pytest
 
 from inventory import topology
-from inventory.faults import InvalidInventoryError
+from inventory.errors import InvalidInventoryError
 from inventory.model import Role
 from inventory.sources.nspawn import local_cluster
 

@@ -7,7 +7,7 @@ import socket
 import pytest
 from click.testing import CliRunner, Result
 
-from inventory.faults import InvalidInventoryError
+from inventory.errors import InvalidInventoryError
 from provisioner.actions.describe import ClusterOptions, describe_options
 from provisioner.actions.inventory_file import choose_name, read_inventory
 from provisioner.cli import provision

@@ -10,7 +10,7 @@ import yaml
 
 import playbooks
 from inventory.ansible_export import cluster_variables
-from inventory.faults import InvalidInventoryError
+from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec, LogSettings
 from inventory.sources.nspawn import local_cluster
