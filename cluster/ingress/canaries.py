@@ -45,8 +45,8 @@ def _by_request(canary: Canary, part: Route, primary: Route) -> Iterator[Route]:
             (ValueMatch(canary.header, "never"), primary.shares),
         ]
     if canary.cookie:
-        for answer, shares in (("always", part.shares), ("never", primary.shares)):
-            text = rf"(.*;\s*)?{re.escape(canary.cookie)}={answer}(;.*)?"
+        for response, shares in (("always", part.shares), ("never", primary.shares)):
+            text = rf"(.*;\s*)?{re.escape(canary.cookie)}={response}(;.*)?"
             ways.append((ValueMatch("cookie", text, is_regex=True), shares))
     for condition, shares in ways:
         # Errors in these routes are attributed to the canary Ingress.

@@ -54,11 +54,11 @@ class IngressController:
         services: Informer,
         slices: Informer,
         sources: Sequence[Callable[[], Traffic | None]],
-        refused: Callable[[Iterable[Refusal]], None],
+        rejected: Callable[[Iterable[Refusal]], None],
         silent: Callable[[], Collection[str]] = frozenset,
     ) -> None:
         self._manager, self._services, self._slices = manager, services, slices
-        self._sources, self._refused, self._silent = sources, refused, silent
+        self._sources, self._refused, self._silent = sources, rejected, silent
         self._all_changed, self._endpoints_changed = asyncio.Event(), asyncio.Event()
         self._later: asyncio.TimerHandle | None = None
         self._touched: set[Key] = set()

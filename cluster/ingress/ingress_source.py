@@ -83,8 +83,8 @@ class IngressSource:
 
     def _content(self, namespace: str, name: str) -> dict[str, bytes]:
         """Return the data of a Secret. `name` may include a namespace; any but the Ingress's own gives no data."""
-        place, _, name = name.rpartition("/")
-        if place not in ("", namespace):
+        location, _, name = name.rpartition("/")
+        if location not in ("", namespace):
             return {}
         data = (self._secret(Key(namespace, name)) or {}).get("data") or {}
         return {key: base64.b64decode(value) for key, value in data.items()}

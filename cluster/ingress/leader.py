@@ -91,9 +91,9 @@ class IngressLeader:
         notes = self._notes()
         if notes is not None:
             self._source.record_events(notes)
-        told = addresses(self._services.get(SERVICE), slices)
+        reported = addresses(self._services.get(SERVICE), slices)
         dead = (partial(self._clean_up_slice, each) for each in (*slices, *gateways))
-        await write_all([*dead, partial(self._source.write_statuses, told)])
+        await write_all([*dead, partial(self._source.write_statuses, reported)])
 
     async def _clean_up_slice(self, each: Object) -> None:
         """Delete the EndpointSlice of a deleted node, or mark it not ready if the node is not ready."""

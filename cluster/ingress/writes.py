@@ -16,6 +16,6 @@ async def write_all(writes: Iterable[Write]) -> None:
         async with turn:
             await one()
 
-    for fault in await asyncio.gather(*map(write, list(writes)), return_exceptions=True):
-        if fault is not None:
-            raise fault
+    for error in await asyncio.gather(*map(write, list(writes)), return_exceptions=True):
+        if error is not None:
+            raise error

@@ -111,10 +111,10 @@ def _attributes(data: bytes) -> dict[int, bytes]:
 def _read_flow(data: bytes) -> Flow | None:
     found = _attributes(data)
     original, reply = found.get(_TUPLE_ORIG, b""), found.get(_TUPLE_REPLY, b"")
-    there, back = _parse_tuple(original), _parse_tuple(reply)
-    if there is None or back is None:
+    existing, back = _parse_tuple(original), _parse_tuple(reply)
+    if existing is None or back is None:
         return None
-    protocol, source, (destination, port) = there
+    protocol, source, (destination, port) = existing
     attribute = struct.pack("=HH", 4 + len(original), _TUPLE_ORIG | _NESTED) + original
     return Flow(destination, port, back[1], attribute, protocol, source.address)
 

@@ -170,9 +170,9 @@ class ServiceProxy:
         """Yield the last-change-trigger-time of each EndpointSlice of these Services."""
         for key in keys:
             for piece in self._slices_of(key) if key != HOST_PORTS else ():
-                told = (piece["metadata"].get("annotations") or {}).get(_TRIGGER_TIME)
+                reported = (piece["metadata"].get("annotations") or {}).get(_TRIGGER_TIME)
                 try:
-                    yield parse_time(told or "").timestamp()
+                    yield parse_time(reported or "").timestamp()
                 except ValueError:
                     continue  # the annotation is missing or malformed
 

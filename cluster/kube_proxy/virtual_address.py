@@ -152,16 +152,16 @@ async def _while_ready(client: ApiClient) -> bool:
     failed = 0
     while failed < FAILED_PROBES:
         await asyncio.sleep(SETTINGS.retry_period / 2)
-        said = await _readiness_error(client)
-        if _is_stopping(said):
+        message = await _readiness_error(client)
+        if _is_stopping(message):
             return True
-        failed = failed + 1 if said else 0
+        failed = failed + 1 if message else 0
     return False
 
 
-def _is_stopping(said: str) -> bool:
+def _is_stopping(message: str) -> bool:
     """Return whether a /readyz response reports shutdown as the only failed check."""
-    return "[-]shutdown failed" in said and said.count("[-]") == 1
+    return "[-]shutdown failed" in message and message.count("[-]") == 1
 
 
 async def _readiness_error(client: ApiClient) -> str:

@@ -77,29 +77,29 @@ class Journal:
                         if self._closed.is_set():
                             process.terminate()
                             return
-                said = f"journalctl exited with {process.returncode}"
+                message = f"journalctl exited with {process.returncode}"
             except OSError as error:
-                said = f"cannot run journalctl: {error}"
+                message = f"cannot run journalctl: {error}"
             if not self._closed.is_set():
-                log.warning("cannot read the journal, retrying in %g s: %s", RETRY_DELAY, said)
+                log.warning("cannot read the journal, retrying in %g s: %s", RETRY_DELAY, message)
                 self._closed.wait(RETRY_DELAY)
 
 
 def read_entry(line: bytes) -> JournalEntry | None:
     """Parse a journal entry, or return None if it has no message."""
     try:
-        told = orjson.loads(line)
-        text = told.get("MESSAGE")
+        reported = orjson.loads(line)
+        text = reported.get("MESSAGE")
         if isinstance(text, list):  # non-UTF-8 messages are lists of bytes
             text = bytes(text).decode(errors="replace")
         if not isinstance(text, str):
             return None
         return JournalEntry(
-            str(told.get("_SYSTEMD_UNIT") or ""),
-            int(told["__REALTIME_TIMESTAMP"]),
-            int(told.get("PRIORITY") or 6),
+            str(reported.get("_SYSTEMD_UNIT") or ""),
+            int(reported["__REALTIME_TIMESTAMP"]),
+            int(reported.get("PRIORITY") or 6),
             text,
-            str(told["__CURSOR"]),
+            str(reported["__CURSOR"]),
         )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         log.debug("invalid journal entry: %s", error)

@@ -80,11 +80,11 @@ class NodeApi:
 
     def _list(self) -> bool:
         selector = quote(f"spec.nodeName={self._node}")
-        told = self._call("GET", f"/api/v1/pods?fieldSelector={selector}&resourceVersion=0")
-        if told is None:
+        reported = self._call("GET", f"/api/v1/pods?fieldSelector={selector}&resourceVersion=0")
+        if reported is None:
             return False
         self._pods, self._images = {}, {}
-        for pod in told.get("items") or ():
+        for pod in reported.get("items") or ():
             metadata, spec = pod["metadata"], pod.get("spec") or {}
             # A static Pod's log directory is named after its manifest hash.
             annotations = metadata.get("annotations") or {}
@@ -129,14 +129,14 @@ class NodeApi:
         for _ in config.servers:
             server = config.servers[self._server % len(config.servers)]
             try:
-                status, answer = _request(config, server, method, path, body)
-                told: dict[str, Any] = orjson.loads(answer) if status < 300 else {}
+                status, response = _request(config, server, method, path, body)
+                reported: dict[str, Any] = orjson.loads(response) if status < 300 else {}
             except (OSError, http.client.HTTPException, ValueError) as error:
                 why = f"{server}: {error}"
             else:
                 if status < 300:
-                    return told
-                why = f"{server}: {status} {answer[:300].decode(errors='replace')}"
+                    return reported
+                why = f"{server}: {status} {response[:300].decode(errors='replace')}"
             self._server += 1
         if time.monotonic() >= self._next_report.get("", 0.0):
             self._next_report[""] = time.monotonic() + REPORT_INTERVAL
@@ -156,8 +156,8 @@ def _request(config: ClientConfig, server: str, method: str, path: str, body: An
         headers["Authorization"] = f"Bearer {config.token}"
     try:
         connection.request(method, path, None if body is None else orjson.dumps(body), headers)
-        answer = connection.getresponse()
-        return answer.status, answer.read()
+        response = connection.getresponse()
+        return response.status, response.read()
     finally:
         connection.close()
 

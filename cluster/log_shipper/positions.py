@@ -25,11 +25,11 @@ def read_positions(path: Path) -> Positions:
         LOG_POSITIONS,
         json.loads(path.read_bytes()),
         str(path),
-        lambda told: Positions({name: Point(*at) for name, at in told["logs"].items()}, told["cursor"]),
+        lambda reported: Positions({name: Point(*at) for name, at in reported["logs"].items()}, reported["cursor"]),
     )
 
 
 def write_positions(path: Path, positions: Positions) -> None:
     """Write the positions. Raises OSError."""
-    told = with_version_header(LOG_POSITIONS, {"logs": positions.logs, "cursor": positions.cursor})
-    write_atomically(path, json.dumps(told).encode(), durable=False)
+    reported = with_version_header(LOG_POSITIONS, {"logs": positions.logs, "cursor": positions.cursor})
+    write_atomically(path, json.dumps(reported).encode(), durable=False)

@@ -161,10 +161,10 @@ class Shipper:
         if self._lost and now - self._reported_at >= REPORT_INTERVAL:
             total, self._reported_at = sum(self._lost.values()), now
             worst = sorted(self._lost, key=lambda pod: -self._lost[pod])[:3]
-            said = f"{total} log lines were never sent: the log receiver fell too far behind. Most affected: {worst}"
+            message = f"{total} log lines were never sent: the log receiver fell too far behind. Most affected: {worst}"
             self._lost = {}
             threading.Thread(
-                target=self._node.record_event, args=("LogLinesLost", said), name="event", daemon=True
+                target=self._node.record_event, args=("LogLinesLost", message), name="event", daemon=True
             ).start()
 
 

@@ -45,14 +45,14 @@ def why(fault: BaseException, authority: str = "") -> str:
     return type(fault).__name__
 
 
-def dial(host: str, port: int | None, fault: OSError) -> str:
+def dial(host: str, port: int | None, error: OSError) -> str:
     """Describe a failed connection attempt: `dial tcp 10.0.0.1:80: connect: connection refused`."""
     shown = f"[{host}]" if ":" in host else host
-    return f"dial tcp {shown}:{port}: connect: {_system(fault)}"
+    return f"dial tcp {shown}:{port}: connect: {_system(error)}"
 
 
-def _certificate(fault: BaseException) -> str:
-    code = getattr(fault, "verify_code", 0)
+def _certificate(error: BaseException) -> str:
+    code = getattr(error, "verify_code", 0)
     failed = "tls: failed to verify certificate: x509: "
     if code in _UNKNOWN_AUTHORITY:
         return failed + "certificate signed by unknown authority"
@@ -60,12 +60,12 @@ def _certificate(fault: BaseException) -> str:
         return failed + "certificate has expired or is not yet valid"
     if code in _OTHER_NAME:
         return failed + "certificate is not valid for the requested name"
-    return failed + str(getattr(fault, "verify_message", "") or _reason(fault))
+    return failed + str(getattr(error, "verify_message", "") or _reason(error))
 
 
-def _system(fault: BaseException) -> str:
-    number = getattr(fault, "errno", None)
-    return os.strerror(number).lower() if number and number > 0 else str(fault) or type(fault).__name__
+def _system(error: BaseException) -> str:
+    number = getattr(error, "errno", None)
+    return os.strerror(number).lower() if number and number > 0 else str(error) or type(error).__name__
 
 
 def _reason(fault: BaseException) -> str:

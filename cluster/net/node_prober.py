@@ -32,10 +32,10 @@ class NodeProber:
         self,
         addresses: Callable[[], Mapping[str, str]],
         changed: Callable[[Collection[str]], None],
-        answers: Callable[[str], Awaitable[bool]] | None = None,
+        responses: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
         self._addresses, self._changed = addresses, changed
-        self._answers = answers or is_reachable
+        self._answers = responses or is_reachable
         self._missed: dict[str, int] = {}
         """Consecutive failed probes of each node that has ever responded."""
         self.silent: frozenset[str] = frozenset()
@@ -44,17 +44,17 @@ class NodeProber:
         """Run until cancelled."""
         while True:
             known = self._addresses()
-            _, answers = await asyncio.gather(
+            _, responses = await asyncio.gather(
                 asyncio.sleep(max(PROBE_INTERVAL, len(known) / MAX_PROBE_RATE)),
                 asyncio.gather(*(self._answers(address) for address in known.values())),
             )
-            self.record_results(dict(zip(known, answers, strict=True)))
+            self.record_results(dict(zip(known, responses, strict=True)))
 
-    def record_results(self, answers: Mapping[str, bool]) -> None:
+    def record_results(self, responses: Mapping[str, bool]) -> None:
         """Record the results of one round of probes."""
         self._missed = {
             node: 0 if answered else self._missed[node] + 1
-            for node, answered in answers.items()
+            for node, answered in responses.items()
             if answered or node in self._missed
         }
         silent = frozenset(node for node, missed in self._missed.items() if missed >= FAILURE_THRESHOLD)

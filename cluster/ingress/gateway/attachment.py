@@ -39,20 +39,20 @@ def attachments(
 
 
 def _attach(route: Object, parent: Object, listeners: Sequence[GatewayListener], snapshot: Snapshot) -> Attachment:
-    def refused(reason: str, message: str) -> Attachment:
+    def rejected(reason: str, message: str) -> Attachment:
         return Attachment(parent, Condition("Accepted", False, reason, message))
 
     section, port = parent.get("sectionName"), parent.get("port")
     named = [one for one in listeners if section in (None, one.name) and port in (None, one.port)]
     if not named:
-        return refused("NoMatchingParent", f"the Gateway {parent['name']} has no such listener")
+        return rejected("NoMatchingParent", f"the Gateway {parent['name']} has no such listener")
     open_ones = [one for one in named if route["kind"] in one.kinds and _is_namespace_allowed(route, one, snapshot)]
     if not open_ones:
-        return refused("NotAllowedByListeners", "no listener allows routes of this kind from this namespace")
+        return rejected("NotAllowedByListeners", "no listener allows routes of this kind from this namespace")
     names = route["spec"].get("hostnames") or ()
     places = tuple((one, hosts) for one in open_ones if (hosts := shared(one.host, names)))
     if not places:
-        return refused("NoMatchingListenerHostname", "no hostname of the route matches a listener")
+        return rejected("NoMatchingListenerHostname", "no hostname of the route matches a listener")
     return Attachment(parent, Condition("Accepted", True, "Accepted"), places)
 
 

@@ -43,8 +43,8 @@ def backends_of(
             continue
         protocol = _SERVER_PROTOCOLS.get(str(found.get("appProtocol")), protocol)
         target = target_of(reference, route["metadata"]["namespace"])
-        place = ServicePort(target.namespace, target.name, str(reference["port"]))
-        shares.append(Share(place, weight, filters_of(reference)))
+        location = ServicePort(target.namespace, target.name, str(reference["port"]))
+        shares.append(Share(location, weight, filters_of(reference)))
     return Backends(tuple(shares) or (Share(BROKEN),), resolved, protocol)
 
 
@@ -59,8 +59,8 @@ def mirrors_of(route: Object, filters: Iterable[Object], snapshot: Snapshot) -> 
             continue
         target = target_of(reference, route["metadata"]["namespace"])
         fraction = wanted.get("fraction") or {"numerator": wanted.get("percent", 100)}
-        place = ServicePort(target.namespace, target.name, str(reference["port"]))
-        found.append(Mirror(place, int(fraction["numerator"]), int(fraction.get("denominator", 100))))
+        location = ServicePort(target.namespace, target.name, str(reference["port"]))
+        found.append(Mirror(location, int(fraction["numerator"]), int(fraction.get("denominator", 100))))
     return tuple(found), resolved
 
 

@@ -102,8 +102,8 @@ def _service(gateway: Object, target_ports: Mapping[int, int]) -> Object:
             # Preserves client IPs and keeps traffic away from nodes without HAProxy.
             "externalTrafficPolicy": "Local",
             "ports": [
-                {"name": f"port-{port}", "port": port, "targetPort": place, "protocol": "TCP"}
-                for port, place in target_ports.items()
+                {"name": f"port-{port}", "port": port, "targetPort": location, "protocol": "TCP"}
+                for port, location in target_ports.items()
             ],
             **({"loadBalancerIP": address} if address else {}),
         },

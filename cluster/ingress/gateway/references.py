@@ -10,7 +10,7 @@ class Grants:
     def __init__(self, grants: Iterable[Object] = ()) -> None:
         self._allowed: set[tuple[str, str, str, str, str, str, str]] = set()
         for grant in grants:
-            there, spec = grant["metadata"]["namespace"], grant["spec"]
+            existing, spec = grant["metadata"]["namespace"], grant["spec"]
             self._allowed |= {
                 (
                     source["group"],
@@ -18,7 +18,7 @@ class Grants:
                     source["namespace"],
                     target["group"],
                     target["kind"],
-                    there,
+                    existing,
                     target.get("name") or "",
                 )
                 for source in spec["from"]

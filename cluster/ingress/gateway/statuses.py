@@ -60,11 +60,11 @@ def class_status(gateway_class: Object, now: str) -> Object:
 
 
 def gateway_status(translated: TranslatedGateway, now: str) -> Object:
-    gateway, refused = translated.gateway, refusal(translated.gateway)
+    gateway, rejected = translated.gateway, refusal(translated.gateway)
     old = gateway.get("status") or {}
-    listeners = [_listener_status(translated, one, refused is None, now) for one in translated.listeners]
+    listeners = [_listener_status(translated, one, rejected is None, now) for one in translated.listeners]
     addresses = translated.binding.addresses if translated.binding else ()
-    conditions = [refused or _accepted(translated), _programmed(translated, refused)]
+    conditions = [rejected or _accepted(translated), _programmed(translated, rejected)]
     return {
         **{key: value for key, value in old.items() if key != "addresses"},
         **({"addresses": [{"type": "IPAddress", "value": one} for one in addresses]} if addresses else {}),
@@ -81,8 +81,8 @@ def _accepted(translated: TranslatedGateway) -> Condition:
     return Condition("Accepted", is_true, "ListenersNotValid", f"not accepted: {', '.join(bad)}")
 
 
-def _programmed(translated: TranslatedGateway, refused: Condition | None) -> Condition:
-    if refused is not None or not any(listener.is_served for listener in translated.listeners):
+def _programmed(translated: TranslatedGateway, rejected: Condition | None) -> Condition:
+    if rejected is not None or not any(listener.is_served for listener in translated.listeners):
         return Condition("Programmed", False, "Invalid", "no listener can be served")
     if not translated.binding or not translated.binding.addresses:
         why = "the LoadBalancer Service has no address yet; set `load_balancer_addresses` in the inventory"
@@ -120,8 +120,8 @@ def _listener_programmed(translated: TranslatedGateway, listener: GatewayListene
 # --- routes ------------------------------------------------------------------------------------------------
 
 
-def route_status(translated: TranslatedRoute, now: str, refusal: str = "") -> Object:
-    """Build a route's status. `refusal` is the reason if HAProxy rejected the route."""
+def route_status(translated: TranslatedRoute, now: str, rejection: str = "") -> Object:
+    """Build a route's status. `rejection` is the reason if HAProxy rejected the route."""
     old = (translated.route.get("status") or {}).get("parents") or []
     entries = []
     for attachment in translated.attached:
@@ -129,9 +129,9 @@ def route_status(translated: TranslatedRoute, now: str, refusal: str = "") -> Ob
             one for one in old if one["controllerName"] == CONTROLLER and one["parentRef"] == attachment.parent
         )
         route_conditions = translated.conditions(attachment)
-        if refusal and attachment.accepted.is_true:
+        if rejection and attachment.accepted.is_true:
             route_conditions[0] = Condition(
-                "Accepted", False, "UnsupportedValue", f"HAProxy rejected the route: {refusal}"
+                "Accepted", False, "UnsupportedValue", f"HAProxy rejected the route: {rejection}"
             )
         conditions = as_status(route_conditions, translated.route, before.get("conditions") or (), now)
         entries.append({"parentRef": attachment.parent, "controllerName": CONTROLLER, "conditions": conditions})

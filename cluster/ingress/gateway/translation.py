@@ -88,7 +88,7 @@ def translate(snapshot: Snapshot) -> Translation:
         listener.table
         for one in routes
         if not one.has_no_valid_rules
-        for listener in {place.table: place for each in one.attached for place, _ in each.places}.values()
+        for listener in {location.table: location for each in one.attached for location, _ in each.places}.values()
     )
     translated = tuple(
         TranslatedGateway(
@@ -155,11 +155,11 @@ def _routes(translated: TranslatedRoute) -> Iterable[Route]:
         for listener, hosts in attachment.places:
             if listener.is_served:
                 places.update(dict.fromkeys(((listener.table, host) for host in hosts), listener))
-    for (table, host), place in places.items():
+    for (table, host), location in places.items():
         for rule in translated.rules:
             for match in rule.matches:
                 yield Route(
-                    table, owner, host, match, rule.shares, _with_listener_port(place, rule.filters), rule.options
+                    table, owner, host, match, rule.shares, _with_listener_port(location, rule.filters), rule.options
                 )
 
 

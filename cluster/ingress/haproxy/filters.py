@@ -125,13 +125,13 @@ def _external_auth(requested: ExternalAuth) -> Iterator[str]:
         yield f"http-request del-header {token(name)}"  # clients must not supply these
     yield f"http-request set-var-fmt(txn.auth_url) {_expand_variables(requested.url)}"
     yield "http-request lua.external-auth"
-    refused = "{ var(txn.auth_status) -m int 401 }"
+    rejected = "{ var(txn.auth_status) -m int 401 }"
     if requested.login:
         url = requested.login
         if "rd=" not in url:
             url += f"{'&' if '?' in url else '?'}rd=$scheme://$host$escaped_request_uri"
-        yield f"http-request redirect location {_expand_variables(url)} code 302 if {refused}"
-    yield f"http-request deny deny_status 401 if {refused}"
+        yield f"http-request redirect location {_expand_variables(url)} code 302 if {rejected}"
+    yield f"http-request deny deny_status 401 if {rejected}"
     yield "http-request deny deny_status 403 unless { var(txn.auth_status) -m int 200:299 }"
     for name in requested.headers:
         variable = f"txn.auth_{header_variable(name)}"

@@ -231,15 +231,15 @@ class HaproxyManager:
 
     async def _valid(self, traffic: Traffic) -> tuple[Configuration, Generation]:
         """Build a valid generation, excluding and recording the routes that HAProxy rejects. Raises ReloadFailed."""
-        said = ""
+        message = ""
         for _ in range(MAX_VALIDATION_ROUNDS):
             config = configure(self._without_rejected(traffic), self._places)
             generation = self._generations.make(config, traffic.endpoints)
             invalid = await self._generations.check(generation)
             if invalid is None:
                 return config, generation
-            said = invalid.said
-            log.error("HAProxy rejected the configuration: %s", said)
+            message = invalid.said
+            log.error("HAProxy rejected the configuration: %s", message)
             for owner, why in invalid.owners.items():
                 rejected_key = owner, _routes_of(traffic, owner)
                 if rejected_key in self._rejected:
@@ -249,7 +249,7 @@ class HaproxyManager:
             self._bad_certificates |= bad
             if not invalid.owners and not bad:
                 break
-        raise ReloadFailed(f"HAProxy keeps the previous configuration: {said}")
+        raise ReloadFailed(f"HAProxy keeps the previous configuration: {message}")
 
     def _clear_changed_rejections(self, traffic: Traffic) -> None:
         for owner, routes in list(self._rejected):

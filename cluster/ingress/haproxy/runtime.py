@@ -132,27 +132,27 @@ class RuntimeSocket:
 
     async def set_map(self, path: Path, entries: Mapping[str, str]) -> None:
         """Replace a map atomically."""
-        said = await self.query(f"prepare map {path}")
-        if not (version := _VERSION.search(said)):
-            raise RuntimeRefused(f"prepare map {path}: {said.strip()}")
+        message = await self.query(f"prepare map {path}")
+        if not (version := _VERSION.search(message)):
+            raise RuntimeRefused(f"prepare map {path}: {message.strip()}")
         for part in _portions(f"{key} {value}" for key, value in entries.items()):
             await self._execute(f"add map @{version[1]} {path} <<\n{part}")
         await self._execute(f"commit map @{version[1]} {path}")
 
     async def set_certificate(self, path: Path, pem: str) -> None:
         lines = "\n".join(line for line in pem.splitlines() if line.strip())
-        said = await self.query(f"set ssl cert {path} <<\n{lines}\n")
-        if "Transaction" not in said:
-            raise RuntimeRefused(f"set ssl cert {path}: {said.strip()}")
-        said = await self.query(f"commit ssl cert {path}")
-        if "Success" not in said:
-            raise RuntimeRefused(f"commit ssl cert {path}: {said.strip()}")
+        message = await self.query(f"set ssl cert {path} <<\n{lines}\n")
+        if "Transaction" not in message:
+            raise RuntimeRefused(f"set ssl cert {path}: {message.strip()}")
+        message = await self.query(f"commit ssl cert {path}")
+        if "Success" not in message:
+            raise RuntimeRefused(f"commit ssl cert {path}: {message.strip()}")
 
 
-def _require(command: str, answer: str, expected: str) -> None:
+def _require(command: str, response: str, expected: str) -> None:
     """Raise RuntimeRefused unless the response is the expected one."""
-    if answer.strip() != expected:
-        raise RuntimeRefused(f"{command.splitlines()[0][:200]!r}: {answer.strip()}")
+    if response.strip() != expected:
+        raise RuntimeRefused(f"{command.splitlines()[0][:200]!r}: {response.strip()}")
 
 
 def _generation_in(info: str) -> str:

@@ -90,10 +90,10 @@ def _link(*arguments: str) -> None:
 
 def _change(held: Iterable[str], desired: Iterable[str]) -> None:
     for address in sorted(set(held) ^ set(desired)):
-        there = VirtualAddress(ip_interface(f"{address}/{family_of(address).bits}"), DEVICE)
+        existing = VirtualAddress(ip_interface(f"{address}/{family_of(address).bits}"), DEVICE)
         if address in set(desired):
-            put(there)
+            put(existing)
             log.info("advertising %s over BGP", address)
         else:
-            remove(there)
+            remove(existing)
             log.info("withdrew %s from BGP", address)

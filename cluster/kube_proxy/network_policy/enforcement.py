@@ -84,13 +84,13 @@ class PolicyEnforcer:
 
     async def pod_starts(self, pod: Object) -> None:
         """Wait until the Pod's rules are applied."""
-        told = trimmed(pod)
-        told["spec"]["nodeName"] = self._node  # not set in a static Pod
-        self._started.add(told)
+        reported = trimmed(pod)
+        reported["spec"]["nodeName"] = self._node  # not set in a static Pod
+        self._started.add(reported)
         if not self.policies.has_synced or len(self.policies):
             done = asyncio.get_running_loop().create_future()
             self._waiting.append(done)
-            self._pod_changed(key_of(told))
+            self._pod_changed(key_of(reported))
             await done
 
     async def _run(self) -> None:
@@ -246,10 +246,10 @@ class PolicyEnforcer:
 
 
 def _follow(informer: Informer, changed: Callable[[Key], None]) -> None:
-    def told(obj: Object) -> None:
+    def reported(obj: Object) -> None:
         changed(key_of(obj))
 
-    informer.add_handler(told, lambda _, new: told(new), told)
+    informer.add_handler(reported, lambda _, new: reported(new), reported)
 
 
 def _flows_of(pods: set[str], family: Family) -> list[Flow]:

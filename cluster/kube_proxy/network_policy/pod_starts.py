@@ -35,16 +35,16 @@ class StartedPods:
 
     def current(self, key: Key, pod: Object | None) -> Object | None:
         """Merge the API's Pod, which may lack the new IP or be a predecessor, with the kubelet's report."""
-        told = self._reported.get(key)
-        if told is None or pod is None or _identity(told) != _identity(pod):
-            return told or pod
-        addresses = {"podIP": told["status"]["podIP"], "podIPs": told["status"].get("podIPs") or []}
+        reported = self._reported.get(key)
+        if reported is None or pod is None or _identity(reported) != _identity(pod):
+            return reported or pod
+        addresses = {"podIP": reported["status"]["podIP"], "podIPs": reported["status"].get("podIPs") or []}
         return {**pod, "status": {**(pod.get("status") or {}), **addresses}}
 
     def deleted(self, pod: Object) -> None:
         """Handle a deleted Pod. A replacement with the same name may already have started."""
-        told = self._reported.get(key_of(pod))
-        if told is not None and _identity(told) == _identity(pod):
+        reported = self._reported.get(key_of(pod))
+        if reported is not None and _identity(reported) == _identity(pod):
             del self._reported[key_of(pod)]
 
     def keys(self) -> list[Key]:
@@ -61,7 +61,7 @@ def _identity(pod: Object) -> str:
 async def listening(path: Path, started: Callable[[Object], Awaitable[None]]) -> AsyncIterator[None]:
     """Serve the socket, responding to each Pod once `started` returns. Raises OSError if it cannot listen."""
 
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def response(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             await started(orjson.loads(await reader.read()))
             writer.write(b"in force\n")
@@ -71,7 +71,7 @@ async def listening(path: Path, started: Callable[[Object], Awaitable[None]]) ->
         finally:
             writer.close()
 
-    server = await asyncio.start_unix_server(answer, sock=_bound(path))
+    server = await asyncio.start_unix_server(response, sock=_bound(path))
     async with server:
         yield
 

@@ -85,13 +85,13 @@ class Handlers:
     async def _http_probe(self, http: Object, container: Object, pod_ip: str) -> str:
         port = resolve_port(container, http["port"])
         try:
-            answer = await self._http.get(http, pod_ip, port, "probe", follow_other_hosts=False)
+            response = await self._http.get(http, pod_ip, port, "probe", follow_other_hosts=False)
         except HttpFailed as failure:
             raise HandlerFailed(str(failure)) from failure
-        if 300 <= answer.status < 400:
-            return f"Probe terminated redirects, Response body: {answer.body}"
-        if not 200 <= answer.status < 300:
-            raise HandlerFailed(f"HTTP probe failed with statuscode: {answer.status}")
+        if 300 <= response.status < 400:
+            return f"Probe terminated redirects, Response body: {response.body}"
+        if not 200 <= response.status < 300:
+            raise HandlerFailed(f"HTTP probe failed with statuscode: {response.status}")
         return ""
 
     async def _http_hook(self, http: Object, container: Object, pod_ip: str, warn: Callable[[str, str], None]) -> None:
@@ -132,14 +132,14 @@ class Handlers:
         request = b"\x0a" + _varint(len(name)) + name if name else b""
         channel = Channel(f"{host}:{port}")
         try:
-            answer = await channel.unary("/grpc.health.v1.Health/Check", request, None)
+            response = await channel.unary("/grpc.health.v1.Health/Check", request, None)
         except GrpcError as error:
             raise HandlerFailed(f"error: health rpc failed: {error.details}") from error
         finally:
             await channel.close()
-        if answer != b"\x08\x01":  # HealthCheckResponse{status: SERVING}
-            said = _SERVING_STATES.get(answer[1] if len(answer) > 1 else 0, "UNKNOWN")
-            raise HandlerFailed(f'service unhealthy (responded with "{said}")')
+        if response != b"\x08\x01":  # HealthCheckResponse{status: SERVING}
+            message = _SERVING_STATES.get(response[1] if len(response) > 1 else 0, "UNKNOWN")
+            raise HandlerFailed(f'service unhealthy (responded with "{message}")')
 
 
 _SERVING_STATES = {1: "SERVING", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN"}

@@ -87,9 +87,9 @@ class HttpGet:
         try:
             async with self._session.get(
                 url, headers=headers, ssl=self._unverified_tls, allow_redirects=False
-            ) as answer:
-                body = await answer.content.read(MAX_BODY)
-                return answer.status, answer.headers.get("Location", ""), body.decode(errors="replace")
+            ) as response:
+                body = await response.content.read(MAX_BODY)
+                return response.status, response.headers.get("Location", ""), body.decode(errors="replace")
         except aiohttp.ClientConnectorSSLError as error:
             if "WRONG_VERSION_NUMBER" in str(error):
                 raise PlainHttpResponse(f'Get "{url}": http: server gave HTTP response to HTTPS client') from error

@@ -66,8 +66,8 @@ class CsiDriver:
     async def can(self, ability: NodeCapability) -> bool:
         """Return whether the driver has a capability. Raises CsiError."""
         if self._capabilities is None:
-            told = await self._query("NodeGetCapabilities", b"", api.CapabilitiesResponse)
-            self._capabilities = frozenset(one.rpc.type for one in told.capabilities)
+            reported = await self._query("NodeGetCapabilities", b"", api.CapabilitiesResponse)
+            self._capabilities = frozenset(one.rpc.type for one in reported.capabilities)
         return ability in self._capabilities
 
     async def stage(self, request: api.StageRequest) -> None:
@@ -91,8 +91,8 @@ class CsiDriver:
     async def expand(self, request: api.ExpandRequest) -> int:
         """Call NodeExpandVolume and return the new size in bytes, or 0 if not reported. Raises CsiError."""
         method = "NodeExpandVolume"
-        answer = await self._call(method, request.volume_id, request)
-        return int(self._parsed(method, answer, api.ExpandResponse).capacity_bytes)
+        response = await self._call(method, request.volume_id, request)
+        return int(self._parsed(method, response, api.ExpandResponse).capacity_bytes)
 
     async def _call(self, method: str, volume: str, request: Message) -> bytes:
         """
@@ -114,9 +114,9 @@ class CsiDriver:
     async def _query(self, method: str, request: bytes, kind: type[Parsed]) -> Parsed:
         return self._parsed(method, await self._sent(method, request), kind)
 
-    def _parsed(self, method: str, answer: bytes, kind: type[Parsed]) -> Parsed:
+    def _parsed(self, method: str, response: bytes, kind: type[Parsed]) -> Parsed:
         try:
-            return kind.FromString(answer)
+            return kind.FromString(response)
         except DecodeError as error:
             raise CsiError(f"driver {self.name} sent an invalid {method} response: {error}", is_final=True) from error
 

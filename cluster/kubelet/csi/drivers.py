@@ -74,9 +74,9 @@ class CsiDrivers:
                 raise PluginRefused("error adding CSI driver node info: driverNodeID must not be empty")
             if self._objects is not None:
                 await self._objects.add(name, info)
-        except (PluginRefused, TopologyCollision) as refusal:
+        except (PluginRefused, TopologyCollision) as rejection:
             await driver.close()
-            raise PluginRefused(str(refusal)) from refusal
+            raise PluginRefused(str(rejection)) from rejection
         except (CsiError, ApiError) as error:
             await driver.close()
             raise PluginNotReady(str(error)) from error

@@ -87,8 +87,8 @@ class CsiNodeObjects:
             labels, text = metadata.get("labels") or {}, (metadata.get("annotations") or {}).get(NODE_ID)
             for key, value in topology.items():
                 if labels.get(key, value) != value:
-                    told = f'driver reported "{key}":"{value}" but existing label is "{key}":"{labels[key]}"'
-                    raise TopologyCollision(f"detected topology value collision: {told}")
+                    reported = f'driver reported "{key}":"{value}" but existing label is "{key}":"{labels[key]}"'
+                    raise TopologyCollision(f"detected topology value collision: {reported}")
             ids = orjson.loads(text) if text else {}
             after = {**{name: known for name, known in ids.items() if name != driver}}
             if node_id:

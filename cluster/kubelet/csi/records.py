@@ -144,14 +144,14 @@ class Records:
 
         Raises OSError if the volume is still mounted: only drivers unmount, and its data must not be deleted.
         """
-        place = self.target(record) if record.uid else self.staging(record)
-        if place.is_dir() and not place.is_symlink():
-            place.rmdir()
+        location = self.target(record) if record.uid else self.staging(record)
+        if location.is_dir() and not location.is_symlink():
+            location.rmdir()
         else:
-            place.unlink(missing_ok=True)
+            location.unlink(missing_ok=True)
         if record.is_block and record.uid:
             with contextlib.suppress(FileNotFoundError, OSError):
-                place.parent.rmdir()  # fails if other pods use the device
+                location.parent.rmdir()  # fails if other pods use the device
         folder = self.folder(record)
         for name in (f"{FILE}.new", FILE):
             (folder / name).unlink(missing_ok=True)

@@ -75,10 +75,10 @@ class CsiVolumes:
         if (wanted := bytes_to_reach(bound)) and not source.read_only:
             try:
                 await self._expand(pod, source, volume, wanted)
-            except CsiError as fault:
-                self._warn(pod, "VolumeResizeFailed", str(MountError("NodeExpandVolume", bound.name, fault)))
-                if fault.is_infeasible:
-                    await mark_infeasible(self._client, bound, str(fault))
+            except CsiError as error:
+                self._warn(pod, "VolumeResizeFailed", str(MountError("NodeExpandVolume", bound.name, error)))
+                if error.is_infeasible:
+                    await mark_infeasible(self._client, bound, str(error))
             else:
                 await mark_expanded(self._client, bound)
         return volume
@@ -130,29 +130,29 @@ class CsiVolumes:
             await asyncio.to_thread(self._records.write, record)
         if context is None:
             context = await self._attached(source, rules) if record.is_attached else {}
-        asked = dataclasses.replace(record, driver_called=True, group=before.group if before is not None else "")
+        requested = dataclasses.replace(record, driver_called=True, group=before.group if before is not None else "")
         was_called = before is not None and before.driver_called
         if not was_called:
-            await asyncio.to_thread(self._records.write, asked)
+            await asyncio.to_thread(self._records.write, requested)
         try:
-            await self._stage(driver, source, asked, context, pod)
-            await self._publish(driver, source, asked, context, pod, rules)
-        except CsiError as fault:
-            if fault.is_final and not was_called:
+            await self._stage(driver, source, requested, context, pod)
+            await self._publish(driver, source, requested, context, pod, rules)
+        except CsiError as error:
+            if error.is_final and not was_called:
                 await asyncio.to_thread(self._records.write, record)
             raise
-        await self._apply_fs_group(driver, source, asked, pod, rules)
+        await self._apply_fs_group(driver, source, requested, pod, rules)
         return context
 
     async def _attached(self, source: CsiSource, rules: Object) -> dict[str, str]:
         """Wait for the attachment and return its publish context. Raises VolumeError or ApiError."""
         try:
             return await self._attachments.ready(source.driver, source.handle)
-        except AttachError as fault:
-            if not fault.is_full or not rules.get("nodeAllocatableUpdatePeriodSeconds"):
+        except AttachError as error:
+            if not error.is_full or not rules.get("nodeAllocatableUpdatePeriodSeconds"):
                 raise
             await self._drivers.refresh_limit(source.driver)  # before the scheduler places the next pod
-            raise NodeFull(f"Node has reached its volume attachment limit, rejecting pod. {fault}") from fault
+            raise NodeFull(f"Node has reached its volume attachment limit, rejecting pod. {error}") from error
 
     async def tear_down(self, uid: str) -> None:
         """Unpublish and unstage a pod's volumes. Raises VolumeError or OSError, and can be retried."""
@@ -162,8 +162,8 @@ class CsiVolumes:
                     try:
                         driver, target = self._drivers.get(record.driver), self._records.target(record)
                         await _undo(driver.unpublish(record.handle, str(target)), target)
-                    except CsiError as fault:
-                        raise MountError("UnmountVolume.TearDown", record.name, fault) from fault
+                    except CsiError as error:
+                        raise MountError("UnmountVolume.TearDown", record.name, error) from error
                 await asyncio.to_thread(self._records.remove, record)
                 self._published.pop((uid, record.name), None)
                 if not record.is_ephemeral:
@@ -205,8 +205,8 @@ class CsiVolumes:
         )
         try:
             await driver.stage(request)
-        except CsiError as fault:
-            if fault.is_final and before is None:
+        except CsiError as error:
+            if error.is_final and before is None:
                 await asyncio.to_thread(self._records.remove, staged)
             raise
         self._staged.add(record.volume)
@@ -273,8 +273,8 @@ class CsiVolumes:
             try:
                 driver, path = self._drivers.get(staged.driver), self._records.staging(staged)
                 await _undo(driver.unstage(staged.handle, str(path)), path)
-            except CsiError as fault:
-                raise MountError("UnmountDevice", staged.name, fault) from fault
+            except CsiError as error:
+                raise MountError("UnmountDevice", staged.name, error) from error
             self._staged.discard(staged.volume)
             await asyncio.to_thread(self._records.remove, staged)
         if record.is_attached:
@@ -330,19 +330,19 @@ class CsiVolumes:
 
     async def _tokens(self, pod: Object, rules: Object) -> dict[str, str]:
         """Request the service account tokens that the driver needs. Raises ApiError."""
-        asked = rules.get("tokenRequests") or ()
-        return token_facts({one.get("audience") or "": await self._objects.token_status(pod, one) for one in asked})
+        requested = rules.get("tokenRequests") or ()
+        return token_facts({one.get("audience") or "": await self._objects.token_status(pod, one) for one in requested})
 
 
-async def _undo(call: Awaitable[None], place: Path) -> None:
+async def _undo(call: Awaitable[None], location: Path) -> None:
     """
     Await an unpublish or unstage call. Raises CsiError.
 
-    NOT_FOUND counts as success if nothing is mounted at `place`, because a killed kubelet may already have made the
+    NOT_FOUND counts as success if nothing is mounted at `location`, because a killed kubelet may already have made the
     call.
     """
     try:
         await call
-    except CsiError as fault:
-        if not fault.is_unknown or await asyncio.to_thread(is_mount_point, place):
+    except CsiError as error:
+        if not error.is_unknown or await asyncio.to_thread(is_mount_point, location):
             raise

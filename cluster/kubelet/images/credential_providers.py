@@ -145,33 +145,33 @@ async def run_plugin(provider: CredentialProvider, image: str, account: Account)
             await process.wait()
     if process.returncode:
         raise PluginFailed(f"exit status {process.returncode}: {err.decode(errors='replace').strip()}")
-    answer = parse_response(provider, out)
-    echoes = bool(account.token) and any(login.password == account.token for _, login in answer.logins)
+    response = parse_response(provider, out)
+    echoes = bool(account.token) and any(login.password == account.token for _, login in response.logins)
     if echoes and provider.token is not None and not provider.token.by_token:
         raise PluginFailed("the plugin returned the token itself, which cacheType ServiceAccount does not allow")
-    return answer
+    return response
 
 
 def parse_response(provider: CredentialProvider, text: bytes) -> PluginResponse:
     """Parse a CredentialProviderResponse. Raises PluginFailed."""
     try:
-        answer = orjson.loads(text)
-        kind, version = answer["kind"], answer["apiVersion"]
-        entries: Mapping[str, Object] = answer.get("auth") or {}
+        response = orjson.loads(text)
+        kind, version = response["kind"], response["apiVersion"]
+        entries: Mapping[str, Object] = response.get("auth") or {}
         logins = [
             (pattern, RegistryCredentials(str(e.get("username") or ""), str(e.get("password") or ""), pattern))
             for pattern, e in entries.items()
         ]
-        kept = answer.get("cacheDuration")
+        kept = response.get("cacheDuration")
         lasts = provider.cache_seconds if kept is None else seconds(str(kept))
     except (ValueError, KeyError, TypeError, AttributeError, SettingsError):
         # Drop the cause, which may contain a password.
         raise PluginFailed("the output is not a valid CredentialProviderResponse") from None
     if kind != "CredentialProviderResponse" or version != provider.api_version:
         raise PluginFailed(f"expected a CredentialProviderResponse of {provider.api_version}, got {kind} of {version}")
-    if answer.get("cacheKeyType") not in ("Image", "Registry", "Global"):
-        raise PluginFailed(f"the plugin did not return a valid cacheKeyType: {answer.get('cacheKeyType')}")
-    return PluginResponse(logins, answer["cacheKeyType"], lasts)
+    if response.get("cacheKeyType") not in ("Image", "Registry", "Global"):
+        raise PluginFailed(f"the plugin did not return a valid cacheKeyType: {response.get('cacheKeyType')}")
+    return PluginResponse(logins, response["cacheKeyType"], lasts)
 
 
 def _without_version(image: str) -> str:

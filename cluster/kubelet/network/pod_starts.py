@@ -22,12 +22,12 @@ async def announce(socket: str, pod: Object, *addresses: str) -> None:
     if not socket or not addresses:
         return
     known = {"podIP": addresses[0], "podIPs": [{"ip": address} for address in addresses]}
-    told = {**pod, "status": {**(pod.get("status") or {}), "phase": "Pending", **known}}
+    reported = {**pod, "status": {**(pod.get("status") or {}), "phase": "Pending", **known}}
     try:
         async with asyncio.timeout(TIMEOUT):
             reader, writer = await asyncio.open_unix_connection(socket)
             try:
-                writer.write(orjson.dumps(told))
+                writer.write(orjson.dumps(reported))
                 writer.write_eof()
                 if await reader.read():
                     return

@@ -74,7 +74,7 @@ def measure(
     measured = []
     for pod, container in running:
         found = container_directories(places_of(pod), container.id)
-        name = next((place.name for place in found.values()), container.id)
+        name = next((location.name for location in found.values()), container.id)
         cgroup = f"/{tree.place_of(pod)}/{name}"
         measured.append(
             Measured(pod, container, usage.get(container.id), cgroup, highest.of(container.id, read_counters(found)))

@@ -35,9 +35,9 @@ def container_directories(pod_directories: Mapping[str, Path], container_id: str
     """Return a container's cgroup directory per controller. It is below the Pod's and has the ID in its name."""
     found = {}
     for controller, directory in pod_directories.items():
-        place = next(directory.glob(f"*{container_id}*"), None)
-        if place is not None:
-            found[controller] = place
+        location = next(directory.glob(f"*{container_id}*"), None)
+        if location is not None:
+            found[controller] = location
     return found
 
 
@@ -60,8 +60,8 @@ def read_counters(directories: Mapping[str, Path], processes: Path = _PROCESSES)
     }
     disks = {}
     for line in _lines(unified / "io.stat"):
-        device, *said = line.split()
-        counts = dict(one.split("=", 1) for one in said if "=" in one)
+        device, *message = line.split()
+        counts = dict(one.split("=", 1) for one in message if "=" in one)
         disks[device_name(device)] = {
             "fs_reads_total": int(counts.get("rios", 0)),
             "fs_writes_total": int(counts.get("wios", 0)),
@@ -86,8 +86,8 @@ def _version_1(directories: Mapping[str, Path], processes: Path) -> Counters:
     disks: dict[str, dict[str, int]] = {}
     for file, suffix in (("io_serviced", "total"), ("io_service_bytes", "bytes_total")):
         for line in _lines(directories.get("blkio", _NOWHERE) / f"blkio.throttle.{file}"):
-            device, _, said = line.partition(" ")
-            kind, _, number = said.partition(" ")
+            device, _, message = line.partition(" ")
+            kind, _, number = message.partition(" ")
             if kind in ("Read", "Write"):
                 disks.setdefault(device_name(device), {})[f"fs_{kind.lower()}s_{suffix}"] = int(number)
     return Counters(values, disks or _bytes_of_processes(directories, processes))
@@ -103,8 +103,8 @@ def _bytes_of_processes(directories: Mapping[str, Path], processes: Path) -> dic
     read = written = 0
     members = _lines(directories.get("memory", _NOWHERE) / "cgroup.procs")
     for process in members:
-        told = dict(line.split(": ", 1) for line in _lines(processes / process / "io"))
-        read, written = read + int(told.get("read_bytes", 0)), written + int(told.get("write_bytes", 0))
+        reported = dict(line.split(": ", 1) for line in _lines(processes / process / "io"))
+        read, written = read + int(reported.get("read_bytes", 0)), written + int(reported.get("write_bytes", 0))
     try:
         number = _LAYERS.stat().st_dev
     except OSError:

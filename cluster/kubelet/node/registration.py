@@ -62,8 +62,8 @@ class NodeRegistration:
 
     @property
     def network_error(self) -> str:
-        faults = runtime_errors(self.runtime.conditions, self.runtime_error)
-        return "; ".join(faults)
+        errors = runtime_errors(self.runtime.conditions, self.runtime_error)
+        return "; ".join(errors)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:

@@ -28,8 +28,8 @@ async def machine_is_stopping() -> bool:
         )
     except OSError:
         return False
-    answer, _ = await process.communicate()
-    return answer.strip() == b"stopping"
+    response, _ = await process.communicate()
+    return response.strip() == b"stopping"
 
 
 class NodeShutdown:

@@ -210,17 +210,17 @@ def conditions(
         )
         for kind, bad, good in rows
     ]
-    faults = [*runtime_errors(runtime, runtime_error), *(["node is shutting down"] if shutting_down else [])]
-    if faults:
-        found.append(condition("Ready", False, "KubeletNotReady", "; ".join(faults), now, before))
+    errors = [*runtime_errors(runtime, runtime_error), *(["node is shutting down"] if shutting_down else [])]
+    if errors:
+        found.append(condition("Ready", False, "KubeletNotReady", "; ".join(errors), now, before))
     else:
         found.append(condition("Ready", True, "KubeletReady", "kubelet is posting ready status", now, before))
     return found
 
 
-def runtime_errors(runtime: Sequence[RuntimeCondition], fault: str) -> list[str]:
-    if fault:
-        return [f"container runtime is down: {fault}"]
+def runtime_errors(runtime: Sequence[RuntimeCondition], error: str) -> list[str]:
+    if error:
+        return [f"container runtime is down: {error}"]
     texts = {"RuntimeReady": "container runtime not ready", "NetworkReady": "container runtime network not ready"}
     return [
         f"{texts[c.type]}: {c.type}={str(c.status).lower()} reason:{c.reason} message:{c.message}"

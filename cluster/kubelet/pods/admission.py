@@ -43,8 +43,8 @@ class PodAdmission:
     async def admit(self, pod: Object) -> Refusal | None:
         """Return None to admit the pod, or the rejection. Raises ApiError if a needed API call fails; retry then."""
         async with self._lock:
-            if refused := self._pressure(pod) or capability_refusal(pod, self._abilities()):
-                return refused
+            if rejected := self._pressure(pod) or capability_refusal(pod, self._abilities()):
+                return rejected
             found = self._refusals(pod, self._node())
             if found and not is_static(pod):
                 # Rejection is final, so recheck with a fresh Node: the scheduler may have seen a newer label or

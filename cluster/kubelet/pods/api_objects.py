@@ -126,10 +126,10 @@ class ApiObjects:
                 },
             },
         }
-        answer = await self._client.create(
+        response = await self._client.create(
             resources.SERVICE_ACCOUNTS, request, namespace=metadata["namespace"], name=account, subresource="token"
         )
-        status = answer["status"]
+        status = response["status"]
         life = datetime.fromisoformat(status["expirationTimestamp"]).timestamp() - time.time()
         found: Object = {field: status[field] for field in ("token", "expirationTimestamp")}
         self._tokens[key] = (time.time() + min(0.8 * life, 24 * 3600.0), found)

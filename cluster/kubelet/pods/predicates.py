@@ -56,8 +56,8 @@ def _predicate(name: str, text: str) -> Refusal:
 
 def capability_refusal(pod: Object, capabilities: NodeCapabilities) -> Refusal | None:
     """Return a rejection if the pod needs a feature that this node does not support."""
-    if fault := sysctl_error(pod, capabilities.unsafe_sysctls):
-        return Refusal("SysctlForbidden", fault)
+    if error := sysctl_error(pod, capabilities.unsafe_sysctls):
+        return Refusal("SysctlForbidden", error)
     wanted = (pod["metadata"].get("labels") or {}).get("kubernetes.io/os")
     if wanted not in (None, "linux"):
         text = "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label"
@@ -108,8 +108,8 @@ def _out_of(name: str, wanted: int, used: int, capacity: int) -> Refusal:
     return Refusal(f"OutOf{name}", text)
 
 
-def is_shortage(refusal: Refusal) -> bool:
-    return refusal.reason.startswith("OutOf")
+def is_shortage(rejection: Refusal) -> bool:
+    return rejection.reason.startswith("OutOf")
 
 
 def matches_node(pod: Object, labels: Mapping[str, str], name: str) -> bool:
@@ -140,8 +140,8 @@ def _has_port_conflict(pod: Object, others: Sequence[Object]) -> bool:
     every = "0.0.0.0"  # noqa: S104
     for other in others:
         for protocol, port, ip in _host_ports(other):
-            for mine in wanted:
-                if mine[:2] == (protocol, port) and (ip == mine[2] or every in (ip, mine[2])):
+            for own in wanted:
+                if own[:2] == (protocol, port) and (ip == own[2] or every in (ip, own[2])):
                     return True
     return False
 

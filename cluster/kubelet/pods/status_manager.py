@@ -44,9 +44,9 @@ def status_patch(pod: Object, status: Object) -> Object:
     body = dict(status)
     old = pod.get("status") or {}
     if body.get("conditions"):
-        told = {c["type"] for c in body["conditions"]}
+        reported = {c["type"] for c in body["conditions"]}
         body["conditions"] = [{"reason": None, "message": None, **condition} for condition in body["conditions"]]
-        body["conditions"] += [{"$patch": "delete", "type": t} for t in RESIZE_CONDITIONS if t not in told]
+        body["conditions"] += [{"$patch": "delete", "type": t} for t in RESIZE_CONDITIONS if t not in reported]
     for field in ("podIPs", "hostIPs"):
         if old.get(field) and body.get(field) is not None and old[field] != body[field]:
             body[field] = [{"$patch": "replace"}, *body[field]]

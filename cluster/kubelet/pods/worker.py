@@ -111,12 +111,12 @@ class PodWorker:
             self._files_changed = self._files_changed or _downward_api_fields(before) != _downward_api_fields(pod)
             self.wake()
 
-    def resolve_resize(self, refusal: str) -> None:
-        """Accept the pending resize, or defer it with the reason in `refusal`."""
-        if self.resize.answer(refusal):
+    def resolve_resize(self, rejection: str) -> None:
+        """Accept the pending resize, or defer it with the reason in `rejection`."""
+        if self.resize.answer(rejection):
             self.pod = self.resize.granted(self.resize.wanted)
             self.wake()
-        if not refusal:
+        if not rejection:
             self.node.on_resources_freed()
 
     def remove(self) -> None:
@@ -234,15 +234,15 @@ class PodWorker:
         """Run admission once. Raises ApiError if a needed API call fails."""
         if self._admit is None or self._ending.is_set():
             return
-        refusal = await self._admit(self.pod)
+        rejection = await self._admit(self.pod)
         self._admit = None
-        if refusal is not None:
-            self._reject(refusal)
+        if rejection is not None:
+            self._reject(rejection)
 
-    def _reject(self, refusal: Refusal) -> None:
+    def _reject(self, rejection: Refusal) -> None:
         self._is_refused = True
-        self._event("Warning", refusal.reason, refusal.message)
-        self._verdict = (refusal.reason, f"Pod was rejected: {refusal.message}")
+        self._event("Warning", rejection.reason, rejection.message)
+        self._verdict = (rejection.reason, f"Pod was rejected: {rejection.message}")
         self._end()
 
     def _retry_delay(self) -> float:

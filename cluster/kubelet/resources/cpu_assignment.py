@@ -62,6 +62,8 @@ def _in_order(
     def rank(cpu: int) -> tuple[int, ...]:
         one = topology[cpu]
         places = (outer(one), inner(one), part_of(one))
-        return tuple(number for size, place in zip(sizes, places, strict=True) for number in (size[place], place))
+        return tuple(
+            number for size, location in zip(sizes, places, strict=True) for number in (size[location], location)
+        )
 
     return list(dict.fromkeys(part_of(topology[cpu]) for cpu in sorted(free, key=rank)))

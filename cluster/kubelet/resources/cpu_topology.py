@@ -57,9 +57,9 @@ def read_topology(system: Path = Path("/sys/devices/system")) -> dict[int, Cpu]:
     }
     found = {}
     for cpu in parse_cpus((system / "cpu/online").read_text()):
-        place = system / f"cpu/cpu{cpu}/topology"
-        core = min(parse_cpus((place / "thread_siblings_list").read_text()))
-        socket = max(int((place / "physical_package_id").read_text()), 0)
+        location = system / f"cpu/cpu{cpu}/topology"
+        core = min(parse_cpus((location / "thread_siblings_list").read_text()))
+        socket = max(int((location / "physical_package_id").read_text()), 0)
         found[cpu] = Cpu(cpu, core, socket, near.get(cpu, 0))
     return found
 

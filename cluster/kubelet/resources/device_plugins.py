@@ -71,11 +71,11 @@ class DevicePlugin:
     async def close(self) -> None:
         await self._channel.close()
 
-    async def call(self, method: str, request: Any, answer: Any) -> Any:
+    async def call(self, method: str, request: Any, response: Any) -> Any:
         """Call a method of the plugin. Raises DevicesUnavailable."""
         try:
             found = await self._channel.unary(f"{_PLUGIN}{method}", request.SerializeToString(), CALL_SECONDS)
-            return answer.FromString(found)
+            return response.FromString(found)
         except GrpcError as error:
             raise DevicesUnavailable(f"rpc error: code = {error.code} desc = {error.details}") from error
         except DecodeError as error:
@@ -89,8 +89,8 @@ class DevicePlugin:
             available_deviceIDs=sorted(available | chosen), must_include_deviceIDs=sorted(chosen), allocation_size=count
         )
         request = api.PreferredAllocationRequest(container_requests=[wanted])
-        answer = await self.call("GetPreferredAllocation", request, api.PreferredAllocationResponse)
-        return [device for row in answer.container_responses[:1] for device in row.deviceIDs]
+        response = await self.call("GetPreferredAllocation", request, api.PreferredAllocationResponse)
+        return [device for row in response.container_responses[:1] for device in row.deviceIDs]
 
 
 class DevicePlugins:
@@ -210,11 +210,11 @@ class DevicePlugins:
             preferred = await plugin.preferred(enough, devices & reusable, count)
             devices = choose(resource, count, plugin.healthy, in_use, reusable, preferred or near)
         request = api.AllocateRequest(container_requests=[api.ContainerAllocateRequest(devices_ids=sorted(devices))])
-        answer = await plugin.call("Allocate", request, api.AllocateResponse)
-        if not answer.container_responses:
+        response = await plugin.call("Allocate", request, api.AllocateResponse)
+        if not response.container_responses:
             raise DevicesUnavailable(f"no containers return in allocation response of {resource}")
         return DeviceAllocation(
-            uid_of(pod), item.name, resource, devices, answer.container_responses[0].SerializeToString()
+            uid_of(pod), item.name, resource, devices, response.container_responses[0].SerializeToString()
         )
 
     async def given(self, pod: Object, container: str) -> ContainerDevices:
@@ -231,11 +231,11 @@ class DevicePlugins:
         return all_given
 
 
-def _with(given: ContainerDevices, answer: Any) -> ContainerDevices:
+def _with(given: ContainerDevices, response: Any) -> ContainerDevices:
     return ContainerDevices(
-        (*given.devices, *(Device(d.container_path, d.host_path, d.permissions or "mrw") for d in answer.devices)),
-        (*given.mounts, *(Mount(m.container_path, m.host_path, read_only=m.read_only) for m in answer.mounts)),
-        {**given.env, **answer.envs},
-        {**given.annotations, **answer.annotations},
-        (*given.cdi, *(device.name for device in answer.cdi_devices)),
+        (*given.devices, *(Device(d.container_path, d.host_path, d.permissions or "mrw") for d in response.devices)),
+        (*given.mounts, *(Mount(m.container_path, m.host_path, read_only=m.read_only) for m in response.mounts)),
+        {**given.env, **response.envs},
+        {**given.annotations, **response.annotations},
+        (*given.cdi, *(device.name for device in response.cdi_devices)),
     )

@@ -49,24 +49,24 @@ class Driver:
         self._service = f"/k8s.io.kubelet.pkg.apis.dra.{service}/"
         self._channel = Channel(f"unix://{endpoint}")
 
-    async def call(self, method: str, claims: Iterable[PreparedClaim], answer: Any) -> Any:
+    async def call(self, method: str, claims: Iterable[PreparedClaim], response: Any) -> Any:
         """Call the driver for these claims. Raises DevicesMissing, also if a claim failed or was skipped."""
         requested = {claim.uid: claim for claim in claims}
         wanted = [api.Claim(namespace=c.namespace, uid=c.uid, name=c.name) for c in requested.values()]
         request = api.ClaimsRequest(claims=wanted).SerializeToString()
         try:
-            told = answer.FromString(await self._channel.unary(self._service + method, request, CALL_SECONDS))
+            reported = response.FromString(await self._channel.unary(self._service + method, request, CALL_SECONDS))
         except GrpcError as error:
             raise DevicesMissing(f"{method}: rpc error: code = {error.code} desc = {error.details}") from error
         except DecodeError as error:
             raise DevicesMissing(f"{method}: {error}") from error
-        for uid, result in told.claims.items():
+        for uid, result in reported.claims.items():
             if result.error:
                 name = requested[uid].name if uid in requested else uid
                 raise DevicesMissing(f"{method} failed for ResourceClaim {name}: {result.error}")
-        if skipped := requested.keys() - told.claims.keys():
+        if skipped := requested.keys() - reported.claims.keys():
             raise DevicesMissing(f"{method} skipped {len(skipped)} ResourceClaims")
-        return told
+        return reported
 
     async def close(self) -> None:
         await self._channel.close()
@@ -171,11 +171,11 @@ class DynamicResources:
             devices: dict[str, list[PreparedDevice]] = {claim.uid: [] for claim in waiting}
             for name in sorted({name for claim in waiting for name in claim.drivers}):
                 driver_claims = [claim for claim in waiting if name in claim.drivers]
-                told = await self._driver(name).call("NodePrepareResources", driver_claims, api.PrepareResponse)
+                reported = await self._driver(name).call("NodePrepareResources", driver_claims, api.PrepareResponse)
                 for claim in driver_claims:
                     devices[claim.uid] += [
                         PreparedDevice(tuple(d.request_names), tuple(d.cdi_device_ids))
-                        for d in told.claims[claim.uid].devices
+                        for d in reported.claims[claim.uid].devices
                     ]
             for claim in waiting:
                 claim.devices, claim.is_prepared = devices[claim.uid], True

@@ -57,13 +57,13 @@ class PluginRegistry:
 
     async def scan(self) -> None:
         """Register new sockets and deregister removed ones. Raises OSError."""
-        there = await asyncio.to_thread(self._sockets)
-        for socket in self._known.keys() - there:
+        existing = await asyncio.to_thread(self._sockets)
+        for socket in self._known.keys() - existing:
             kind, name, endpoint = self._known.pop(socket)
             if kind:
                 log.info("%s %s was removed", kind, name)
                 await self._handlers[kind].deregister(name, endpoint)
-        for socket in sorted(there - self._known.keys()):
+        for socket in sorted(existing - self._known.keys()):
             try:
                 self._known[socket] = await self._handshake(socket[0])
             except (GrpcError, DecodeError, PluginNotReady) as error:
@@ -84,16 +84,16 @@ class PluginRegistry:
         try:
             info = api.PluginInfo.FromString(await channel.unary(f"{_SERVICE}GetInfo", b"", CALL_SECONDS))
             endpoint = info.endpoint or str(socket)
-            fault = ""
+            error = ""
             try:
                 if info.type not in self._handlers:
                     raise PluginRefused(f"no handler registered for plugin type: {info.type} at socket {socket}")
                 await self._handlers[info.type].register(info.name, endpoint, info.supported_versions)
-            except PluginRefused as refusal:
-                fault = str(refusal)
-                log.warning("rejected plugin %s: %s", info.name, fault)
-            told = api.RegistrationStatus(plugin_registered=not fault, error=fault)
-            await channel.unary(f"{_SERVICE}NotifyRegistrationStatus", told.SerializeToString(), CALL_SECONDS)
+            except PluginRefused as rejection:
+                error = str(rejection)
+                log.warning("rejected plugin %s: %s", info.name, error)
+            reported = api.RegistrationStatus(plugin_registered=not error, error=error)
+            await channel.unary(f"{_SERVICE}NotifyRegistrationStatus", reported.SerializeToString(), CALL_SECONDS)
         finally:
             await channel.close()
-        return ("", "", "") if fault else (info.type, info.name, endpoint)
+        return ("", "", "") if error else (info.type, info.name, endpoint)

@@ -38,26 +38,26 @@ def claim_names(pod: Object) -> Iterator[ClaimName]:
             yield ClaimName(wanted["name"], name, made_for_pod=True)
 
 
-def drivers_of(pod: Object, claim: Object | None, asked: ClaimName) -> set[str]:
+def drivers_of(pod: Object, claim: Object | None, requested: ClaimName) -> set[str]:
     """
     Return the drivers that must prepare the claim.
 
     Raises DevicesMissing if it does not exist, is not allocated, or is not owned by and reserved for the pod.
     """
     if claim is None:
-        text = f'resourceclaims.resource.k8s.io "{asked.name}" not found'
-        raise DevicesMissing(f"fetch ResourceClaim {asked.name}: {text}")
-    mine, its = pod["metadata"], claim["metadata"]
+        text = f'resourceclaims.resource.k8s.io "{requested.name}" not found'
+        raise DevicesMissing(f"fetch ResourceClaim {requested.name}: {text}")
+    own, its = pod["metadata"], claim["metadata"]
     owners = [owner["uid"] for owner in its.get("ownerReferences") or () if owner.get("controller")]
-    if asked.made_for_pod and mine["uid"] not in owners:
+    if requested.made_for_pod and own["uid"] not in owners:
         raise DevicesMissing(
             f"ResourceClaim {its['namespace']}/{its['name']} was not created for "
-            f"Pod {mine['namespace']}/{mine['name']} (Pod is not owner)"
+            f"Pod {own['namespace']}/{own['name']} (Pod is not owner)"
         )
     status = claim.get("status") or {}
-    if not any(user.get("uid") == mine["uid"] for user in status.get("reservedFor") or ()):
+    if not any(user.get("uid") == own["uid"] for user in status.get("reservedFor") or ()):
         raise DevicesMissing(
-            f"pod {mine['name']} ({mine['uid']}) is not allowed to use ResourceClaim {its['name']} ({its['uid']})"
+            f"pod {own['name']} ({own['uid']}) is not allowed to use ResourceClaim {its['name']} ({its['uid']})"
         )
     if not status.get("allocation"):
         raise DevicesMissing(f"ResourceClaim {its['name']}: not allocated")
@@ -99,7 +99,7 @@ def cdi_devices(container: Object, pod: Object, claims: Sequence[PreparedClaim])
         request = use.get("request") or ""
         for device in by_name[name].devices:
             # A prioritized request is reported with the chosen subrequest, such as `gpu/large`.
-            told = {part for one in device.requests for part in (one, one.partition("/")[0])}
-            if not request or not told or request in told:
+            reported = {part for one in device.requests for part in (one, one.partition("/")[0])}
+            if not request or not reported or request in reported:
                 given |= dict.fromkeys(device.cdi)
     return tuple(given)

@@ -75,14 +75,14 @@ class CriRuntime:
         self,
         path: str,
         request: Any,
-        answer: Any,
+        response: Any,
         seconds: float | None = CALL_SECONDS,
         metadata: Sequence[tuple[str, str]] = (),
     ) -> Any:
         try:
             with series.runtime_operation(path):
                 content = await self._channel.unary(path, request.SerializeToString(), seconds, metadata=metadata)
-            return answer.FromString(content)
+            return response.FromString(content)
         except GrpcError as error:
             raise ContainerRuntimeError(error.details or error.code, error.code) from error
         except DecodeError as error:
@@ -104,8 +104,8 @@ class CriRuntime:
 
     async def run_sandbox(self, spec: SandboxSpec) -> str:
         request = cri.RunPodSandboxRequest(config=sandbox_config(spec), runtime_handler=spec.runtime_handler)
-        answer = await self._call(_RUNTIME + "RunPodSandbox", request, cri.RunPodSandboxResponse, 4 * 60)
-        return str(answer.pod_sandbox_id)
+        response = await self._call(_RUNTIME + "RunPodSandbox", request, cri.RunPodSandboxResponse, 4 * 60)
+        return str(response.pod_sandbox_id)
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
         request = cri.StopPodSandboxRequest(pod_sandbox_id=sandbox_id)
@@ -118,27 +118,27 @@ class CriRuntime:
     async def sandbox_status(self, sandbox_id: str) -> Sandbox | None:
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id)
         try:
-            answer = await self._call(_RUNTIME + "PodSandboxStatus", request, cri.PodSandboxStatusResponse)
+            response = await self._call(_RUNTIME + "PodSandboxStatus", request, cri.PodSandboxStatusResponse)
         except ContainerRuntimeError as error:
             if error.code == "NOT_FOUND":
                 return None
             raise
-        status = answer.status
+        status = response.status
         ips = (status.network.ip, *(ip.ip for ip in status.network.additional_ips)) if status.network.ip else ()
         return read_sandbox(status, ips)
 
     async def list_sandboxes(self, pod_uid: str = "") -> Sequence[Sandbox]:
         labels = {POD_UID_LABEL: pod_uid} if pod_uid else {}
         request = cri.ListPodSandboxRequest(filter=cri.PodSandboxFilter(label_selector=labels))
-        answer = await self._call(_RUNTIME + "ListPodSandbox", request, cri.ListPodSandboxResponse)
-        return [read_sandbox(item, ()) for item in answer.items]
+        response = await self._call(_RUNTIME + "ListPodSandbox", request, cri.ListPodSandboxResponse)
+        return [read_sandbox(item, ()) for item in response.items]
 
     async def create_container(self, sandbox_id: str, spec: ContainerSpec, sandbox: SandboxSpec) -> str:
         request = cri.CreateContainerRequest(
             pod_sandbox_id=sandbox_id, config=container_config(spec), sandbox_config=sandbox_config(sandbox)
         )
-        answer = await self._call(_RUNTIME + "CreateContainer", request, cri.CreateContainerResponse)
-        return str(answer.container_id)
+        response = await self._call(_RUNTIME + "CreateContainer", request, cri.CreateContainerResponse)
+        return str(response.container_id)
 
     async def start_container(self, container_id: str) -> None:
         request = cri.StartContainerRequest(container_id=container_id)
@@ -156,18 +156,18 @@ class CriRuntime:
     async def list_containers(self, pod_uid: str = "") -> Sequence[ContainerSummary]:
         labels = {POD_UID_LABEL: pod_uid} if pod_uid else {}
         request = cri.ListContainersRequest(filter=cri.ContainerFilter(label_selector=labels))
-        answer = await self._call(_RUNTIME + "ListContainers", request, cri.ListContainersResponse)
-        return [read_summary(item) for item in answer.containers]
+        response = await self._call(_RUNTIME + "ListContainers", request, cri.ListContainersResponse)
+        return [read_summary(item) for item in response.containers]
 
     async def container_status(self, container_id: str) -> Container | None:
         request = cri.ContainerStatusRequest(container_id=container_id)
         try:
-            answer = await self._call(_RUNTIME + "ContainerStatus", request, cri.ContainerStatusResponse)
+            response = await self._call(_RUNTIME + "ContainerStatus", request, cri.ContainerStatusResponse)
         except ContainerRuntimeError as error:
             if error.code == "NOT_FOUND":
                 return None
             raise
-        return read_container(answer.status)
+        return read_container(response.status)
 
     async def update_resources(self, container_id: str, resources: LinuxResources) -> None:
         request = cri.UpdateContainerResourcesRequest(container_id=container_id, linux=linux_resources(resources))
@@ -181,8 +181,8 @@ class CriRuntime:
         request = cri.ExecSyncRequest(container_id=container_id, cmd=command, timeout=seconds)
         # The runtime enforces the timeout. This longer one applies if the runtime does not respond.
         limit = seconds + 10.0 if seconds else None
-        answer = await self._call(_RUNTIME + "ExecSync", request, cri.ExecSyncResponse, limit)
-        return ExecResult(answer.stdout, answer.stderr, answer.exit_code)
+        response = await self._call(_RUNTIME + "ExecSync", request, cri.ExecSyncResponse, limit)
+        return ExecResult(response.stdout, response.stderr, response.exit_code)
 
     async def exec_url(
         self, container_id: str, command: Sequence[str], *, stdin: bool, stdout: bool, stderr: bool, tty: bool
@@ -202,7 +202,7 @@ class CriRuntime:
 
     async def usage(self) -> Sequence[ContainerUsage]:
         request = cri.ListContainerStatsRequest()
-        answer = await self._call(_RUNTIME + "ListContainerStats", request, cri.ListContainerStatsResponse)
+        response = await self._call(_RUNTIME + "ListContainerStats", request, cri.ListContainerStatsResponse)
         return [
             ContainerUsage(
                 container_id=s.attributes.id,
@@ -217,25 +217,25 @@ class CriRuntime:
                 writable_layer_inodes=s.writable_layer.inodes_used.value,
                 swap_usage=s.swap.swap_usage_bytes.value if s.HasField("swap") else None,
             )
-            for s in answer.stats
+            for s in response.stats
         ]
 
     async def list_images(self) -> Sequence[Image]:
-        answer = await self._call(_IMAGES + "ListImages", cri.ListImagesRequest(), cri.ListImagesResponse)
-        return [read_image(image) for image in answer.images]
+        response = await self._call(_IMAGES + "ListImages", cri.ListImagesRequest(), cri.ListImagesResponse)
+        return [read_image(image) for image in response.images]
 
     async def image_status(self, reference: str) -> Image | None:
         request = cri.ImageStatusRequest(image=cri.ImageSpec(image=reference))
-        answer = await self._call(_IMAGES + "ImageStatus", request, cri.ImageStatusResponse)
-        return read_image(answer.image) if answer.HasField("image") else None
+        response = await self._call(_IMAGES + "ImageStatus", request, cri.ImageStatusResponse)
+        return read_image(response.image) if response.HasField("image") else None
 
     async def pull_image(self, reference: str, credentials: RegistryCredentials | None) -> str:
         request = cri.PullImageRequest(image=cri.ImageSpec(image=reference))
         if credentials is not None:
             # Omit server_address: containerd ignores credentials unless it is exactly `https://` plus the queried host.
             request.auth.username, request.auth.password = credentials.username, credentials.password
-        answer = await self._call(_IMAGES + "PullImage", request, cri.PullImageResponse, PULL_SECONDS)
-        return str(answer.image_ref)
+        response = await self._call(_IMAGES + "PullImage", request, cri.PullImageResponse, PULL_SECONDS)
+        return str(response.image_ref)
 
     async def remove_image(self, reference: str) -> None:
         request = cri.RemoveImageRequest(image=cri.ImageSpec(image=reference))
@@ -243,8 +243,8 @@ class CriRuntime:
 
     async def image_files(self, image_id: str) -> HostMount:
         request = cri.ImageStatusRequest(image=cri.ImageSpec(image=image_id), verbose=True)
-        answer = await self._call(_IMAGES + "ImageStatus", request, cri.ImageStatusResponse)
-        layers = orjson.loads(answer.info.get("info") or "{}").get("chainID")
+        response = await self._call(_IMAGES + "ImageStatus", request, cri.ImageStatusResponse)
+        layers = orjson.loads(response.info.get("info") or "{}").get("chainID")
         if not layers:
             raise ContainerRuntimeError("the runtime does not report the image's layers", "UNIMPLEMENTED")
         name, key = await self._snapshotter(), f"image-volume-{uuid.uuid4()}"
@@ -257,13 +257,13 @@ class CriRuntime:
         return HostMount(mount.type, mount.source, tuple(mount.options))
 
     async def _snapshotter(self) -> str:
-        answer = await self._call(_RUNTIME + "Status", cri.StatusRequest(verbose=True), cri.StatusResponse)
-        settings = orjson.loads(answer.info.get("config") or "{}").get("containerd") or {}
+        response = await self._call(_RUNTIME + "Status", cri.StatusRequest(verbose=True), cri.StatusResponse)
+        settings = orjson.loads(response.info.get("config") or "{}").get("containerd") or {}
         return str(settings.get("snapshotter") or "overlayfs")
 
     async def image_filesystem(self) -> FilesystemUsage | None:
-        answer = await self._call(_IMAGES + "ImageFsInfo", cri.ImageFsInfoRequest(), cri.ImageFsInfoResponse)
-        for usage in answer.image_filesystems:
+        response = await self._call(_IMAGES + "ImageFsInfo", cri.ImageFsInfoRequest(), cri.ImageFsInfoResponse)
+        for usage in response.image_filesystems:
             return FilesystemUsage(usage.fs_id.mountpoint, usage.used_bytes.value, usage.inodes_used.value)
         return None
 
@@ -281,10 +281,10 @@ class CriRuntime:
             raise ContainerRuntimeError(error.details or error.code, error.code) from error
 
     async def _call_ignoring_not_found(
-        self, path: str, request: Any, answer: Any, seconds: float = CALL_SECONDS
+        self, path: str, request: Any, response: Any, seconds: float = CALL_SECONDS
     ) -> None:
         try:
-            await self._call(path, request, answer, seconds)
+            await self._call(path, request, response, seconds)
         except ContainerRuntimeError as error:
             if error.code != "NOT_FOUND":
                 raise

@@ -189,14 +189,14 @@ def container_config(spec: ContainerSpec) -> Any:
     )
 
 
-def read_status(answer: Any) -> RuntimeStatus:
+def read_status(response: Any) -> RuntimeStatus:
     return RuntimeStatus(
-        tuple(RuntimeCondition(c.type, c.status, c.reason, c.message) for c in answer.status.conditions),
+        tuple(RuntimeCondition(c.type, c.status, c.reason, c.message) for c in response.status.conditions),
         tuple(
             RuntimeHandler(h.name, h.features.user_namespaces, h.features.recursive_read_only_mounts)
-            for h in answer.runtime_handlers
+            for h in response.runtime_handlers
         ),
-        answer.features.supplemental_groups_policy,
+        response.features.supplemental_groups_policy,
     )
 
 

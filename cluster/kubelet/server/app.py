@@ -79,8 +79,8 @@ class KubeletServer:
             if route is None:
                 raise web.HTTPNotFound(text="404 page not found\n")
             return await route(request, rest)
-        except web.HTTPException as refusal:
-            return web.Response(status=refusal.status, text=refusal.text)
+        except web.HTTPException as rejection:
+            return web.Response(status=rejection.status, text=rejection.text)
         except (ContainerRuntimeError, StreamingError, VolumeError, OSError) as error:
             log.warning("%s %s: %s", request.method, request.path, error)
             return web.Response(status=500, text=f"{error}\n")

@@ -39,8 +39,8 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
                 if source := request.query.get("from", ""):
                     return await _copy(directories, request, parts[1], source, as_image=backing == "image")
                 path = await directories.make(parts[1], _bytes(request), as_image=backing == "image")
-            except NoSpace as refusal:
-                raise web.HTTPInsufficientStorage(text=f"{refusal}\n") from refusal
+            except NoSpace as rejection:
+                raise web.HTTPInsufficientStorage(text=f"{rejection}\n") from rejection
             return _json(await _describe(path, as_image=backing == "image"))
         case "DELETE":
             await directories.delete(parts[1])
@@ -58,10 +58,10 @@ async def _copy(
     live = request.query.get("live") == "yes"
     try:
         path = await directories.copy(name, _bytes(request), source, as_image=as_image, live=live)
-    except InUse as refusal:
-        raise web.HTTPConflict(text=f"{refusal}\n") from refusal
-    except FileNotFoundError as refusal:
-        raise web.HTTPNotFound(text=f"{refusal}\n") from refusal
+    except InUse as rejection:
+        raise web.HTTPConflict(text=f"{rejection}\n") from rejection
+    except FileNotFoundError as rejection:
+        raise web.HTTPNotFound(text=f"{rejection}\n") from rejection
     made = {"path": None} if path is None else await _describe(path, as_image=as_image)
     return _json({**made, "from": source})
 

@@ -112,8 +112,8 @@ async def _to_client(socket: web.WebSocketResponse, runtime: SpdyClient, streams
 
 def failure_text(status: bytes) -> bytes:
     """Return the error message of a Status object, or nothing for a success."""
-    told = orjson.loads(status)
-    return b"" if told.get("status") == "Success" else str(told.get("message") or "").encode()
+    reported = orjson.loads(status)
+    return b"" if reported.get("status") == "Success" else str(reported.get("message") or "").encode()
 
 
 def _is_base64(socket: web.WebSocketResponse) -> bool:
@@ -184,10 +184,10 @@ async def pass_through_spdy(request: web.BaseRequest, url: str) -> web.StreamRes
     arrived: asyncio.Queue[bytes] = asyncio.Queue()
     protocol: Any = request.protocol
     protocol.set_parser(_RawParser(arrived))
-    answer = ["HTTP/1.1 101 Switching Protocols", "Connection: Upgrade", "Upgrade: SPDY/3.1"]
+    response = ["HTTP/1.1 101 Switching Protocols", "Connection: Upgrade", "Upgrade: SPDY/3.1"]
     if chosen:
-        answer.append(f"X-Stream-Protocol-Version: {chosen}")
-    transport.write("\r\n".join([*answer, "", ""]).encode())
+        response.append(f"X-Stream-Protocol-Version: {chosen}")
+    transport.write("\r\n".join([*response, "", ""]).encode())
 
     async def inward() -> None:
         while data := await arrived.get():

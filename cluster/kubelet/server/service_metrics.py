@@ -28,10 +28,10 @@ async def metrics_of(page: str) -> str:
     """Fetch one of PAGES. Raises OSError if the service fails or is unreachable."""
     url = f"http://127.0.0.1:{page}"
     try:
-        async with aiohttp.ClientSession(timeout=_TIMEOUT) as session, session.get(url) as answer:
-            text = await answer.text()
-            if answer.status != 200:
-                raise OSError(f"{url} returned {answer.status}: {text.strip()[:200]}")
+        async with aiohttp.ClientSession(timeout=_TIMEOUT) as session, session.get(url) as response:
+            text = await response.text()
+            if response.status != 200:
+                raise OSError(f"{url} returned {response.status}: {text.strip()[:200]}")
             return text
     except (aiohttp.ClientError, TimeoutError) as error:
         raise OSError(f"{url} does not respond: {why(error)}") from error

@@ -55,8 +55,8 @@ async def bound_volume(objects: ApiObjects | None, pod: Object, volume: Object) 
         if volume.get("ephemeral") is not None:
             _check_owner(pod, claim)
         found = await _volume(objects, claim)
-    except ClaimError as fault:
-        raise ClaimError(f"error processing PVC {namespace}/{name}: {fault}") from fault
+    except ClaimError as error:
+        raise ClaimError(f"error processing PVC {namespace}/{name}: {error}") from error
     bound = BoundVolume(as_csi(found), claim, bool((volume.get("persistentVolumeClaim") or {}).get("readOnly")))
     _check_mode(pod, volume["name"], bound)
     return bound

@@ -46,8 +46,8 @@ def mount_disk(device: Path, target: Path, kind: str, options: Sequence[str] = (
 def kind_of(device: Path) -> str:
     """Return the disk's file system type, or an empty string if it has none. Raises VolumeError."""
     command = ["blkid", "--probe", "--match-tag", "TYPE", "--match-tag", "PTTYPE", "--output", "export", str(device)]
-    told = _run(command, max_status=_NOTHING_FOUND)
-    values = dict(line.split("=", 1) for line in told.splitlines() if "=" in line)
+    reported = _run(command, max_status=_NOTHING_FOUND)
+    values = dict(line.split("=", 1) for line in reported.splitlines() if "=" in line)
     if "TYPE" not in values and "PTTYPE" in values:
         raise VolumeError(f"{device} has partitions: specify one of them")
     return values.get("TYPE", "")

@@ -55,9 +55,9 @@ async def copy_files(source: Path, target: Path, begin: Callable[[Path], object]
         *command, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE
     )
     try:
-        _, told = await process.communicate()
+        _, reported = await process.communicate()
         if process.returncode:
-            lines = told.decode(errors="replace").strip().splitlines() or [f"exit status {process.returncode}"]
+            lines = reported.decode(errors="replace").strip().splitlines() or [f"exit status {process.returncode}"]
             raise VolumeError(f"cannot copy {source}: {lines[0]}")
     except BaseException:
         if process.returncode is None:

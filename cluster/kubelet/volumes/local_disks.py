@@ -29,17 +29,17 @@ class LocalDisks:
     def files_of(self, volume: Object) -> Path:
         """Mount the disk for this node and return the mount point. Idempotent. Raises VolumeError or OSError."""
         spec, disk = volume["spec"], Path(volume["spec"]["local"]["path"])
-        place = self._mounts / str(volume["metadata"]["name"])
-        place.mkdir(mode=0o750, parents=True, exist_ok=True)
-        if is_mount_point(place):
-            return place
+        location = self._mounts / str(volume["metadata"]["name"])
+        location.mkdir(mode=0o750, parents=True, exist_ok=True)
+        if is_mount_point(location):
+            return location
         kind, options = spec["local"].get("fsType") or "", spec.get("mountOptions") or ()
         if _is_device(disk):
-            disks.mount_disk(disk, place, kind, options)
+            disks.mount_disk(disk, location, kind, options)
         else:
             with attached(disk) as device:
-                disks.mount_disk(device, place, kind, options)
-        return place
+                disks.mount_disk(device, location, kind, options)
+        return location
 
     def device_of(self, volume: Object, uid: str) -> Path:
         """Return the device for a container and record that the pod uses it. Raises VolumeError or OSError."""
@@ -62,15 +62,15 @@ class LocalDisks:
 
     def unmount(self, name: str) -> None:
         """Unmount a volume that no pod uses any more. Raises OSError."""
-        place = self._mounts / name
-        if is_mount_point(place):
-            unmount(place)
+        location = self._mounts / name
+        if is_mount_point(location):
+            unmount(location)
         with contextlib.suppress(FileNotFoundError):
-            place.rmdir()
+            location.rmdir()
 
     def mounted(self) -> list[str]:
         """Names of volumes that this node has mounted."""
-        return [place.name for place in self._mounts.glob("*")]
+        return [location.name for location in self._mounts.glob("*")]
 
 
 def is_disk(path: Path) -> bool:

@@ -25,10 +25,10 @@ _TRIES = 20
 def device_of(file: Path) -> Path | None:
     """Return the loop device backed by a file, even if the file has been renamed. Raises OSError."""
     wanted = file.stat()
-    for told in Path("/sys/block").glob("loop*/loop/backing_file"):
+    for reported in Path("/sys/block").glob("loop*/loop/backing_file"):
         with contextlib.suppress(OSError):  # the device was detached meanwhile
-            if Path(told.read_text().strip()).name == file.name:
-                device = _node(int(told.parts[-3].removeprefix("loop")))
+            if Path(reported.read_text().strip()).name == file.name:
+                device = _node(int(reported.parts[-3].removeprefix("loop")))
                 if _is_backed_by(device, wanted):
                     return device
     return None

@@ -88,7 +88,7 @@ class Volumes:
         be read.
         """
         made: dict[str, Volume] = {}
-        faults: list[str] = []
+        errors: list[str] = []
         unclaimed: dict[str, str] = {}
         for volume in pod["spec"].get("volumes") or ():
             if volume.get("image") is not None:
@@ -101,15 +101,15 @@ class Volumes:
             except ClaimError as error:
                 unclaimed[volume["name"]] = str(error)
             except MountError as error:
-                faults.append(str(error))
+                errors.append(str(error))
             except (MissingReference, VolumeError, OSError, ValueError) as error:
-                faults.append(str(MountError("MountVolume.SetUp", volume["name"], error)))
+                errors.append(str(MountError("MountVolume.SetUp", volume["name"], error)))
         if unclaimed:
             names, reasons = " ".join(sorted(unclaimed)), "; ".join(unclaimed.values())
             text = f"unmounted volumes=[{names}], unattached volumes=[], failed to process volumes=[{names}]"
-            faults.append(f"Unable to attach or mount volumes: {text}: {reasons}")
-        if faults:
-            raise VolumeError("; ".join(faults))
+            errors.append(f"Unable to attach or mount volumes: {text}: {reasons}")
+        if errors:
+            raise VolumeError("; ".join(errors))
         self._volumes[uid_of(pod)] = made
         return made
 

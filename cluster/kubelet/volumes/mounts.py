@@ -100,11 +100,11 @@ def remove_mount_points(pattern: str, root: Path) -> None:
 
     A recursive delete could follow a concurrent mount into a user's data.
     """
-    for place in root.glob(pattern):
-        if place.is_dir():
-            place.rmdir()
+    for location in root.glob(pattern):
+        if location.is_dir():
+            location.rmdir()
         else:
-            place.unlink()
+            location.unlink()
 
 
 def is_mounted_disk(device: Path) -> bool:

@@ -65,7 +65,7 @@ async def _run(command: Sequence[str], seconds: float) -> None:
         raise VolumeError(f"`{command[0]}` is not installed on this host") from None
     try:
         async with asyncio.timeout(seconds):
-            _, told = await process.communicate()
+            _, reported = await process.communicate()
     except TimeoutError:
         text = f"`{' '.join(command)}` took longer than {seconds:g} s: is the NFS server reachable?"
         raise VolumeError(text) from None
@@ -73,7 +73,7 @@ async def _run(command: Sequence[str], seconds: float) -> None:
         if process.returncode is None:
             await _kill(process)
     if process.returncode:
-        text = told.decode(errors="replace").strip()
+        text = reported.decode(errors="replace").strip()
         hint = ": install nfs-common on this host" if "helper program" in text else ""
         raise VolumeError(f"`{' '.join(command)}` failed with exit status {process.returncode}: {text}{hint}")
 

@@ -66,8 +66,8 @@ class PersistentVolumes:
         spec = bound.volume["spec"]
         try:
             source = await run_uninterrupted(asyncio.to_thread(self._source, bound.volume))
-        except VolumeError as fault:
-            raise MountError("MountVolume.NewMounter initialization", name, fault) from fault
+        except VolumeError as error:
+            raise MountError("MountVolume.NewMounter initialization", name, error) from error
         context = pod["spec"].get("securityContext") or {}
         group = context.get("fsGroup")
         others = await asyncio.to_thread(self.users, name)
@@ -85,8 +85,8 @@ class PersistentVolumes:
 
     def _source(self, volume: Object) -> Path:
         """Return the directory that contains the volume's files. Blocking. Raises VolumeError or OSError."""
-        place = local_volume_path(volume["spec"]["local"]["path"])
-        return self._disks.files_of(volume) if is_disk(place) else place
+        location = local_volume_path(volume["spec"]["local"]["path"])
+        return self._disks.files_of(volume) if is_disk(location) else location
 
     async def release(self, uid: str) -> None:
         """Release the disks that are unused now that this pod has unmounted them. Raises OSError."""

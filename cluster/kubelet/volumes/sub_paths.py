@@ -46,13 +46,13 @@ def open_below(base: Path, parts: tuple[str, ...], group: int | None) -> int:
     here = os.open(base, FLAGS)
     for part in parts:
         try:
-            there = _step(here, part, group)
+            existing = _step(here, part, group)
         finally:
             os.close(here)
-        if stat.S_ISLNK(os.fstat(there).st_mode):
-            os.close(there)
+        if stat.S_ISLNK(os.fstat(existing).st_mode):
+            os.close(existing)
             raise OutsideVolume(f'failed to prepare subPath: "{part}" became a link while it was mounted')
-        here = there
+        here = existing
     return here
 
 

@@ -61,19 +61,21 @@ class HttpOutput:
         for record in records:
             line = [str(nanoseconds(record.time)), record.text]
             streams.setdefault((record.source, record.stream), []).append(line)
-        told = [
+        reported = [
             {"stream": _loki_labels(source, stream), "values": lines} for (source, stream), lines in streams.items()
         ]
-        self._post(f"/{self._receiver.path or 'loki/api/v1/push'}", "application/json", orjson.dumps({"streams": told}))
+        self._post(
+            f"/{self._receiver.path or 'loki/api/v1/push'}", "application/json", orjson.dumps({"streams": reported})
+        )
 
     def _opensearch(self, records: Sequence[Record]) -> None:
         """Send a bulk request. Record IDs make repeated sends idempotent."""
         lines = []
         for record in records:
             lines += [orjson.dumps({"create": {"_id": record.id}}), orjson.dumps(plain(record))]
-        answer = self._post(f"/{self._receiver.path}/_bulk", "application/x-ndjson", b"\n".join(lines) + b"\n")
+        response = self._post(f"/{self._receiver.path}/_bulk", "application/x-ndjson", b"\n".join(lines) + b"\n")
         try:
-            results = [next(iter(item.values())) for item in orjson.loads(answer)["items"]]
+            results = [next(iter(item.values())) for item in orjson.loads(response)["items"]]
         except (ValueError, KeyError, TypeError, AttributeError, StopIteration) as error:
             raise RetryableError(f"the bulk response has no list of results: {error!r}") from error
         left = [
@@ -96,15 +98,15 @@ class HttpOutput:
             connection = self._connection or self._connect()
             self._connection = connection
             connection.request("POST", path, body, headers)
-            answer = connection.getresponse()
-            content = answer.read()
+            response = connection.getresponse()
+            content = response.read()
         except (OSError, http.client.HTTPException) as error:
             self.close()
             raise RetryableError(f"{type(error).__name__}: {error}") from error
-        if answer.status < 300:
+        if response.status < 300:
             return content
-        why = f"{answer.status} {answer.reason}: {content[:300].decode(errors='replace').strip()}"
-        raise RefusedError(why) if answer.status in REFUSALS else RetryableError(why)
+        why = f"{response.status} {response.reason}: {content[:300].decode(errors='replace').strip()}"
+        raise RefusedError(why) if response.status in REFUSALS else RetryableError(why)
 
     def _connect(self) -> http.client.HTTPConnection:
         host, port = self._receiver.servers[0]

@@ -191,8 +191,8 @@ class Connection(asyncio.Protocol):
         due = []
         for call in self._calls:
             if 0.0 < call.deadline <= now:
-                fault = GrpcError("DEADLINE_EXCEEDED", "no response before the deadline", processed=call.sent)
-                self._calls.finish(call, fault, frames.CANCEL)
+                error = GrpcError("DEADLINE_EXCEEDED", "no response before the deadline", processed=call.sent)
+                self._calls.finish(call, error, frames.CANCEL)
             elif call.deadline:
                 due.append(call.deadline)
         if self._keepalive and len(self._calls) and self._transport is not None:
@@ -333,10 +333,10 @@ class Connection(asyncio.Protocol):
         if call is None:
             return
         if error_code == frames.REFUSED_STREAM:
-            fault = GrpcError("UNAVAILABLE", "the server refused the stream", processed=False)
+            error = GrpcError("UNAVAILABLE", "the server refused the stream", processed=False)
         else:
-            fault = GrpcError("UNAVAILABLE", f"the server ended the stream with error {error_code}")
-        self._calls.finish(call, fault)
+            error = GrpcError("UNAVAILABLE", f"the server ended the stream with error {error_code}")
+        self._calls.finish(call, error)
 
     def _on_goaway(self, stream: int, payload: bytes) -> None:
         if stream != 0 or len(payload) < 8:

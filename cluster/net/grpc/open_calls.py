@@ -144,9 +144,9 @@ class OpenCalls:
             self._open_waiting()
         self._on_end()
 
-    def finish_by_peer(self, call: Call, fault: GrpcError | None) -> None:
+    def finish_by_peer(self, call: Call, error: GrpcError | None) -> None:
         """End a call that the peer has closed, resetting the stream if the request was not finished."""
-        self.finish(call, fault, None if call.ends and call.sent else frames.CANCEL)
+        self.finish(call, error, None if call.ends and call.sent else frames.CANCEL)
 
     def accept_no_more(self) -> None:
         """Stop opening streams and fail the queued calls."""
@@ -155,10 +155,10 @@ class OpenCalls:
         for call in waiting:
             call.ended(GrpcError("UNAVAILABLE", f"the connection to {self._name} is closing", processed=False))
 
-    def finish_all(self, fault: GrpcError) -> None:
+    def finish_all(self, error: GrpcError) -> None:
         self._blocked.clear()
         for call in list(self._calls.values()):
-            self.finish(call, GrpcError(fault.code, fault.details, processed=call.sent))
+            self.finish(call, GrpcError(error.code, error.details, processed=call.sent))
 
     def refuse_after(self, last: int, why: str) -> None:
         """Fail the calls after stream `last`, which the peer's GOAWAY reports as unprocessed."""

@@ -132,20 +132,20 @@ class ServerConnection(asyncio.Protocol):
         try:
             if handler is None:
                 raise GrpcError("UNIMPLEMENTED", f"unknown method {call.path}")
-            answer = await handler(call.message or b"")
+            response = await handler(call.message or b"")
         except GrpcError as error:
             self._refuse(stream, error)
             return
         if self._streams.pop(stream, None) is not None:
             self._write(
                 frames.frame(frames.HEADERS, frames.END_HEADERS, stream, _RESPONSE_HEADERS)
-                + frames.frame(frames.DATA, 0, stream, framed(answer))
+                + frames.frame(frames.DATA, 0, stream, framed(response))
                 + self._end(stream, response_block((("grpc-status", "0"),)))
             )
 
-    def _refuse(self, stream: int, fault: GrpcError) -> None:
+    def _refuse(self, stream: int, error: GrpcError) -> None:
         if self._streams.pop(stream, None) is not None:
-            rows = (("grpc-status", str(CODES.index(fault.code))), ("grpc-message", quote(fault.details, safe=" :/")))
+            rows = (("grpc-status", str(CODES.index(error.code))), ("grpc-message", quote(error.details, safe=" :/")))
             self._write(frames.frame(frames.HEADERS, frames.END_HEADERS, stream, _RESPONSE_HEADERS))
             self._write(self._end(stream, response_block(rows)))
 

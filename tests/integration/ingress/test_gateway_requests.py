@@ -71,8 +71,8 @@ async def test_requests_follow_gateway_routes(front: Front, address: str) -> Non
             """Return the Pod or the status code, and the redirect location."""
             url = f"http://{f'[{address}]' if ':' in address else address}:{front.port}{path}"
             async with front.session.get(url, headers={"Host": host, **headers}, allow_redirects=False) as response:
-                said = (await response.text()).partition(" ")[0] if response.status == 200 else str(response.status)
-                return said, response.headers.get("Location", "")
+                message = (await response.text()).partition(" ")[0] if response.status == 200 else str(response.status)
+                return message, response.headers.get("Location", "")
 
         assert await answer("matching.example.com", "/v2example") == ("v1", "")
         assert await answer("matching.example.com", "/v2/example") == ("v2", "")
@@ -89,7 +89,7 @@ async def test_requests_follow_gateway_routes(front: Front, address: str) -> Non
         assert "X-Gone" not in seen.headers
         assert seen.headers["X-Forwarded-Port"] == "80"
 
-        answers = [(await answer("weights.example.com", "/"))[0] for _ in range(400)]
+        responses = [(await answer("weights.example.com", "/"))[0] for _ in range(400)]
         # With 400 samples at 0.7, fewer than 200 or more than 360 is practically impossible.
-        assert 200 < answers.count("v1") < 360
-        assert "v3" not in answers
+        assert 200 < responses.count("v1") < 360
+        assert "v3" not in responses

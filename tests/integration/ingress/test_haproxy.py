@@ -153,7 +153,7 @@ async def test_rejected_route_does_not_fall_through_to_broader_route(front: Fron
         routes = in_order([route(PAGE, shop, "/"), private])
         endpoints = {PAGE: (one.endpoint,), API: (one.endpoint,)}
         applied = await front.manager.apply(Traffic((front.listener,), routes, {}, endpoints))
-        assert [refusal.owner.name for refusal in applied.refusals] == ["api"]
+        assert [rejection.owner.name for rejection in applied.refusals] == ["api"]
         assert (await front.get("shop.example.com", "/")).startswith("one")
         assert await front.get("shop.example.com", "/private") == "503"
 
@@ -164,10 +164,10 @@ async def test_haproxy_exports_metrics_for_ingress_dashboard(front: Front) -> No
         await front.manager.apply(Traffic((front.listener,), shown, {}, {PAGE: (one.endpoint,)}))
         assert (await front.get("shop.example.com")).startswith("one")
         page = service_metrics.PAGES["ingress"].replace(str(INGRESS_METRICS_PORT), str(front.metrics_port))
-        told = await service_metrics.metrics_of(page)
+        reported = await service_metrics.metrics_of(page)
     requests = json.dumps(dashboard("ingress"))
-    assert set(re.findall(r"haproxy_\w+", requests)) <= set(re.findall(r"^haproxy_\w+", told, re.MULTILINE))
-    assert "haproxy_server_" not in told
+    assert set(re.findall(r"haproxy_\w+", requests)) <= set(re.findall(r"^haproxy_\w+", reported, re.MULTILINE))
+    assert "haproxy_server_" not in reported
 
 
 async def test_annotations_take_effect(front: Front) -> None:
@@ -205,7 +205,7 @@ async def test_annotations_take_effect(front: Front) -> None:
         assert notes == []
         web = ServicePort("shop", "web", "80")
         applied = await front.manager.apply(replace(made, endpoints={web: (one.endpoint, two.endpoint)}))
-        assert [refusal.owner.name for refusal in applied.refusals] == ["spoils"]
+        assert [rejection.owner.name for rejection in applied.refusals] == ["spoils"]
         assert (await front.get("api.example.com", "/v1/a/b")).endswith("api.example.com /a/b")
         assert await front.get("private.example.com") == "401"
         assert (await front.get("private.example.com", login=("ada", "secret"))).endswith("private.example.com /")
@@ -326,7 +326,7 @@ async def test_client_certificate_authentication(front: Front, tmp_path: Path) -
             trusted.load_cert_chain(tmp_path / "ada")
         return trusted
 
-    async def ask(host: str, authority: Authority | None = None, *, name: str = "") -> str:
+    async def query(host: str, authority: Authority | None = None, *, name: str = "") -> str:
         url = f"https://127.0.0.1:{port}/"
         connector = aiohttp.TCPConnector(ssl=context(authority))
         async with aiohttp.ClientSession(connector=connector, headers={"Host": host}) as session:
@@ -340,10 +340,10 @@ async def test_client_certificate_authentication(front: Front, tmp_path: Path) -
         endpoints = {ServicePort("shop", "web", "80"): (web.endpoint,)}
         assert (await front.manager.apply(replace(made, endpoints=endpoints))).refusals == ()
         staff, others = names
-        assert await ask(others) == "200"
-        assert await ask(staff) == "400"
-        assert await ask(staff, stranger) == "refused"
-        assert await ask(staff, shop, name=others) == "421"
-        assert await ask(staff, shop) == "200"
+        assert await query(others) == "200"
+        assert await query(staff) == "400"
+        assert await query(staff, stranger) == "refused"
+        assert await query(staff, shop, name=others) == "421"
+        assert await query(staff, shop) == "200"
         assert web.requests[-1].headers["SSL-Client-Subject-DN"] == "CN=ada"
         assert "SSL-Client-Verify" not in web.requests[0].headers

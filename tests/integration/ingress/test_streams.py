@@ -56,11 +56,11 @@ async def greeting_from(port: int, name: str = "") -> str:
         reader, writer = await asyncio.open_connection(
             "127.0.0.1", port, ssl=context if name else None, server_hostname=name or None
         )
-        said = (await reader.read()).decode()
+        message = (await reader.read()).decode()
         writer.close()
     except OSError:
         return ""
-    return said
+    return message
 
 
 def route(table: str, service: str, host: Host) -> Route:

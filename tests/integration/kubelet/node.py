@@ -112,9 +112,11 @@ class NodeUnderTest:
                 await asyncio.sleep(0.1)
 
     async def log(self, name: str, container: str = "main", query: str = "") -> str:
-        async with self.session.get(f"{self.url}/containerLogs/{self.namespace}/{name}/{container}?{query}") as answer:
-            text = await answer.text()
-            assert answer.status == 200, text
+        async with self.session.get(
+            f"{self.url}/containerLogs/{self.namespace}/{name}/{container}?{query}"
+        ) as response:
+            text = await response.text()
+            assert response.status == 200, text
             return text
 
     async def run(self, name: str, command: Sequence[str], container: str = "main") -> tuple[int, str]:

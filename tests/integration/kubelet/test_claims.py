@@ -20,9 +20,9 @@ containers:
 
 
 async def _make_directory(node: NodeUnderTest, name: str) -> Path:
-    async with node.session.put(f"{node.url}/hanse/volumes/{name}?bytes=1048576") as answer:
-        assert answer.status == 200, await answer.text()
-        return Path((await answer.json())["path"])
+    async with node.session.put(f"{node.url}/hanse/volumes/{name}?bytes=1048576") as response:
+        assert response.status == 200, await response.text()
+        return Path((await response.json())["path"])
 
 
 @pytest.mark.timeout(180)
@@ -45,8 +45,8 @@ async def test_database_data_survives_pod_replacement(node: NodeUnderTest) -> No
     await node.until("reader", is_running)
     assert await node.run("reader", ["cat", "/data/table"]) == (0, "row\n")
     assert (await node.run("reader", ["sh", "-c", "echo x > /data/table"]))[0] != 0
-    async with node.session.delete(f"{node.url}/hanse/volumes/{name}") as answer:
-        assert answer.status == 200
+    async with node.session.delete(f"{node.url}/hanse/volumes/{name}") as response:
+        assert response.status == 200
     assert await node.run("reader", ["cat", "/data/table"]) == (0, "row\n")
 
 
@@ -73,11 +73,11 @@ async def test_claim_usage_is_reported(node: NodeUnderTest) -> None:
     await bound_claim(node.client, node.namespace, "data", local(path, node.namespace))
     await node.create("db", DATABASE)
     await node.until("db", is_running)
-    async with node.session.get(f"{node.url}/stats/summary") as answer:
-        pod = next(p for p in (await answer.json())["pods"] if p["podRef"]["name"] == "db")
+    async with node.session.get(f"{node.url}/stats/summary") as response:
+        pod = next(p for p in (await response.json())["pods"] if p["podRef"]["name"] == "db")
     (volume,) = pod["volume"]
     assert (volume["name"], volume["pvcRef"]) == ("data", {"name": "data", "namespace": node.namespace})
     assert 0 < volume["availableBytes"] < volume["capacityBytes"]
-    async with node.session.get(f"{node.url}/metrics") as answer:
+    async with node.session.get(f"{node.url}/metrics") as response:
         labels = f'{{namespace="{node.namespace}",persistentvolumeclaim="data"}}'
-        assert f"kubelet_volume_stats_capacity_bytes{labels} {volume['capacityBytes']}\n" in await answer.text()
+        assert f"kubelet_volume_stats_capacity_bytes{labels} {volume['capacityBytes']}\n" in await response.text()

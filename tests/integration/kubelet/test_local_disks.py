@@ -27,9 +27,9 @@ containers:
 
 
 async def _make_image(node: NodeUnderTest, name: str, size: int) -> Path:
-    async with node.session.put(f"{node.url}/hanse/volumes/{name}?bytes={size}&backing=image") as answer:
-        assert answer.status == 200, await answer.text()
-        return Path((await answer.json())["path"])
+    async with node.session.put(f"{node.url}/hanse/volumes/{name}?bytes={size}&backing=image") as response:
+        assert response.status == 200, await response.text()
+        return Path((await response.json())["path"])
 
 
 @pytest.mark.timeout(180)
@@ -40,9 +40,9 @@ async def test_disk_image_volume_enforces_its_size_and_grows(node: NodeUnderTest
     await node.create("db", WRITER)
     await node.until("db", is_running)
     write = ["dd", "if=/dev/zero", "of=/data/file", "bs=1M", "count=20"]
-    code, said = await node.run("db", write)
+    code, message = await node.run("db", write)
     assert code != 0
-    assert "No space left" in said
+    assert "No space left" in message
     await node.delete("db")
     await node.until_gone("db")
     assert device_of(image) is None

@@ -115,8 +115,8 @@ async def _ask(kubelet: Kubelet) -> None:
     context.verify_mode = ssl.CERT_NONE
     connector = aiohttp.TCPConnector(ssl=context)
     async with aiohttp.ClientSession(connector=connector) as session:
-        async with session.get(f"https://127.0.0.1:{PORT}/containerLogs/default/web-n1/main") as answer:
-            assert await answer.text() == "prepared\n"
+        async with session.get(f"https://127.0.0.1:{PORT}/containerLogs/default/web-n1/main") as response:
+            assert await response.text() == "prepared\n"
         found = await run_command(session, "web-n1", "command=sh&command=-c&command=echo+e+>%262;exit+7", b"")
         assert found[2] == b"e\n"
         verdict = json.loads(found[3])
@@ -125,6 +125,6 @@ async def _ask(kubelet: Kubelet) -> None:
         found = await run_command(session, "web-n1", "command=cat", piped)
         assert found[1] == piped
         assert json.loads(found[3])["status"] == "Success"
-        async with session.get(f"https://127.0.0.1:{PORT}/stats/summary") as answer:
-            pods = (await answer.json())["pods"]
+        async with session.get(f"https://127.0.0.1:{PORT}/stats/summary") as response:
+            pods = (await response.json())["pods"]
         assert [c["name"] for c in pods[0]["containers"]] == ["main"]

@@ -97,10 +97,10 @@ async def test_shared_containers_move_off_an_exclusive_cpu(api: "Api", host: "Co
 
         code, seen = await node.run("alone", SEEN)
         assert code == 0
-        mine = seen.split()[-1]
-        assert mine.isdecimal()
-        assert int(mine) > 0
+        own = seen.split()[-1]
+        assert own.isdecimal()
+        assert int(own) > 0
 
         async with asyncio.timeout(TIMEOUT):
-            while mine in (await node.run("sharing", SEEN))[1]:  # noqa: ASYNC110
+            while own in (await node.run("sharing", SEEN))[1]:  # noqa: ASYNC110
                 await asyncio.sleep(0.2)

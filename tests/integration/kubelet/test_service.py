@@ -104,8 +104,8 @@ async def test_callers_are_authenticated_and_authorized_by_apiserver(api: "Api",
 
         async def status(path: str, token: str = "") -> tuple[int, str]:
             headers = {"Authorization": f"Bearer {token}"} if token else {}
-            async with node.session.get(f"{node.url}{path}", headers=headers) as answer:
-                return answer.status, await answer.text()
+            async with node.session.get(f"{node.url}{path}", headers=headers) as response:
+                return response.status, await response.text()
 
         assert (await status("/pods", TOKEN))[0] == 200
         assert await status("/pods", "unknown-token") == (401, "Unauthorized")
@@ -179,10 +179,10 @@ async def test_service_starts_quickly_uses_little_memory_and_stops_promptly(host
                 ),
             ):  # both are open when the kubelet is stopped
                 assert await following.content.readline() == b"up\n"
-                told = time.monotonic()
+                reported = time.monotonic()
                 process.send_signal(signal.SIGTERM)
                 assert await asyncio.wait_for(process.wait(), TIMEOUT) == 0
-                ended = time.monotonic() - told
+                ended = time.monotonic() - reported
     finally:
         with contextlib.suppress(ProcessLookupError):
             process.kill()
@@ -201,7 +201,7 @@ async def _answers(session: aiohttp.ClientSession, url: str, text: str) -> None:
     async with asyncio.timeout(TIMEOUT):
         while True:
             with contextlib.suppress(aiohttp.ClientError):
-                async with session.get(url) as answer:
-                    if answer.status == 200 and await answer.text() == text:
+                async with session.get(url) as response:
+                    if response.status == 200 and await response.text() == text:
                         return
             await asyncio.sleep(0.05)

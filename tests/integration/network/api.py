@@ -44,8 +44,8 @@ class ClusterApi:
         )
         context = ssl._create_unverified_context()
         try:
-            with urllib.request.urlopen(request, context=context, timeout=10) as answer:
-                return json.load(answer)
+            with urllib.request.urlopen(request, context=context, timeout=10) as response:
+                return json.load(response)
         except urllib.error.HTTPError as error:
             with error:
                 raise AssertionError(f"{method} {path}: {error.code} {error.read().decode()[:1000]}") from error

@@ -245,17 +245,17 @@ def test_zone_transfers_and_other_classes_are_refused(lab: Lab) -> None:
 
 
 def test_external_names_are_forwarded_and_cached(lab: Lab) -> None:
-    asked = lab.upstream.questions
+    requested = lab.upstream.questions
     first = lab.ask("www.example.test.")
     assert [rrset.rdtype for rrset in first.answer] == [dns.rdatatype.CNAME, dns.rdatatype.A]
     assert not first.flags & dns.flags.AA
-    before = len(asked)
+    before = len(requested)
     for where in (lab.pod, lab.host):
         assert len(lab.ask("www.example.test.", where=where).answer) == 2
     assert lab.ask("no.example.test.").rcode() == dns.rcode.NXDOMAIN
     denied = lab.ask("no.example.test.")
     assert (denied.rcode(), denied.authority[0].rdtype) == (dns.rcode.NXDOMAIN, dns.rdatatype.SOA)
-    assert asked[before:] == ["no.example.test."]
+    assert requested[before:] == ["no.example.test."]
     assert lab.ask("broken.example.test.").rcode() == dns.rcode.SERVFAIL
 
 
@@ -285,7 +285,7 @@ def test_external_clients_resolve_only_cluster_names(lab: Lab) -> None:
 
 
 def test_federated_names_resolve_locally_or_remotely_per_config_map(lab: Lab) -> None:
-    name, there = "web.default.fed.svc.cluster.local.", "web.default.fed.svc.z1.r1.fed.test."
+    name, existing = "web.default.fed.svc.cluster.local.", "web.default.fed.svc.z1.r1.fed.test."
     path = "/api/v1/namespaces/kube-system/configmaps"
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kube-dns"}}
     labels = {"topology.kubernetes.io/zone": "z1", "topology.kubernetes.io/region": "r1"}
@@ -297,7 +297,7 @@ def test_federated_names_resolve_locally_or_remotely_per_config_map(lab: Lab) ->
     try:
         data = {"federations": "fed=fed.test", "stubDomains": '{"fed.test": ["127.0.0.55", "127.0.0.54"]}'}
         lab.api.call("POST", path, {**body, "data": data})
-        elsewhere = ["198.51.100.7", there]
+        elsewhere = ["198.51.100.7", existing]
         eventually(lambda: lab.texts(name) == elsewhere, "it is looked for elsewhere")
         assert lab.texts(name, tcp=True) == elsewhere
         lab.api.endpoints("web", "10.244.3.9")

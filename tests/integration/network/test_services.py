@@ -222,8 +222,8 @@ def test_health_check_node_port_reports_local_endpoints(lab: Lab) -> None:
             client.settimeout(1)
             client.connect((NODE, port))
             client.sendall(b"GET / HTTP/1.0\r\n\r\n")
-            answer = b"".join(iter(lambda: client.recv(4096), b"")).decode()
-        return int(answer.split()[1]), answer
+            response = b"".join(iter(lambda: client.recv(4096), b"")).decode()
+        return int(response.split()[1]), response
 
     def tells(status: int) -> Callable[[], bool]:
         def check() -> bool:
@@ -276,11 +276,11 @@ def test_a_balancers_address_admits_only_its_source_ranges(lab: Lab) -> None:
 def test_internal_local_policy_uses_only_local_endpoints(lab: Lab) -> None:
     address = lab.api.service("near", internalTrafficPolicy="Local")["clusterIP"]
     here = {"addresses": [PODS["one"]], "nodeName": "n1", "conditions": {"ready": True}}
-    there = {"addresses": [REMOTE], "nodeName": "n2", "conditions": {"ready": True}}
-    lab.api.endpoints("near", here, there)
+    existing = {"addresses": [REMOTE], "nodeName": "n2", "conditions": {"ready": True}}
+    lab.api.endpoints("near", here, existing)
     eventually(served(lab.pods["two"], address, 80), "the Service answers")
     assert {ask_tcp(lab.pods["two"], address, 80)[0] for _ in range(20)} == {"one"}
-    lab.api.endpoints("near", there)
+    lab.api.endpoints("near", existing)
     eventually(lambda: silent(lab.pods["two"], address, 80), "nothing is here any more")
 
 
@@ -411,8 +411,8 @@ def test_removed_table_is_restored_on_next_change(lab: Lab) -> None:
 
 def test_proxy_reports_its_health(lab: Lab) -> None:
     def get() -> bytes:
-        with urllib.request.urlopen("http://127.0.0.1:10256/healthz", timeout=3) as answer:
-            return bytes(answer.read())
+        with urllib.request.urlopen("http://127.0.0.1:10256/healthz", timeout=3) as response:
+            return bytes(response.read())
 
     assert b'"nodeEligible":true' in lab.node.inside(get)
 

@@ -253,7 +253,7 @@ def test_a_new_holder_announces_itself_by_arp(lab: Lab) -> None:
         holder.proxy.close()
         wanted = mac + socket.inet_aton(ADDRESS)
 
-        def heard() -> bool:
+        def received() -> bool:
             with contextlib.suppress(TimeoutError):
                 frame = listener.recv(100)
                 sender, target = frame[22:32], frame[38:42]
@@ -261,7 +261,7 @@ def test_a_new_holder_announces_itself_by_arp(lab: Lab) -> None:
                 return frame[:6] == b"\xff" * 6 and operation == 1 and sender == wanted and target == wanted[6:]
             return False
 
-        eventually(heard, "an announcement is on the wire")
+        eventually(received, "an announcement is on the wire")
     holder.start_proxy()
 
 

@@ -29,12 +29,12 @@ class FakeManager:
 
 def test_failing_source_is_retried() -> None:
     async def play() -> None:
-        client, manager, asked = MemoryClient(MemoryApi()), FakeManager(), 0
+        client, manager, requested = MemoryClient(MemoryApi()), FakeManager(), 0
 
         def source() -> Traffic:
-            nonlocal asked
-            asked += 1
-            if asked == 1:
+            nonlocal requested
+            requested += 1
+            if requested == 1:
                 raise TypeError("unexpected certificate error")
             return Traffic()
 
@@ -44,7 +44,7 @@ def test_failing_source_is_retried() -> None:
         running = [asyncio.create_task(one.run()) for one in (services, slices, controller)]
         async with asyncio.timeout(2 * RETRY_DELAY):
             await manager.applied.wait()
-        assert asked == 2
+        assert requested == 2
         for task in running:
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)

@@ -44,7 +44,7 @@ def test_hosts_and_paths_of_a_known_service_need_no_reload() -> None:
 def test_user_values_cannot_inject_directives() -> None:
     bad, good = route("a", "bad", value="x\nfrontend mine"), route("b", "good", value="50% '} #$HOME")
     made = configure(Traffic((LISTENER,), (bad, good)), SETTINGS)
-    assert [refusal.owner.name for refusal in made.refusals] == ["bad"]
+    assert [rejection.owner.name for rejection in made.refusals] == ["bad"]
     text = [line.text for line in render_lines(made, {WEB: (Endpoint("192.0.2.1", 80),)}, "1")]
     assert "  http-request set-header x-shop '50%% '\\''} #$HOME'" in text
     assert "  server 192.0.2.1:80 192.0.2.1:80" in text

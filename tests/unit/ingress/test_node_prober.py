@@ -22,8 +22,8 @@ def on_nodes(**nodes: dict[str, bool]) -> list[Object]:
 
 
 def test_node_is_unreachable_only_if_it_responded_before() -> None:
-    told: list[Collection[str]] = []
-    neighbours = NodeProber(dict, told.append)
+    reported: list[Collection[str]] = []
+    neighbours = NodeProber(dict, reported.append)
     neighbours.record_results({"well": True, "dies": True, "behind-a-firewall": False})
     for _ in range(FAILURE_THRESHOLD - 1):
         neighbours.record_results({"well": True, "dies": False, "behind-a-firewall": False})
@@ -32,7 +32,7 @@ def test_node_is_unreachable_only_if_it_responded_before() -> None:
     assert neighbours.silent == {"dies"}
     neighbours.record_results({"well": True, "dies": True, "behind-a-firewall": False})
     assert not neighbours.silent
-    assert told == [{"dies"}, {"dies"}]
+    assert reported == [{"dies"}, {"dies"}]
 
 
 def test_pods_on_unreachable_nodes_are_last_resort() -> None:

@@ -62,8 +62,8 @@ def test_announcement_round_trips() -> None:
         "02:00:00:00:00:07",
     )
     assert sender_of(b"short") == ("", "")
-    told = neighbour_advertisement(b"\x02\0\0\0\0\x07", IPv6Address("fd00::50").packed)
-    assert advertiser_of(told[54:]) == ("fd00::50", "02:00:00:00:00:07")
+    reported = neighbour_advertisement(b"\x02\0\0\0\0\x07", IPv6Address("fd00::50").packed)
+    assert advertiser_of(reported[54:]) == ("fd00::50", "02:00:00:00:00:07")
     assert advertiser_of(b"short") == ("", "")
 
 

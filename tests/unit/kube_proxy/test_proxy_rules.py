@@ -215,7 +215,7 @@ async def test_proxy_mode_endpoint() -> None:
 
     found = [await server.handle(make_mocked_request("GET", path)) for path in ("/proxyMode", "/other")]
 
-    assert [(answer.status, answer.text) for answer in found if isinstance(answer, web.Response)] == [
+    assert [(response.status, response.text) for response in found if isinstance(response, web.Response)] == [
         (200, "nftables"),
         (404, "404 page not found\n"),
     ]

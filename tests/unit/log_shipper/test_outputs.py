@@ -136,8 +136,8 @@ def test_records_are_retried_in_order_and_rejected_line_is_skipped(
 ) -> None:
     monkeypatch.setattr(sending, "FIRST_PAUSE", 0.01)
     server.answers = [(503, b""), (500, b""), (400, b"bad"), (200, b""), (400, b"bad"), (400, b"bad"), (200, b"")]
-    wake, told = threading.Event(), []
-    sender = Sender(output(server, "http://SERVER/x"), wake, lambda reason, _: told.append(reason))
+    wake, reported = threading.Event(), []
+    sender = Sender(output(server, "http://SERVER/x"), wake, lambda reason, _: reported.append(reason))
     records = [record(text) for text in "abcd"]
     sender.put(Batch(records, list("abcd")))
     arrived: list[Batch] = []
@@ -147,7 +147,7 @@ def test_records_are_retried_in_order_and_rejected_line_is_skipped(
         arrived = sender.arrived()
     sender.close(60)
     assert arrived[0].marks == list("abcd")
-    assert told == ["LogLineRefused"]
+    assert reported == ["LogLineRefused"]
     taken = [
         orjson.loads(line)["message"] for _, _, body in (server.got[3], server.got[6]) for line in body.splitlines()
     ]
@@ -183,9 +183,9 @@ def test_unexpected_error_does_not_stop_sender(monkeypatch: pytest.MonkeyPatch) 
 def test_multiline_credentials_are_reported_without_content(server: Server, tmp_path: Path) -> None:
     (tmp_path / "login").write_text("secret\nsecret\n")
     receiver = read_receiver(f"http://127.0.0.1:{server.server_port}", credentials_file=tmp_path / "login")
-    with pytest.raises(RetryableError, match="is not one line of text") as told:
+    with pytest.raises(RetryableError, match="is not one line of text") as reported:
         HttpOutput(receiver).send([record("a")])
-    assert "secret" not in str(told.value)
+    assert "secret" not in str(reported.value)
 
 
 def test_graylog_gets_no_empty_message() -> None:

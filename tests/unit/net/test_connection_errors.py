@@ -24,5 +24,5 @@ def test_errors_use_go_messages(fault: BaseException, told: str) -> None:
 
 
 def test_dial_error_includes_address() -> None:
-    refused = ConnectionRefusedError(errno.ECONNREFUSED, "whatever the event loop says")
-    assert dial("2001:db8::1", 443, refused) == "dial tcp [2001:db8::1]:443: connect: connection refused"
+    rejected = ConnectionRefusedError(errno.ECONNREFUSED, "whatever the event loop says")
+    assert dial("2001:db8::1", 443, rejected) == "dial tcp [2001:db8::1]:443: connect: connection refused"

@@ -16,7 +16,7 @@ CONTAINER: Object = {"name": "main", "ports": [{"name": "web", "containerPort": 
 async def port() -> AsyncIterator[int]:
     """A server that returns status CODE at /CODE and redirects /to/HOST/PATH to that host and path."""
 
-    async def answer(request: web.BaseRequest) -> web.StreamResponse:
+    async def response(request: web.BaseRequest) -> web.StreamResponse:
         first, _, rest = request.path.strip("/").partition("/")
         if first == "agent":
             return web.Response(
@@ -28,7 +28,7 @@ async def port() -> AsyncIterator[int]:
         target = f"/{path}" if host == "self" else f"http://{host}:9/{path}"
         return web.Response(status=302, headers={"Location": target})
 
-    runner = web.ServerRunner(web.Server(answer))
+    runner = web.ServerRunner(web.Server(response))
     await runner.setup()
     site = web.TCPSite(runner, "127.0.0.1", 0)
     await site.start()

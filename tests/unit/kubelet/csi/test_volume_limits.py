@@ -86,9 +86,9 @@ async def test_limit_is_refreshed_at_the_configured_period(directory: Path) -> N
         before = dict(api.drivers[0])
         assert api.limit == 7
         following = asyncio.create_task(VolumeLimits(api, service.drivers).run())  # type: ignore[arg-type]
-        for most, told in ((3, 3), (0, None), (5, 5)):
+        for most, reported in ((3, 3), (0, None), (5, 5)):
             driver.most = most
-            await api.until_limit(told)
+            await api.until_limit(reported)
         assert {**api.drivers[0], "allocatable": None} == {**before, "allocatable": None}
 
         api.changes.put_nowait(None)

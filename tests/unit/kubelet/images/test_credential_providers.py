@@ -120,12 +120,12 @@ async def test_a_plugin_may_act_for_the_service_account(folder: Path) -> None:
         "requiredServiceAccountAnnotationKeys": ["example.com/role"],
     }
 
-    refused = await providers(folder, Accounts(), tokenAttributes=token).logins(POD, "r.example.com/team/web")
+    rejected = await providers(folder, Accounts(), tokenAttributes=token).logins(POD, "r.example.com/team/web")
     given = await providers(folder, Accounts(**{"example.com/role": "pull"}), tokenAttributes=token).logins(
         POD, "r.example.com/team/web"
     )
 
-    assert refused == []
+    assert rejected == []
     assert len(given) == 1
     [[request, _, _]] = asked(folder)
     assert request["serviceAccountToken"] == "token for registry"

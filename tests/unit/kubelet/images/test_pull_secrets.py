@@ -86,13 +86,17 @@ async def test_invalid_pull_secret_is_reported_as_waiting_reason(entry: Any) -> 
 async def test_server_address_is_omitted_from_pull_credentials(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    asked: list[Any] = []
+    requested: list[Any] = []
 
     async def call(self: CriRuntime, method: str, request: Any, answer: Any, *_: Any) -> Any:
-        asked.append(request)
+        requested.append(request)
         return answer()
 
     monkeypatch.setattr(CriRuntime, "_call", call)
     runtime = CriRuntime.__new__(CriRuntime)
     await runtime.pull_image("r.io/x", RegistryCredentials("me", "secret", "r.io"))
-    assert (asked[0].auth.username, asked[0].auth.password, asked[0].auth.server_address) == ("me", "secret", "")
+    assert (requested[0].auth.username, requested[0].auth.password, requested[0].auth.server_address) == (
+        "me",
+        "secret",
+        "",
+    )

@@ -76,11 +76,11 @@ def test_network_metrics_belong_to_sandbox(tmp_path: Path) -> None:
 
 
 def test_cgroup_v1_has_one_directory_per_controller(tmp_path: Path) -> None:
-    place = "kubepods/besteffort/podu1/c1"
-    files(tmp_path / "cpu" / place, cpu__stat="nr_periods 8\nnr_throttled 3\nthrottled_time 2000000000\n")
-    files(tmp_path / "memory" / place, memory__stat="rss 1\ntotal_rss 100\ntotal_cache 200\ntotal_swap 40\n")
+    location = "kubepods/besteffort/podu1/c1"
+    files(tmp_path / "cpu" / location, cpu__stat="nr_periods 8\nnr_throttled 3\nthrottled_time 2000000000\n")
+    files(tmp_path / "memory" / location, memory__stat="rss 1\ntotal_rss 100\ntotal_cache 200\ntotal_swap 40\n")
     files(
-        tmp_path / "blkio" / place,
+        tmp_path / "blkio" / location,
         blkio__throttle__io_serviced="999:1 Read 5\n999:1 Write 6\nTotal 11\n",
         blkio__throttle__io_service_bytes="999:1 Read 50\n999:1 Write 60\nTotal 110\n",
     )
@@ -94,9 +94,9 @@ def test_cgroup_v1_has_one_directory_per_controller(tmp_path: Path) -> None:
 
 def test_disk_io_falls_back_to_process_counters_on_cgroup_v1(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cgroup_usage, "_LAYERS", tmp_path)
-    place = "kubepods/besteffort/podu1/c1"
-    files(tmp_path / "blkio" / place, blkio__throttle__io_serviced="Total 0\n")
-    files(tmp_path / "memory" / place, cgroup__procs="7\n8\n9\n")
+    location = "kubepods/besteffort/podu1/c1"
+    files(tmp_path / "blkio" / location, blkio__throttle__io_serviced="Total 0\n")
+    files(tmp_path / "memory" / location, cgroup__procs="7\n8\n9\n")
     for process in ("7", "8"):
         files(tmp_path / "proc" / process, io="rchar: 999\nread_bytes: 10\nwrite_bytes: 5\ncancelled_write_bytes: 0\n")
     places = container_directories(CgroupTree(tmp_path).directories(POD), "c1")
@@ -106,9 +106,9 @@ def test_disk_io_falls_back_to_process_counters_on_cgroup_v1(tmp_path: Path, mon
 
 def test_disk_counters_do_not_drop_when_a_process_exits() -> None:
     highest = HighWaterMarks()
-    for written, told in ((500, 500), (20, 500), (600, 600)):
+    for written, reported in ((500, 500), (20, 500), (600, 600)):
         counted = Counters(disks={"/dev/vda": {"fs_writes_bytes_total": written}})
-        assert highest.of("c1", counted).disks == {"/dev/vda": {"fs_writes_bytes_total": told}}
+        assert highest.of("c1", counted).disks == {"/dev/vda": {"fs_writes_bytes_total": reported}}
     highest.keep([])
     assert highest.of("c1", Counters(disks={"a": {"b": 1}})).disks == {"a": {"b": 1}}
 

@@ -61,20 +61,21 @@ def test_configuration_selects_certificates_to_renew(client: ApiClient) -> None:
 
 
 def test_unrenewed_certificates_are_reported_hourly_and_exported(client: ApiClient) -> None:
-    told, clock = EventLog(), [NOW + dt.timedelta(days=59)]
-    manager = CertificateManager(KubeletSettings(node_name="n1"), client, told, (), now=lambda: clock[0])
+    reported, clock = EventLog(), [NOW + dt.timedelta(days=59)]
+    manager = CertificateManager(KubeletSettings(node_name="n1"), client, reported, (), now=lambda: clock[0])
     manager.warn()
-    assert told.events == []
+    assert reported.events == []
     assert EXPIRY.value("etcd/server") == (NOW + dt.timedelta(days=90)).timestamp()
 
     clock[0] = NOW + dt.timedelta(days=78)
     manager.warn()
     manager.warn()
 
-    assert [(name, reason) for name, reason, _ in told.events] == [("n1", "CertificateExpiring")] * 2
+    assert [(name, reason) for name, reason, _ in reported.events] == [("n1", "CertificateExpiring")] * 2
     assert (
-        "Certificate etcd/server was not renewed and expires at 2027-01-30 00:00Z, in less than 14" in told.events[0][2]
+        "Certificate etcd/server was not renewed and expires at 2027-01-30 00:00Z, in less than 14"
+        in reported.events[0][2]
     )
     clock[0] += dt.timedelta(hours=1)
     manager.warn()
-    assert len(told.events) == 4
+    assert len(reported.events) == 4

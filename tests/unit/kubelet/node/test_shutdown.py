@@ -12,9 +12,9 @@ from cluster.kubelet.pods.worker import PodWorker
 class Worker:
     """A fake worker that terminates immediately when evicted."""
 
-    def __init__(self, told: list[tuple[str, int]], name: str, priority: int, grace: int) -> None:
+    def __init__(self, reported: list[tuple[str, int]], name: str, priority: int, grace: int) -> None:
         self.pod = {"metadata": {"name": name}, "spec": {"priority": priority, "terminationGracePeriodSeconds": grace}}
-        self._told, self.has_ended = told, False
+        self._told, self.has_ended = reported, False
 
     def evict(self, reason: str, message: str, *, grace: int, disruption: str) -> None:
         assert (reason, disruption) == ("Terminated", message)
@@ -27,13 +27,15 @@ def periods(**given: Any) -> tuple[tuple[int, int], ...]:
 
 
 async def test_critical_pods_stop_last() -> None:
-    told: list[tuple[str, int]] = []
-    workers = {n: Worker(told, n, p, g) for n, p, g in (("dns", 2_000_000_000, 30), ("web", 0, 30), ("quick", 5, 1))}
+    reported: list[tuple[str, int]] = []
+    workers = {
+        n: Worker(reported, n, p, g) for n, p, g in (("dns", 2_000_000_000, 30), ("web", 0, 30), ("quick", 5, 1))
+    }
     found = periods(shutdownGracePeriod="30s", shutdownGracePeriodCriticalPods="10s")
     shutdown = NodeShutdown(found, cast("dict[str, PodWorker]", workers))
     assert shutdown.refusal() is None
     await shutdown.end_pods()
-    assert told == [("web", 20), ("quick", 1), ("dns", 10)]
+    assert reported == [("web", 20), ("quick", 1), ("dns", 10)]
     assert shutdown.refusal() is not None
 
 

@@ -78,12 +78,12 @@ def test_unsupported_features_are_rejected(spec: Object, wanted: str) -> None:
 
 
 async def admit(asking: Object, known: Object, current: Object, others: tuple[Object, ...] = ()) -> Refusal | None:
-    async def ask() -> Object:
+    async def query() -> Object:
         return current
 
     admission = PodAdmission(
         node=lambda: known,
-        fetch_node=ask,
+        fetch_node=query,
         others=lambda _: others,
         capabilities=NodeCapabilities,
         pressure=lambda _: None,
@@ -97,9 +97,9 @@ async def test_node_is_refetched_before_rejecting_pod() -> None:
     labelled = {**NODE, "metadata": {"name": "n1", "labels": {"fresh": "yes"}}}
     follows = pod(nodeSelector={"fresh": "yes"})
     assert await admit(follows, NODE, labelled) is None
-    refused = await admit(follows, NODE, NODE)
-    assert refused is not None
-    assert refused.reason == "NodeAffinity"
+    rejected = await admit(follows, NODE, NODE)
+    assert rejected is not None
+    assert rejected.reason == "NodeAffinity"
 
 
 async def test_critical_pod_is_admitted_beyond_capacity() -> None:

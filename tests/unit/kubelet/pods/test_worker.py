@@ -69,20 +69,23 @@ async def test_pod_over_volume_limit_fails(tmp_path: Path, monkeypatch: pytest.M
     async def refuse(*_: Any) -> None:
         raise NodeFull("Node has reached its volume attachment limit, rejecting pod. It has seven.")
 
-    refused = worker(tmp_path)
-    refused.pod["spec"]["hostNetwork"] = True
-    monkeypatch.setattr(refused.node.volumes, "set_up", refuse)
-    await refused._step()
-    await refused._step()
-    assert (refused.last_status["phase"], refused.last_status["reason"]) == ("Failed", "VolumeAttachmentLimitExceeded")
-    assert refused.last_status["message"].startswith("Pod was rejected: Node has reached its volume attachment limit")
-    assert refused.has_ended
-    assert not refused.holds_resources
+    rejected = worker(tmp_path)
+    rejected.pod["spec"]["hostNetwork"] = True
+    monkeypatch.setattr(rejected.node.volumes, "set_up", refuse)
+    await rejected._step()
+    await rejected._step()
+    assert (rejected.last_status["phase"], rejected.last_status["reason"]) == (
+        "Failed",
+        "VolumeAttachmentLimitExceeded",
+    )
+    assert rejected.last_status["message"].startswith("Pod was rejected: Node has reached its volume attachment limit")
+    assert rejected.has_ended
+    assert not rejected.holds_resources
 
 
 async def test_restarted_kubelet_keeps_status_of_terminal_pod(tmp_path: Path) -> None:
     """A rejected pod never ran, so its status lists no containers and must not gain any."""
-    refused = {"phase": "Failed", "reason": "SysctlForbidden", "startTime": "2026-01-01T00:00:00Z"}
-    found = worker(tmp_path, status=refused)
+    rejected = {"phase": "Failed", "reason": "SysctlForbidden", "startTime": "2026-01-01T00:00:00Z"}
+    found = worker(tmp_path, status=rejected)
     assert await found._end_pod() is None
-    assert found.last_status == refused
+    assert found.last_status == rejected

@@ -81,10 +81,10 @@ def test_topology_is_read_from_sysfs(tmp_path: Path) -> None:
         (folder / "cpulist").write_text(f"{cpus}\n")
         (folder / "meminfo").write_text(f"Node {node} MemTotal:       1024 kB\nNode {node} MemFree:  12 kB\n")
     for cpu in range(4):
-        place = tmp_path / f"cpu/cpu{cpu}/topology"
-        place.mkdir(parents=True)
-        (place / "thread_siblings_list").write_text(f"{cpu % 2},{cpu % 2 + 2}\n")
-        (place / "physical_package_id").write_text(f"{cpu % 2}\n")
+        location = tmp_path / f"cpu/cpu{cpu}/topology"
+        location.mkdir(parents=True)
+        (location / "thread_siblings_list").write_text(f"{cpu % 2},{cpu % 2 + 2}\n")
+        (location / "physical_package_id").write_text(f"{cpu % 2}\n")
     (tmp_path / "cpu/online").write_text("0-3\n")
 
     assert read_topology(tmp_path) == {n: Cpu(n, n % 2, n % 2, n % 2) for n in range(4)}

@@ -84,8 +84,8 @@ class Plugin:
     async def allocate(self, request, context):
         ids = api.AllocateRequest.FromString(request).container_requests[0].devices_ids
         devices = [api.DeviceSpec(container_path=f"/dev/{i}", host_path=f"/dev/{i}", permissions="rw") for i in ids]
-        answer = api.ContainerAllocateResponse(envs={"GPUS": ",".join(ids)}, devices=devices)
-        return api.AllocateResponse(container_responses=[answer]).SerializeToString()
+        response = api.ContainerAllocateResponse(envs={"GPUS": ",".join(ids)}, devices=devices)
+        return api.AllocateResponse(container_responses=[response]).SerializeToString()
 
     async def ready(self, request, context):
         self.readied += api.PreStartContainerRequest.FromString(request).devices_ids

@@ -130,7 +130,7 @@ async def test_driver_with_unsupported_version_receives_the_reason(directory: Pa
     await driver.server.start()
     async with kubelet(directory, Api()):
         async with asyncio.timeout(60):
-            told = await driver.told
-        assert not told.plugin_registered
-        assert "v1.DRAPlugin, v1beta1.DRAPlugin" in told.error
+            reported = await driver.told
+        assert not reported.plugin_registered
+        assert "v1.DRAPlugin, v1beta1.DRAPlugin" in reported.error
     await driver.server.stop(None)

@@ -80,10 +80,10 @@ def test_pod_is_rejected_without_free_cpus_until_they_are_released(tmp_path: Pat
 
 @pytest.mark.parametrize(("count", "why"), [("3", "not multiple cpus per core = 2"), ("8", "CPUs = 6, requested CPUs")])
 def test_full_pcpus_only_rejects_partial_cores(tmp_path: Path, count: str, why: str) -> None:
-    with pytest.raises(ResourcesRefused, match=why) as refused:
+    with pytest.raises(ResourcesRefused, match=why) as rejected:
         admit(exclusive(tmp_path, full_cores=True), pod("p", container("a", count)))
 
-    assert refused.value.reason == "SMTAlignmentError"
+    assert rejected.value.reason == "SMTAlignmentError"
 
 
 @pytest.mark.parametrize(
@@ -160,8 +160,8 @@ def test_assignments_survive_restart(tmp_path: Path) -> None:
 def test_reserved_cpus_and_memory_are_required(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="greater than zero"):
         cpu_manager(KubeletSettings(node_name="n", cpu_policy="static"), TOPOLOGY, tmp_path)
-    asked = KubeletSettings(node_name="n", system_reserved={"cpu": "1500m"})
-    assert cpu_list(cpu_manager(asked, TOPOLOGY, tmp_path).reserved) == "0,4"
+    requested = KubeletSettings(node_name="n", system_reserved={"cpu": "1500m"})
+    assert cpu_list(cpu_manager(requested, TOPOLOGY, tmp_path).reserved) == "0,4"
     with pytest.raises(SettingsError, match="not equal to the value"):
         memory_manager(KubeletSettings(node_name="n"), {0: GI}, tmp_path)
     exact = KubeletSettings(node_name="n", reserved_memory={0: 100 << 20})

@@ -39,13 +39,13 @@ def pod(wanted, statuses=()):
 )
 def test_no_pod_starts_without_the_device_it_claims(wanted, statuses, found, message):
     with pytest.raises(DevicesMissing, match=message):
-        [drivers_of(POD, found, asked) for asked in claim_names(pod(wanted, statuses))]
+        [drivers_of(POD, found, requested) for requested in claim_names(pod(wanted, statuses))]
 
 
 def test_the_drivers_of_a_claim_are_those_of_its_devices():
-    [asked] = claim_names(pod({"resourceClaimTemplateName": "gpus"}, [{"name": "a", "resourceClaimName": "gpu"}]))
+    [requested] = claim_names(pod({"resourceClaimTemplateName": "gpus"}, [{"name": "a", "resourceClaimName": "gpu"}]))
 
-    assert drivers_of(POD, claim(USED, **OWNED), asked) == {"gpu.example.com"}
+    assert drivers_of(POD, claim(USED, **OWNED), requested) == {"gpu.example.com"}
 
 
 def test_deliberately_omitted_claim_does_not_block_pod():

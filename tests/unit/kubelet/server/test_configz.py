@@ -28,5 +28,5 @@ UNUSUAL = {
 @pytest.mark.parametrize("document", [{}, UNUSUAL])
 def test_configz_round_trips(document) -> None:
     settings = KubeletSettings(node_name="one", **from_configuration(document))
-    told = orjson.loads(orjson.dumps(configz(settings)))["kubeletconfig"]
-    assert KubeletSettings(node_name="one", **from_configuration(told)) == settings
+    reported = orjson.loads(orjson.dumps(configz(settings)))["kubeletconfig"]
+    assert KubeletSettings(node_name="one", **from_configuration(reported)) == settings

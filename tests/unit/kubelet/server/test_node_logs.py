@@ -25,11 +25,11 @@ async def get(tmp_path):
 
     async with TestClient(RawTestServer(handle)) as client:
 
-        async def ask(path: str) -> tuple[int, str, str]:
+        async def query(path: str) -> tuple[int, str, str]:
             async with client.get(path) as response:
                 return response.status, response.content_type, await response.text()
 
-        yield ask
+        yield query
 
 
 async def test_files_are_served_as_text_and_directories_listed(get) -> None:
@@ -55,8 +55,8 @@ async def test_files_are_served_as_text_and_directories_listed(get) -> None:
     ],
 )
 async def test_invalid_requests_are_rejected(get, path, status) -> None:
-    said, _, text = await get(path)
-    assert said == status
+    message, _, text = await get(path)
+    assert message == status
     assert "secret" not in text
 
 

@@ -6,9 +6,9 @@ from aiohttp import web
 from cluster.kubelet.server.service_metrics import metrics_of
 
 
-async def listening(answer: web.Response) -> tuple[web.ServerRunner, int]:
+async def listening(response: web.Response) -> tuple[web.ServerRunner, int]:
     async def handle(request: web.BaseRequest) -> web.Response:
-        return answer if request.path == "/metrics" else web.Response(status=404)
+        return response if request.path == "/metrics" else web.Response(status=404)
 
     runner = web.ServerRunner(web.Server(handle))
     await runner.setup()

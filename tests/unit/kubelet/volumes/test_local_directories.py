@@ -71,10 +71,10 @@ async def test_deleted_volume_is_removed_once_unused(
     tmp_path: Path, disk: SimpleNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(local_directories, "RETRY_SECONDS", 0.01)
-    used, asked, turn = {"pvc-1"}, threading.Event(), threading.Event()
+    used, requested, turn = {"pvc-1"}, threading.Event(), threading.Event()
 
     def is_used(directory: Path) -> bool:
-        asked.set()
+        requested.set()
         return directory.name.partition(".")[0] in used
 
     directories = LocalDirectories(tmp_path, is_used)
@@ -86,7 +86,7 @@ async def test_deleted_volume_is_removed_once_unused(
     real = local_directories.shutil.rmtree
     monkeypatch.setattr(local_directories.shutil, "rmtree", lambda path: (real(path), turn.set()))
     running = asyncio.create_task(directories.run())
-    assert await asyncio.to_thread(asked.wait, 60)
+    assert await asyncio.to_thread(requested.wait, 60)
     assert _left(tmp_path) == ["pvc-1"]
     used.clear()
     assert await asyncio.to_thread(turn.wait, 60)
