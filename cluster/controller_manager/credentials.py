@@ -125,11 +125,11 @@ class ControllerCredentials:
             "spec": {"audiences": [], "expirationSeconds": LIFETIME},
         }
         async with self._permits:
-            answer = await self._client.create(
+            response = await self._client.create(
                 resources.SERVICE_ACCOUNTS, request, namespace=NAMESPACE, name=account, subresource="token"
             )
-        self._tokens[account] = answer["status"]["token"]
-        expires = dt.datetime.fromisoformat(answer["status"]["expirationTimestamp"])
+        self._tokens[account] = response["status"]["token"]
+        expires = dt.datetime.fromisoformat(response["status"]["expirationTimestamp"])
         self._granted = min(self._granted, (expires - dt.datetime.now(dt.UTC)).total_seconds())
 
     def add(self, account: str) -> ApiClient:

@@ -25,8 +25,8 @@ _UNITS = {"cpu": "core", "memory": "byte", "ephemeral_storage": "byte", "storage
 def _amounts(name: str, amounts: Mapping[str, Any] | None, **labels: str) -> Iterator[Sample]:
     for resource, amount in (amounts or {}).items():
         shown = resource.replace("-", "_").replace("/", "_").replace(".", "_")
-        said = {**labels, "resource": shown, "unit": _UNITS.get(shown, "integer")}
-        yield name, said, float(Quantity.parse(amount).decimal)
+        message = {**labels, "resource": shown, "unit": _UNITS.get(shown, "integer")}
+        yield name, message, float(Quantity.parse(amount).decimal)
 
 
 def _numbers(prefix: str, found: Mapping[str, Any] | None, names: Mapping[str, str]) -> Iterator[Sample]:
@@ -72,17 +72,17 @@ def _pod(pod: Object) -> Iterator[Sample]:
         yield from _container(container)
 
 
-def _container(said: Object) -> Iterator[Sample]:
-    labels, state = {"container": said["name"]}, said.get("state") or {}
-    about = {"image": said.get("image") or "", "image_id": said.get("imageID") or "", "container_id": ""}
-    yield "pod_container_info", {**labels, **about, "container_id": said.get("containerID") or ""}, 1.0
-    yield "pod_container_status_restarts_total", labels, float(said.get("restartCount") or 0)
-    yield "pod_container_status_ready", labels, float(bool(said.get("ready")))
+def _container(message: Object) -> Iterator[Sample]:
+    labels, state = {"container": message["name"]}, message.get("state") or {}
+    about = {"image": message.get("image") or "", "image_id": message.get("imageID") or "", "container_id": ""}
+    yield "pod_container_info", {**labels, **about, "container_id": message.get("containerID") or ""}, 1.0
+    yield "pod_container_status_restarts_total", labels, float(message.get("restartCount") or 0)
+    yield "pod_container_status_ready", labels, float(bool(message.get("ready")))
     for name in ("running", "waiting", "terminated"):
         yield f"pod_container_status_{name}", labels, float(name in state)
         if reason := (state.get(name) or {}).get("reason"):
             yield f"pod_container_status_{name}_reason", {**labels, "reason": reason}, 1.0
-    if reason := ((said.get("lastState") or {}).get("terminated") or {}).get("reason"):
+    if reason := ((message.get("lastState") or {}).get("terminated") or {}).get("reason"):
         yield "pod_container_status_last_terminated_reason", {**labels, "reason": reason}, 1.0
 
 

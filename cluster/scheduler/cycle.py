@@ -50,7 +50,7 @@ class Unschedulable(Exception):
         self.node_count = node_count
         refusals = refusals or {}
         self.reason = reason
-        self.plugins = frozenset({plugin} if plugin else {refused.plugin for refused in refusals})
+        self.plugins = frozenset({plugin} if plugin else {rejected.plugin for rejected in refusals})
         super().__init__(fit_message(node_count, refusals, reason))
 
 
@@ -61,8 +61,8 @@ def fit_message(node_count: int, refusals: Mapping[Rejection, int], reason: str 
     if reason:
         return f"0/{node_count} nodes are available: {reason}."
     reasons: Counter[str] = Counter()
-    for refused, number in refusals.items():
-        for text in refused.reasons:
+    for rejected, number in refusals.items():
+        for text in rejected.reasons:
             reasons[text] += number
     listed = ", ".join(sorted(f"{count} {text}" for text, count in reasons.items()))
     return f"0/{node_count} nodes are available: {listed}." if listed else f"0/{node_count} nodes are available:"

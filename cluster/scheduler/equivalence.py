@@ -164,15 +164,15 @@ class EquivalenceClass:
             return False
         expected = self._state.nominated_to(name, self._priority)
         simulated = node.copy(plus=expected) if expected else node
-        refused = refusal(self._shape, simulated, self._profile)
-        if refused is not None:
-            self._refusals[name] = refused
-            self._refused[refused] += 1
+        rejected = refusal(self._shape, simulated, self._profile)
+        if rejected is not None:
+            self._refusals[name] = rejected
+            self._refused[rejected] += 1
             return False
-        place = self._place_of(node, alone=bool(expected))
+        location = self._place_of(node, alone=bool(expected))
         entry = (-scores.own_points(self._shape, node, self._profile), self._rng.random(), name)
-        self._entries[name] = (place, entry)
-        group = self._groups.setdefault(place, _Group())
+        self._entries[name] = (location, entry)
+        group = self._groups.setdefault(location, _Group())
         group.size += 1
         heapq.heappush(group.heap, entry)
         if len(group.heap) > 2 * group.size + 16:
@@ -222,8 +222,8 @@ class EquivalenceClass:
                 checked.add(name)
                 node = self._state.ready[name]
                 if veto(node, ()) is None and self._refused_by_neighbours(node) is None:
-                    place, (points, _, _) = self._entries[name]
-                    feasible.append((place, node, 1, -points))
+                    location, (points, _, _) = self._entries[name]
+                    feasible.append((location, node, 1, -points))
                     if len(feasible) >= enough:
                         return self._best_of(feasible)
             if not self._unseen:
@@ -241,13 +241,13 @@ class EquivalenceClass:
 
     def _best(self) -> str | None:
         feasible = []
-        for place, group in self._groups.items():
+        for location, group in self._groups.items():
             while not self._is_current(group.heap[0]):
                 heapq.heappop(group.heap)
             points, _, name = group.heap[0]
             node = self._state.ready[name]
             if self._refused_by_neighbours(node) is None:
-                feasible.append((place, node, group.size, -points))
+                feasible.append((location, node, group.size, -points))
         return self._best_of(feasible)
 
     def _best_of(self, feasible: list[tuple[GroupKey, NodeInfo, int, int]]) -> str | None:
@@ -264,25 +264,25 @@ class EquivalenceClass:
             return None
         expected = self._state.nominated_to(node.name, self._priority)
         if expected:
-            refused = neighbours.refusal(node, [(pod, 1) for pod in expected])
-            if refused is not None:
-                return refused
+            rejected = neighbours.refusal(node, [(pod, 1) for pod in expected])
+            if rejected is not None:
+                return rejected
         return neighbours.refusal(node)
 
     def _totals(self, feasible: list[tuple[GroupKey, NodeInfo, int, int]]) -> list[int]:
         """Return the weighted score of each group's best Node. Source: each plugin's NormalizeScore."""
         weights = self._profile.weights
         totals = [points for _, _, _, points in feasible]
-        most_disliked = max(place.disliked for place, _, _, _ in feasible)
-        most_preferred = max(place.preferred for place, _, _, _ in feasible)
+        most_disliked = max(location.disliked for location, _, _, _ in feasible)
+        most_preferred = max(location.preferred for location, _, _, _ in feasible)
         taints, nodes, images = (weights.get(name, 0) for name in ("TaintToleration", "NodeAffinity", "ImageLocality"))
         state = self._state
-        for at, (place, node, _, _) in enumerate(feasible):
+        for at, (location, node, _, _) in enumerate(feasible):
             if most_disliked:
-                totals[at] += taints * (scores.MAX - scores.by_share(place.disliked, most_disliked))
+                totals[at] += taints * (scores.MAX - scores.by_share(location.disliked, most_disliked))
             if most_preferred:
-                totals[at] += nodes * scores.by_share(place.preferred, most_preferred)
-            if place.images and images:
+                totals[at] += nodes * scores.by_share(location.preferred, most_preferred)
+            if location.images and images:
                 totals[at] += images * scores.image_locality(self._shape, node, state.image_nodes, len(state.ready))
         if self._neighbours is not None:
             self._add_neighbours(totals, feasible, self._neighbours)
@@ -324,12 +324,12 @@ class EquivalenceClass:
         """Return why a Node was rejected, after `choose` found none."""
         if self._only is not None and name not in self._only:
             return NOT_NAMED
-        refused = self._refusals.get(name)
+        rejected = self._refusals.get(name)
         node = self._state.ready.get(name)
-        if refused is not None or node is None:
-            return refused
-        refused = veto(node, ()) if veto is not None else None
-        return refused or self._refused_by_neighbours(node)
+        if rejected is not None or node is None:
+            return rejected
+        rejected = veto(node, ()) if veto is not None else None
+        return rejected or self._refused_by_neighbours(node)
 
     def refusals(self, veto: Veto | None = None) -> Counter[Rejection]:
         """Return the number of Nodes per rejection, after `choose` found none."""
@@ -338,19 +338,19 @@ class EquivalenceClass:
             found[NOT_NAMED] += len(self._state.ready) - len(self._refusals) - len(self._entries)
         if veto is not None:
             cached = (self.refusal_of(name, veto) for name in self._entries)
-            found.update(refused for refused in cached if refused is not None)
+            found.update(rejected for rejected in cached if rejected is not None)
             return +found
         for group in self._groups.values():
-            refused = self._refused_by_neighbours(self._state.ready[group.heap[0][2]])
-            if refused is not None:
-                found[refused] += group.size
+            rejected = self._refused_by_neighbours(self._state.ready[group.heap[0][2]])
+            if rejected is not None:
+                found[rejected] += group.size
         return +found
 
-    def refusals_and(self, refused: Rejection, veto: Veto | None = None) -> Counter[Rejection]:
-        """Like `refusals`, but count all otherwise feasible Nodes as rejected with `refused`."""
+    def refusals_and(self, rejected: Rejection, veto: Veto | None = None) -> Counter[Rejection]:
+        """Like `refusals`, but count all otherwise feasible Nodes as rejected with `rejected`."""
         self._refresh()
         self._evaluate_unseen(len(self._unseen) + 1)
         self._best()
         found = self.refusals(veto)
-        found[refused] += len(self._state.ready) - found.total()
+        found[rejected] += len(self._state.ready) - found.total()
         return +found

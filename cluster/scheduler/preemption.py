@@ -82,8 +82,8 @@ def ineligible(pod: PodInfo, equivalence: EquivalenceClass, node: NodeInfo | Non
         return "not eligible due to preemptionPolicy=Never."
     if node is None:
         return ""
-    refused = equivalence.refusal_now(pod, node.name, veto)
-    if refused is not None and refused.final:
+    rejected = equivalence.refusal_now(pod, node.name, veto)
+    if rejected is not None and rejected.final:
         return ""
     if any(other.priority < pod.priority and _is_terminating_by_preemption(other) for other in node.pods.values()):
         return "not eligible due to a terminating pod on the nominated node."
@@ -137,8 +137,8 @@ class Preemptor:
         best = self._least_harmful()
         if best is not None:
             return best
-        refused = (result for result in self._results.values() if not isinstance(result, Preemption))
-        reasons = Counter(reason for result in refused for reason in result)
+        rejected = (result for result in self._results.values() if not isinstance(result, Preemption))
+        reasons = Counter(reason for result in rejected for reason in result)
         listed = ", ".join(sorted(f"{count} {reason}" for reason, count in reasons.items()))
         return f"0/{nodes} nodes are available: {listed}."
 
@@ -165,8 +165,8 @@ class Preemptor:
         if node is None:
             self._results.pop(name, None)
             return False
-        refused = self._equivalence.refusal_of(name, self._veto)
-        helps = refused is not None and not refused.final
+        rejected = self._equivalence.refusal_of(name, self._veto)
+        helps = rejected is not None and not rejected.final
         result = victims_on(pod, node, self._equivalence, self._budgets, self._veto) if helps else (NOT_HELPFUL,)
         self._results[name] = result
         if not isinstance(result, Preemption):
@@ -197,9 +197,9 @@ def victims_on(
     node_then = equivalence.what_if(pod, node, veto)
     for other in lesser:
         node_then.remove(other)
-    refused = node_then.refusal()
-    if refused is not None:
-        return refused.reasons
+    rejected = node_then.refusal()
+    if rejected is not None:
+        return rejected.reasons
     violating = _violating(lesser, budgets)
     victims = set()
     # Reprieve Pods protected by a budget first, then by descending priority.

@@ -109,10 +109,10 @@ class Hints:
             return False
         if event.pod is not None and "VolumeRestrictions" in refused_by and _share_a_claim(pod, event.pod):
             return True  # regardless of the other Pod's Node
-        refused = self._cycles[pod.pod["spec"].get("schedulerName") or ""].refusal_on(pod, event.node)
-        if refused is None:
+        rejected = self._cycles[pod.pod["spec"].get("schedulerName") or ""].refusal_on(pod, event.node)
+        if rejected is None:
             return True
-        if refused.final or (event.pod is not None and event.pod.priority < pod.priority):
+        if rejected.final or (event.pod is not None and event.pod.priority < pod.priority):
             return False
         # The Pod still does not fit, but preemption may succeed now that a non-preemptible Pod has left.
         node = self._state.ready[event.node]

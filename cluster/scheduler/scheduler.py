@@ -205,15 +205,15 @@ class Scheduler:
             VOLUMES.observe(time.perf_counter() - began, "bind")
             self._volumes.forget(pod, promised)
 
-    def _handle_bind_failure(self, queued: QueuedPod, name: str, fault: str) -> None:
+    def _handle_bind_failure(self, queued: QueuedPod, name: str, error: str) -> None:
         """Handle a failed binding: free the Node's resources and requeue the Pod if it is still pending."""
         pod = queued.info
         freed = self.state.forget(pod.uid)
         self._devices.forget(pod)
         if not self._is_pending(pod):
             self.queue.done(pod.uid)
-        elif fault:
-            self._failed(queued, name, fault)
+        elif error:
+            self._failed(queued, name, error)
         else:
             self.queue.put_back(queued, frozenset())
         if freed:

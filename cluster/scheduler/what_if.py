@@ -40,12 +40,12 @@ class WhatIf:
         del self._gone[pod.uid]
 
     def refusal(self) -> Rejection | None:
-        refused = refusal(self._shape, self._then, self._profile)
-        if refused is None and self._veto is not None:
-            refused = self._veto(self._then, self._gone)
-        if refused is not None or self._neighbours is None:
-            return refused
+        rejected = refusal(self._shape, self._then, self._profile)
+        if rejected is None and self._veto is not None:
+            rejected = self._veto(self._then, self._gone)
+        if rejected is not None or self._neighbours is None:
+            return rejected
         change = [(pod, -1) for pod in self._gone.values()]
         if self._expected:
-            refused = self._neighbours.refusal(self._node, [*change, *self._expected])
-        return refused or self._neighbours.refusal(self._node, change)
+            rejected = self._neighbours.refusal(self._node, [*change, *self._expected])
+        return rejected or self._neighbours.refusal(self._node, change)

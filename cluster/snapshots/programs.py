@@ -57,12 +57,12 @@ class Checked(NamedTuple):
     """The number of keys, including old revisions and deleted keys."""
 
 
-def checked(said: str) -> Checked:
-    told = json.loads(said)
-    return Checked(told["hash"], told["revision"], told["totalKey"])
+def checked(message: str) -> Checked:
+    reported = json.loads(message)
+    return Checked(reported["hash"], reported["revision"], reported["totalKey"])
 
 
-def counted(said: str) -> int | None:
+def counted(message: str) -> int | None:
     """Return the key count in etcdctl's output, or None if it has none."""
-    found = re.search(r'^"Count" : (\d+)$', said, re.M)
+    found = re.search(r'^"Count" : (\d+)$', message, re.M)
     return int(found[1]) if found else None

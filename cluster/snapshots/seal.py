@@ -97,8 +97,8 @@ def _cipher(secret: bytes, ephemeral: bytes, public: bytes) -> AESGCM:
     return AESGCM(HKDF(SHA256(), 32, salt=None, info=MAGIC + ephemeral + public).derive(secret))
 
 
-def _seal(cipher: AESGCM, number: int, piece: bytes, place: bytes) -> bytes:
-    data = cipher.encrypt(_NONCE.pack(number), piece, place)
+def _seal(cipher: AESGCM, number: int, piece: bytes, location: bytes) -> bytes:
+    data = cipher.encrypt(_NONCE.pack(number), piece, location)
     return _LENGTH.pack(len(data)) + data
 
 
@@ -144,9 +144,9 @@ def _pieces(path: Path, private: bytes) -> Iterator[bytes]:
         data = _next(file.read(_LENGTH.size), file, path)
         while True:
             header = file.read(_LENGTH.size)
-            place = _MORE if header else _LAST
+            location = _MORE if header else _LAST
             try:
-                yield cipher.decrypt(_NONCE.pack(number), data, place)
+                yield cipher.decrypt(_NONCE.pack(number), data, location)
             except InvalidTag as error:
                 raise SealError(
                     f"cannot decrypt {path.name}: it was modified or truncated, or encrypted with another key, "

@@ -135,8 +135,8 @@ def _require_space(folder: Path, needed: int) -> None:
 def _run(argv: Sequence[str], what: str) -> str:
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        said = (done.stderr or done.stdout).strip()[-300:] or f"exit code {done.returncode}"
-        raise SnapshotError(f"cannot {what}: {said}; see `journalctl -u etcd`")
+        message = (done.stderr or done.stdout).strip()[-300:] or f"exit code {done.returncode}"
+        raise SnapshotError(f"cannot {what}: {message}; see `journalctl -u etcd`")
     return done.stdout
 
 

@@ -17,26 +17,26 @@ def seconds_with_two_holders(address: str, seconds: float) -> float:
     """Return for how many of `seconds` more than one host replied."""
     [way] = json.loads(subprocess.run(["ip", "-j", "route", "get", address], capture_output=True, check=True).stdout)
     own = bytes.fromhex(pathlib.Path(f"/sys/class/net/{way['dev']}/address").read_text().strip().replace(":", ""))
-    asked = socket.inet_aton(address)
-    question = _HEADER + struct.pack("!H", _REQUEST) + own + socket.inet_aton(way["prefsrc"]) + bytes(6) + asked
-    frame = b"\xff" * 6 + own + struct.pack("!H", _ARP) + question
+    requested = socket.inet_aton(address)
+    query = _HEADER + struct.pack("!H", _REQUEST) + own + socket.inet_aton(way["prefsrc"]) + bytes(6) + requested
+    frame = b"\xff" * 6 + own + struct.pack("!H", _ARP) + query
     found, deadline = 0.0, time.monotonic() + seconds
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ARP)) as wire:
         wire.bind((way["dev"], _ARP))
         while (began := time.monotonic()) < deadline:
             wire.send(frame)
-            if len(_holders(wire, asked, began + EVERY)) > 1:
+            if len(_holders(wire, requested, began + EVERY)) > 1:
                 found += time.monotonic() - began
     return found
 
 
-def _holders(wire: socket.socket, asked: bytes, until: float) -> set[bytes]:
+def _holders(wire: socket.socket, requested: bytes, until: float) -> set[bytes]:
     """Return the MAC addresses that reply before `until`."""
     holders = set()
     while (left := until - time.monotonic()) > 0:
         if not select.select([wire], [], [], left)[0]:
             break
         packet = wire.recv(2048)[14:]
-        if packet[6:8] == struct.pack("!H", _REPLY) and packet[14:18] == asked:
+        if packet[6:8] == struct.pack("!H", _REPLY) and packet[14:18] == requested:
             holders.add(packet[8:14])
     return holders

@@ -130,8 +130,8 @@ def profile(name: str, seconds: int) -> None:
     """Run one row under cProfile. The overhead is large, so compare proportions rather than seconds."""
     with tempfile.TemporaryDirectory() as directory, etcd() as url:
         seed(url, 0, OBJECTS)
-        told = Path(directory) / "profile"
-        with apiserver(url, told) as server:
+        reported = Path(directory) / "profile"
+        with apiserver(url, reported) as server:
             if name == "create":
                 load.creates(server, 1000 * seconds)
             elif name == "watch":
@@ -139,7 +139,7 @@ def profile(name: str, seconds: int) -> None:
             else:
                 row = ROWS[name]
                 load.requests(server.port, server.pid, row.paths, accept=row.accept, seconds=seconds)
-        pstats.Stats(str(told)).sort_stats("tottime").print_stats(40)
+        pstats.Stats(str(reported)).sort_stats("tottime").print_stats(40)
 
 
 if __name__ == "__main__":

@@ -60,9 +60,9 @@ def _caller(plane: ControlPlane) -> Call:
 
     def call(path: str, body: Any = None) -> Any:
         connection.request("GET" if body is None else "POST", path, body and json.dumps(body), headers)
-        answer = connection.getresponse()
-        content = answer.read()
-        if answer.status >= 300:
+        response = connection.getresponse()
+        content = response.read()
+        if response.status >= 300:
             raise SystemExit(f"{path}: {content.decode()}")
         return json.loads(content)
 

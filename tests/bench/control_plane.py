@@ -64,8 +64,8 @@ class Server:
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.url + path, data, headers, method=method)
-        with urllib.request.urlopen(request, context=_trusting(self.directory), timeout=30) as answer:
-            return json.load(answer)
+        with urllib.request.urlopen(request, context=_trusting(self.directory), timeout=30) as response:
+            return json.load(response)
 
     @contextlib.contextmanager
     def connection(self) -> Iterator[Callable[[str], Any]]:
@@ -74,9 +74,9 @@ class Server:
 
         def get(path: str) -> Any:
             link.request("GET", path, headers={"Authorization": f"Bearer {ADMIN}"})
-            answer = link.getresponse()
-            found = json.load(answer)
-            if answer.status != 200:
+            response = link.getresponse()
+            found = json.load(response)
+            if response.status != 200:
                 raise SystemExit(f"{path}: {found}")
             return found
 
@@ -174,8 +174,8 @@ def put(etcd_url: str, objects: Mapping[str, Any]) -> None:
             for key in keys[start : start + 100]
         ]
         body = json.dumps({"success": puts}).encode()
-        with urllib.request.urlopen(urllib.request.Request(f"{etcd_url}/v3/kv/txn", body), timeout=30) as answer:
-            answer.read()
+        with urllib.request.urlopen(urllib.request.Request(f"{etcd_url}/v3/kv/txn", body), timeout=30) as response:
+            response.read()
 
 
 @contextlib.contextmanager
@@ -217,8 +217,8 @@ _PREPARED: Mapping[str, Any] = {
 
 def _is_ready(server: Server) -> bool:
     request = urllib.request.Request(f"{server.url}/readyz", headers={"Authorization": f"Bearer {ADMIN}"})
-    with urllib.request.urlopen(request, context=_trusting(server.directory), timeout=1) as answer:
-        return bool(answer.read() == b"ok")
+    with urllib.request.urlopen(request, context=_trusting(server.directory), timeout=1) as response:
+        return bool(response.read() == b"ok")
 
 
 def _trusting(directory: Path) -> ssl.SSLContext:

@@ -62,22 +62,24 @@ async def _measure(figures: Figures, cluster: LocalCluster) -> None:
             figures.add(f"{SERVICES} addresses of Services answer, median", statistics.median(first), "s")
 
             await asyncio.sleep(3)
-            theirs = await _held_by(api, victim, clients, found)
+            foreign = await _held_by(api, victim, clients, found)
             dead = time.perf_counter()
             await asyncio.to_thread(cluster.provision, "machines", "kill", cluster.name, victim)
             await asyncio.sleep(15)
-            figures.add(f"its node dies: {len(theirs)} addresses, longest silence", _longest_outage(theirs, dead), "s")
-            lost = sum(one.lost() for one in theirs)
+            figures.add(
+                f"its node dies: {len(foreign)} addresses, longest silence", _longest_outage(foreign, dead), "s"
+            )
+            lost = sum(one.lost() for one in foreign)
             figures.add("its node dies: packets lost once it answers again", lost, "packets")
 
             await asyncio.to_thread(cluster.provision, "machines", "start", cluster.name, victim)
             other = nodes[0]["metadata"]["name"]
-            theirs = await _held_by(api, other, clients, found)
+            foreign = await _held_by(api, other, clients, found)
             since = time.perf_counter()
             await api.patch(resources.NODES, other, {"spec": {"unschedulable": True}})
             await asyncio.sleep(10)
             figures.add(
-                f"its node is cordoned: {len(theirs)} addresses, longest silence", _longest_outage(theirs, since), "s"
+                f"its node is cordoned: {len(foreign)} addresses, longest silence", _longest_outage(foreign, since), "s"
             )
             await api.patch(resources.NODES, other, {"spec": {"unschedulable": None}})
 
@@ -97,17 +99,17 @@ async def _cut_off(
     """Partition one worker from the API server only."""
     for node in reversed((await api.list(resources.NODES))["items"]):
         name = node["metadata"]["name"]
-        theirs = await _held_by(api, name, clients, found)
-        if theirs and "node-role.kubernetes.io/control-plane" not in node["metadata"]["labels"]:
+        foreign = await _held_by(api, name, clients, found)
+        if foreign and "node-role.kubernetes.io/control-plane" not in node["metadata"]["labels"]:
             break
     else:
         raise SystemExit("no worker has an address")
-    address = found[next(name for name, client in clients.items() if client is theirs[0])]
+    address = found[next(name for name, client in clients.items() if client is foreign[0])]
     since = time.perf_counter()
     await asyncio.to_thread(cluster.shell, internal_address(node), f"{NFT} -f - <<'END'\n{CUT}END\n")
     two = await asyncio.to_thread(seconds_with_two_holders, address, SETTLED)
     figures.add(
-        f"its node is cut off from the API: {len(theirs)} addresses, silence", _longest_outage(theirs, since), "s"
+        f"its node is cut off from the API: {len(foreign)} addresses, silence", _longest_outage(foreign, since), "s"
     )
     figures.add("its node is cut off from the API: two hosts answer for it", two, "s")
     await asyncio.to_thread(cluster.shell, internal_address(node), f"{NFT} delete table inet cut")
@@ -232,7 +234,7 @@ def _longest_outage(clients: list[_Client], since: float) -> float:
     """Return the longest outage of any client, counting an ongoing one until now."""
     longest = 0.0
     for client in clients:
-        heard = [at for at in client.heard if at >= since - 2 * EVERY]
-        moments = [since, *heard, time.perf_counter()]
+        received = [at for at in client.heard if at >= since - 2 * EVERY]
+        moments = [since, *received, time.perf_counter()]
         longest = max(longest, *(after - before for before, after in pairwise(moments)))
     return longest

@@ -52,13 +52,13 @@ def _filled() -> FederationZone:
     return zone
 
 
-def _serve(told: Connection) -> None:
+def _serve(reported: Connection) -> None:
     async def serve() -> None:
         zone = _filled()
         async with DnsServer(FederationResponder(zone, RateLimit(0)), "127.0.0.1", 0) as server:
-            told.send(server.port)
+            reported.send(server.port)
             loop = asyncio.get_running_loop()
-            while (address := await loop.run_in_executor(None, told.recv)) is not None:
+            while (address := await loop.run_in_executor(None, reported.recv)) is not None:
                 zone.put(Key("shop", "s0"), [_record(f"s0.shop.fed.svc.{ZONE}", address)])
 
     uvloop.run(serve())

@@ -45,10 +45,10 @@ async def burst(figures: Figures) -> None:
             manager, apiserver = _cpu(federation.manager), _cpu(federation.apiserver)
             began = time.perf_counter()
             sent = asyncio.gather(*(_create(federation, obj) for obj in objects))
-            there = await asyncio.gather(*(arrivals.wait(obj["metadata"]["name"], "1", 300) for obj in objects))
+            existing = await asyncio.gather(*(arrivals.wait(obj["metadata"]["name"], "1", 300) for obj in objects))
             created = await sent
-            took = max(there) - began
-            each = [end - start for start, end in zip(created, there, strict=True)]
+            took = max(existing) - began
+            each = [end - start for start, end in zip(created, existing, strict=True)]
             figures.add(f"federation 2: {number} objects at once in 10 members", took, "s")
             figures.add("federation 2: writes into members", number * MEMBERS / took, "1/s")
             for what, before, server in (

@@ -61,11 +61,11 @@ async def drift(figures: Figures) -> None:
                 arrivals = Arrivals([member])
                 await federation.api.create(CONFIG_MAPS, config_map(name, "ours"))
                 await arrivals.wait(name, "ours")
-                there = member.get(CONFIG_MAPS, name, "default")
-                assert there is not None
+                existing = member.get(CONFIG_MAPS, name, "default")
+                assert existing is not None
                 again = Arrivals([member])
                 began = time.perf_counter()
-                member.put(CONFIG_MAPS, {**there, "data": {**there["data"], "value": "theirs"}})
+                member.put(CONFIG_MAPS, {**existing, "data": {**existing["data"], "value": "theirs"}})
                 took.append(await again.wait(name, "ours") - began)
             figures.add("federation 15: drift undone p50", percentile(took, 0.5) * 1000, "ms")
             figures.add("federation 15: drift undone p99", percentile(took, 0.99) * 1000, "ms")
@@ -80,19 +80,19 @@ async def statuses(figures: Figures) -> None:
             await federation.api.create(DEPLOYMENTS, deployment("web", REPLICAS))
             await _status(federation, REPLICAS)
             member = federation.members["m0"]
-            there = member.get(DEPLOYMENTS, "web", "default")
-            assert there is not None
-            mine = there["status"]["readyReplicas"]
+            existing = member.get(DEPLOYMENTS, "web", "default")
+            assert existing is not None
+            own = existing["status"]["readyReplicas"]
             member.behaves.ready = False  # the benchmark writes the statuses from here on
             took = []
             for at in range(times):
-                ready = at % 2 * mine
+                ready = at % 2 * own
                 present = member.get(DEPLOYMENTS, "web", "default")
                 assert present is not None
                 present["status"] = {**present["status"], "readyReplicas": ready, "availableReplicas": ready}
                 began = time.perf_counter()
                 member.api.store.put(DEPLOYMENTS, present)
-                await _status(federation, REPLICAS - mine + ready)
+                await _status(federation, REPLICAS - own + ready)
                 took.append(time.perf_counter() - began)
                 await asyncio.sleep(0.3)
             figures.add("federation 16: status up p50", percentile(took, 0.5) * 1000, "ms")

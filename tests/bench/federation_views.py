@@ -26,20 +26,20 @@ async def merged_lists(figures: Figures) -> None:
             pid = federation.apiserver.process.pid if federation.apiserver.process is not None else 0
             before, cpu = resident_memory(pid), process_cpu_seconds(pid)
 
-            async def ask(path: str) -> bytes:
+            async def query(path: str) -> bytes:
                 return await federation.api.request("GET", path)
 
             path = "/api/v1/namespaces/default/pods"
-            await ask(f"{path}/m3-000007")
-            got = await _times(20 * turns, lambda: ask(f"{path}/m3-000007"))
+            await query(f"{path}/m3-000007")
+            got = await _times(20 * turns, lambda: query(f"{path}/m3-000007"))
             figures.add("federation 23: merged GET p50", statistics.median(got) * 1000, "ms")
             for limit in (100, 10_000):
-                answer = await ask(f"{path}?limit={limit}")
-                assert len(orjson.loads(answer)["items"]) == limit
-                got = await _times(turns, lambda limit=limit: ask(f"{path}?limit={limit}"))  # type: ignore[misc]
+                response = await query(f"{path}?limit={limit}")
+                assert len(orjson.loads(response)["items"]) == limit
+                got = await _times(turns, lambda limit=limit: query(f"{path}?limit={limit}"))  # type: ignore[misc]
                 figures.add(f"federation 23: merged LIST of {limit} p50", statistics.median(got) * 1000, "ms")
             began = time.perf_counter()
-            everything = await ask(path)
+            everything = await query(path)
             figures.add("federation 23: merged LIST of 100000", time.perf_counter() - began, "s")
             figures.add("federation 23: its size", len(everything) / 2**20, "MiB")
             del everything
@@ -48,7 +48,7 @@ async def merged_lists(figures: Figures) -> None:
             figures.add("federation 23: CPU of the apiserver", process_cpu_seconds(pid) - cpu, "s")
             federation.to_members["m4"].turn(SWALLOW)
             began = time.perf_counter()
-            await ask(f"{path}?limit=100")
+            await query(f"{path}?limit=100")
             figures.add("federation 23: LIST of 100 with a silent member", (time.perf_counter() - began) * 1000, "ms")
 
 

@@ -69,13 +69,13 @@ def stub_hosts(count: int) -> Iterator[tuple[pathlib.Path, pathlib.Path]]:
 def run(argv: list[str], home: pathlib.Path) -> Cost:
     """Run a command and return its cost. Raises SystemExit with its output if it fails."""
     began = time.monotonic()
-    with (home / "said").open("w+") as said:
+    with (home / "said").open("w+") as message:
         process = subprocess.Popen(
-            argv, env={**os.environ, "HANSE_HOME": str(home / "home")}, stdout=said, stderr=subprocess.STDOUT
+            argv, env={**os.environ, "HANSE_HOME": str(home / "home")}, stdout=message, stderr=subprocess.STDOUT
         )
         _, status, used = os.wait4(process.pid, 0)
         process.returncode = os.waitstatus_to_exitcode(status)
         if process.returncode:
-            said.seek(0)
-            raise SystemExit(f"{' '.join(argv)} exited with {process.returncode}: {said.read()[-2000:]}")
+            message.seek(0)
+            raise SystemExit(f"{' '.join(argv)} exited with {process.returncode}: {message.read()[-2000:]}")
     return Cost(time.monotonic() - began, used.ru_utime + used.ru_stime, used.ru_maxrss / 1024)

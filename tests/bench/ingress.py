@@ -54,7 +54,7 @@ Reloads = Callable[[], Awaitable[int]]
 
 async def measure(figures: Figures, cluster: LocalCluster, api: ApiClient, node: Object) -> None:
     """Run the ingress benchmarks. `node` must stay up throughout, and a pool must have a free address."""
-    place = internal_address(node)
+    location = internal_address(node)
     pods = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [WEB]}}
     spec = {"replicas": 4, "selector": {"matchLabels": {"app": "web"}}, "template": pods}
     await api.create(DEPLOYMENTS, {"metadata": {"name": "web", "namespace": NAMESPACE}, "spec": spec})
@@ -68,8 +68,8 @@ async def measure(figures: Figures, cluster: LocalCluster, api: ApiClient, node:
 
     async def reloads() -> int:
         """Return the number of HAProxy reloads on the node."""
-        told = await asyncio.to_thread(cluster.shell, place, METRICS)
-        return next((int(float(line.split()[1])) for line in told.splitlines() if line.startswith(COUNTED)), 0)
+        reported = await asyncio.to_thread(cluster.shell, location, METRICS)
+        return next((int(float(line.split()[1])) for line in reported.splitlines() if line.startswith(COUNTED)), 0)
 
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True)) as session:
 
@@ -82,7 +82,7 @@ async def measure(figures: Figures, cluster: LocalCluster, api: ApiClient, node:
                 return type(error).__name__
 
         await until(lambda: _begins(says(HOST), "200"), timeout=120, interval=0.02)
-        async with _own_service(api, says, place):
+        async with _own_service(api, says, location):
             async with load(f"http://{address}/", host=OWN, every=0.5) as results, _reloading(api, "own"):
                 first = await reloads()
                 await until(lambda: _reaches(reloads(), first + RELOADS), timeout=10 * RELOADS, interval=1)
@@ -97,11 +97,11 @@ async def measure(figures: Figures, cluster: LocalCluster, api: ApiClient, node:
             done = await reloads() - first
         _report(figures, f"{ROLLOUTS} rollouts with {done} reloads in them", results)
 
-        await _endpoints(figures, api, says, place, reloads)
+        await _endpoints(figures, api, says, location, reloads)
         first = await reloads()
         await _certificates(figures, api, address)
         figures.add("ingress: renewed certificates, reloads", await reloads() - first, "reloads")
-        await _many(figures, cluster, api, says, place, reloads)
+        await _many(figures, cluster, api, says, location, reloads)
 
 
 async def _roll(cluster: LocalCluster) -> None:
@@ -189,17 +189,17 @@ async def _many(
         await asyncio.gather(*made)
     began = time.perf_counter()
 
-    async def answer(*where: str) -> bool:
+    async def response(*where: str) -> bool:
         places = [(name, path) for name in (names[0], names[MANY // 2], names[-1]) for path in ("/0", "/1")]
         return all([await _begins(says(f"{name}.example.com", *where, path=path), "200") for name, path in places])
 
-    await until(answer, timeout=120, interval=0.02)
+    await until(response, timeout=120, interval=0.02)
     figures.add(f"ingress: {MANY} x {PATHS} paths, last one made → all answer", time.perf_counter() - began, "s")
     units = "cluster-ingress ingress-haproxy"
     script = f"systemctl stop {units}; rm -rf /var/lib/hanse/ingress/*; systemctl start --no-block {units}"
     await asyncio.to_thread(cluster.shell, node, script)
     began = time.perf_counter()
-    await until(lambda: answer(node), timeout=120, interval=0.02)
+    await until(lambda: response(node), timeout=120, interval=0.02)
     figures.add(f"ingress: {MANY} x {PATHS} paths from nothing, services started", time.perf_counter() - began, "s")
     figures.add(f"ingress: {MANY} x {PATHS} paths from nothing, reloads", await reloads(), "reloads")
     await api.delete_collection(INGRESSES, namespace=NAMESPACE)
@@ -268,13 +268,13 @@ def _shown(address: str) -> bytes | None:
 async def _server(address: str, says: str) -> AsyncIterator[int]:
     """Run an HTTP server with a fixed response and yield its port."""
 
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def response(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
             while await reader.readuntil(b"\r\n\r\n"):
                 writer.write(f"HTTP/1.1 200 OK\r\nContent-Length: {len(says)}\r\n\r\n{says}".encode())
         writer.close()
 
-    server = await asyncio.start_server(answer, address, 0)
+    server = await asyncio.start_server(response, address, 0)
     try:
         yield server.sockets[0].getsockname()[1]
     finally:
@@ -282,6 +282,6 @@ async def _server(address: str, says: str) -> AsyncIterator[int]:
 
 
 def _report(figures: Figures, what: str, results: Counter[str]) -> None:
-    failed = {said: count for said, count in results.items() if not said.endswith(" 200")}
+    failed = {message: count for message, count in results.items() if not message.endswith(" 200")}
     figures.add(f"ingress: {what}, requests", results.total(), "requests")
     figures.add(f"ingress: {what}, failed {failed or ''}".rstrip(), sum(failed.values()), "requests")

@@ -70,16 +70,16 @@ def requests(
         script.write_text(_SCRIPT % (",".join(json.dumps(path) for path in paths), USER, accepts))
         argv = [program, "-t1", f"-c{connections}", f"-d{seconds}s", "-s", str(script), f"https://127.0.0.1:{port}"]
         before = process_cpu_seconds(pid)
-        told = subprocess.run(argv, capture_output=True, text=True, check=True, timeout=seconds + 60).stdout
+        reported = subprocess.run(argv, capture_output=True, text=True, check=True, timeout=seconds + 60).stdout
         cpu = process_cpu_seconds(pid) - before
-    counted = re.search(r"(\d+) requests in ([\d.]+)(m?s)", told)
+    counted = re.search(r"(\d+) requests in ([\d.]+)(m?s)", reported)
     if counted is None:
-        raise SystemExit(f"unexpected wrk output:\n{told}")
+        raise SystemExit(f"unexpected wrk output:\n{reported}")
     took = float(counted[2]) / (1000 if counted[3] == "ms" else 1)
-    refused = sum(map(int, re.findall(r"Non-2xx or 3xx responses: (\d+)", told)))
-    broken = re.search(r"Socket errors: connect (\d+), read (\d+), write (\d+), timeout (\d+)", told)
-    refused += sum(map(int, broken.groups()[:3])) if broken else 0
-    return Rate(int(counted[1]), took, cpu, refused)
+    rejected = sum(map(int, re.findall(r"Non-2xx or 3xx responses: (\d+)", reported)))
+    broken = re.search(r"Socket errors: connect (\d+), read (\d+), write (\d+), timeout (\d+)", reported)
+    rejected += sum(map(int, broken.groups()[:3])) if broken else 0
+    return Rate(int(counted[1]), took, cpu, rejected)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,14 +94,14 @@ class Events:
 def events(server: Server, watchers: int, writes: int) -> Events:
     argv = [sys.executable, "-m", "tests.bench.watchers", str(server.port), str(watchers), str(writes)]
     before = process_cpu_seconds(server.pid)
-    told = json.loads(subprocess.run(argv, capture_output=True, text=True, check=True, timeout=180).stdout)
+    reported = json.loads(subprocess.run(argv, capture_output=True, text=True, check=True, timeout=180).stdout)
     cpu = process_cpu_seconds(server.pid) - before
-    return Events(told["events_per_second"], writes / told["write_seconds"], 1e6 * cpu / (watchers * writes))
+    return Events(reported["events_per_second"], writes / reported["write_seconds"], 1e6 * cpu / (watchers * writes))
 
 
 def creates(server: Server, number: int, kind: str = "configmaps", spec: str = "{}") -> Rate:
     """Create ConfigMaps, or Pods with `spec` merged in, over CONNECTIONS connections."""
     argv = [sys.executable, "-m", "tests.bench.watchers", str(server.port), "0", str(number), kind, spec]
     before = process_cpu_seconds(server.pid)
-    told = json.loads(subprocess.run(argv, capture_output=True, text=True, check=True, timeout=180).stdout)
-    return Rate(number, float(told["write_seconds"]), process_cpu_seconds(server.pid) - before, 0)
+    reported = json.loads(subprocess.run(argv, capture_output=True, text=True, check=True, timeout=180).stdout)
+    return Rate(number, float(reported["write_seconds"]), process_cpu_seconds(server.pid) - before, 0)

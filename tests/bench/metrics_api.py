@@ -56,8 +56,8 @@ async def on_hosts(figures: Figures, cluster: LocalCluster, api: ApiClient) -> N
         names, ages = {node["metadata"]["name"] for node in others}, []
         for _ in range(round(2 * PERIOD_SECONDS)):
             await asyncio.sleep(1)
-            told = {one["metadata"]["name"]: parse_time(one["timestamp"]) for one in await top(api, "nodes")}
-            ages += [time.time() - told[name].timestamp() for name in names]
+            reported = {one["metadata"]["name"]: parse_time(one["timestamp"]) for one in await top(api, "nodes")}
+            ages += [time.time() - reported[name].timestamp() for name in names]
         figures.add("top: a node hangs, age of the others' figures at most", max(ages), "s")
         began = time.monotonic()
         await asyncio.to_thread(cluster.kubectl, "delete", "namespace", NAMESPACE)

@@ -60,8 +60,8 @@ async def _top_has_all_nodes(api: ApiClient) -> bool:
 
 async def _query(api: ApiClient, query: str) -> list[float]:
     """Return the current value of each series of a query."""
-    told = json.loads(await api.request("GET", "/prometheus/api/v1/query", params={"query": query}))
-    return [float(one["value"][1]) for one in told["data"]["result"]]
+    reported = json.loads(await api.request("GET", "/prometheus/api/v1/query", params={"query": query}))
+    return [float(one["value"][1]) for one in reported["data"]["result"]]
 
 
 async def _dashboard_has_data(api: ApiClient) -> bool:
@@ -83,11 +83,11 @@ async def _prometheus(figures: Figures, api: ApiClient, minutes: int) -> None:
         if one.info["name"] == "prometheus" and listen_flags & {word.rpartition(":")[0] for word in one.info["cmdline"]}
     ]
     used, began, most = process_cpu_seconds(pid), time.monotonic(), 0.0
-    for look in range(round(60 * minutes / SAMPLE_INTERVAL)):
-        if look % round(30 / SAMPLE_INTERVAL) == 0:
+    for check in range(round(60 * minutes / SAMPLE_INTERVAL)):
+        if check % round(30 / SAMPLE_INTERVAL) == 0:
             await _dashboard_has_data(api)
         most = max(most, resident_memory(pid))
-        await asyncio.sleep(max(0.0, began + (look + 1) * SAMPLE_INTERVAL - time.monotonic()))
+        await asyncio.sleep(max(0.0, began + (check + 1) * SAMPLE_INTERVAL - time.monotonic()))
     name = f"Prometheus, {NODES} nodes, {PODS} Pods, {minutes} min"
     figures.add(f"{name}: CPU", 100 * (process_cpu_seconds(pid) - used) / (time.monotonic() - began), "% of a core")
     figures.add(f"{name}: memory at most", most, "MiB")

@@ -46,7 +46,7 @@ async def _round(api: ApiClient, node: str, number: int) -> list[float]:
     opened, ready, began = asyncio.Event(), dict[str, float](), dict[str, float]()
     everybody = asyncio.Event()
 
-    async def look() -> None:
+    async def check() -> None:
         version = (await api.list(resources.PODS, namespace=NAMESPACE, label_selector=LABEL))["metadata"]
         async for event in api.watch(
             resources.PODS,
@@ -60,7 +60,7 @@ async def _round(api: ApiClient, node: str, number: int) -> list[float]:
             if len(ready) == number:
                 everybody.set()
 
-    looking = asyncio.create_task(look())
+    looking = asyncio.create_task(check())
     try:
         await opened.wait()
         for at in range(number):

@@ -91,10 +91,10 @@ def _placing(rules: Mapping[str, Any], size: int) -> float:
     state, cycle = _cluster(size)
     pods = [pod(rules) for _ in range(min(PODS, size))]
 
-    def place(one: PodInfo) -> None:
+    def location(one: PodInfo) -> None:
         state.assume(one, cycle.choose(one))
 
-    return _rate(pods, place)
+    return _rate(pods, location)
 
 
 def _mixed(size: int) -> float:
@@ -102,10 +102,10 @@ def _mixed(size: int) -> float:
     state, cycle = _cluster(size, [f"web-{number}" for number in range(100)])
     pods = [pod({}, cpu=f"{10 + number % 100}m", owner_name=f"web-{number % 100}") for number in range(500)]
 
-    def place(one: PodInfo) -> None:
+    def location(one: PodInfo) -> None:
         state.assume(one, cycle.choose(one))
 
-    return _rate(pods, place)
+    return _rate(pods, location)
 
 
 def _preempting(size: int) -> float:
@@ -116,7 +116,7 @@ def _preempting(size: int) -> float:
             state.set_pod(pod({}, cpu="900m", on=f"node-{number}"))
     pods = [pod({}, cpu="3", priority=10) for _ in range(min(PODS, size))]
 
-    def place(one: PodInfo) -> None:
+    def location(one: PodInfo) -> None:
         try:
             cycle.choose(one)
         except Unschedulable:
@@ -128,7 +128,7 @@ def _preempting(size: int) -> float:
                 state.remove_pod(victim.uid)
         state.assume(one, cycle.choose(one))
 
-    return _rate(pods, place)
+    return _rate(pods, location)
 
 
 def _cluster(size: int, owners: Sequence[str] = ("bench",)) -> tuple[ClusterState, Cycle]:
@@ -142,9 +142,9 @@ def _cluster(size: int, owners: Sequence[str] = ("bench",)) -> tuple[ClusterStat
     return state, Cycle(state, selectors=selectors, rng=random.Random(1))
 
 
-def _rate(pods: list[PodInfo], place: Callable[[PodInfo], None]) -> float:
+def _rate(pods: list[PodInfo], location: Callable[[PodInfo], None]) -> float:
     gc.collect()
     began = time.process_time()
     for one in pods:
-        place(one)
+        location(one)
     return len(pods) / (time.process_time() - began)

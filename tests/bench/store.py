@@ -114,8 +114,8 @@ async def _watch(figures: Figures, name: str, client: Backend, written: int) -> 
     """Watch from an old revision, as after a restart, so that etcd sends events at full speed."""
     seen = 0
     began, cpu = time.perf_counter(), _cpu_seconds()
-    async for answer in client.watch(PREFIX, range_end(PREFIX), 2, lambda _: None):
-        seen += len(answer.events)
+    async for response in client.watch(PREFIX, range_end(PREFIX), 2, lambda _: None):
+        seen += len(response.events)
         if seen >= written:
             break
     figures.add(name, seen / (time.perf_counter() - began), "events/s")

@@ -139,10 +139,10 @@ def _changes_among_many(figures: Figures) -> None:
         rules = PolicyRules("n1", NODE_RANGE)
         rules.put_namespace("bench", {})
         for number in range(KNOWN_PODS):
-            host, place = divmod(number, KNOWN_PODS // NODES)
+            host, location = divmod(number, KNOWN_PODS // NODES)
             labels = {"part": str(number % 10), "on": str(host)}
             pod = {"metadata": {"name": f"pod-{number}", "namespace": "bench", "labels": labels}}
-            address = f"10.244.{host + 1}.{place + 2}"
+            address = f"10.244.{host + 1}.{location + 2}"
             pod |= {"spec": {"nodeName": f"n{host + 1}"}, "status": {"phase": "Running", "podIP": address}}
             rules.put_pod(Key("bench", f"pod-{number}"), pod)
         changes = []

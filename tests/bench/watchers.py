@@ -141,9 +141,9 @@ async def _version(port: int, context: ssl.SSLContext) -> str:
     """Return the resourceVersion of an empty list."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
     writer.write(_head("GET", _PATH + "?limit=1&labelSelector=none%3Dsuch") + b"Connection: close\r\n\r\n")
-    answer = await reader.read()
+    response = await reader.read()
     writer.close()
-    return str(json.loads(answer.partition(b"\r\n\r\n")[2])["metadata"]["resourceVersion"])
+    return str(json.loads(response.partition(b"\r\n\r\n")[2])["metadata"]["resourceVersion"])
 
 
 if __name__ == "__main__":

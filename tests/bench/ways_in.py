@@ -68,14 +68,14 @@ async def _at_rest(figures: Figures, api: ApiClient, node: Object) -> None:
             services = (await api.list(resources.SERVICES, namespace=NAMESPACE, label_selector="at"))["items"]
             found = [ip["ip"] for one in services for ip in one["status"].get("loadBalancer", {}).get("ingress", ())]
     await asyncio.sleep(REST)
-    before, theirs = await _revision(api), 0
+    before, foreign = await _revision(api), 0
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(REST):
             now = str(before)  # skip existing objects
             async for _ in api.watch(resources.LEASES, label_selector="hanse.io/balancer", resource_version=now):
-                theirs += 1
+                foreign += 1
     what = f"{ADDRESSES} addresses, {NODES} nodes, at rest: writes"
-    figures.add(f"{what} for them", theirs / REST, "/s")
+    figures.add(f"{what} for them", foreign / REST, "/s")
     figures.add(f"{what} of everybody", (await _revision(api) - before) / REST, "/s")
     listening = "/usr/bin/ss -Hltn | awk '{print $4}' | grep -v '^127\\|^\\[::1' | sed 's/.*://' | sort -u"
     ports = list(map(int, CLUSTER.shell(internal_address(node), listening).split()))
@@ -87,8 +87,8 @@ async def _revision(api: ApiClient) -> int:
     return int((await api.list(resources.CONFIG_MAPS, namespace="kube-public"))["metadata"]["resourceVersion"])
 
 
-async def _is_true(told: Awaitable[str]) -> bool:
-    return bool(await told)
+async def _is_true(reported: Awaitable[str]) -> bool:
+    return bool(await reported)
 
 
 async def _connects(address: str, port: int) -> bool:

@@ -48,8 +48,8 @@ async def _measure(figures: Figures) -> None:
         control_plane.put(etcd_url, {f"/registry/pods/{NAMESPACE}/p-{at}": _pod(at) for at in range(PODS)})
         async with _signed_in(address, server) as page, _changes(server):
             await page.run("sessionStorage.setItem('hanse-ui-pods', 'yes')")
-            for place, first in (("workloads", "rows"), ("", "overview")):
-                shown = await _open(page, server, place, first)
+            for location, first in (("workloads", "rows"), ("", "overview")):
+                shown = await _open(page, server, location, first)
                 figures.add(f"web page, {PODS} Pods, first {first}", shown / 1000, "s")
                 await asyncio.sleep(SECONDS)
                 worst = max(await page.run("frames"))

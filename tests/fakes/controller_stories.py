@@ -208,7 +208,9 @@ _SKIPPED = (
 def end_state(api: MemoryApi) -> list[str]:
     """Return all objects in a form that is comparable between runs."""
     names = {}
-    every = [(place, entry.decode()) for (place, _, _), entry in api.store.entries.items() if place != "events"]
+    every = [
+        (location, entry.decode()) for (location, _, _), entry in api.store.entries.items() if location != "events"
+    ]
     for _, obj in every:
         name, prefix = obj["metadata"]["name"], obj["metadata"].get("generateName")
         names[name] = re.sub(r"^tick-\d+", "tick", prefix or name)  # drop the scheduled minute
@@ -216,7 +218,7 @@ def end_state(api: MemoryApi) -> list[str]:
         name, owner = obj["metadata"]["name"], (controller_of(obj) or {}).get("name", "")
         if owner and names[name].startswith(owner):  # a claim is named after its Pod
             names[name] = names.get(owner, owner) + names[name].removeprefix(owner)
-    return sorted(f"{place} {json.dumps(_normalized(obj, names))}" for place, obj in every)
+    return sorted(f"{location} {json.dumps(_normalized(obj, names))}" for location, obj in every)
 
 
 def run_story(story: Story, lives: Sequence[Faults]) -> tuple[list[str], list[str], list[str]]:

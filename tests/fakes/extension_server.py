@@ -110,18 +110,22 @@ class ExtensionServer:
             content, kind = known
             return web.Response(body=json.dumps(content).encode(), content_type=None, headers={"Content-Type": kind})
         if path.startswith(f"{self.root}/"):
-            heard = {"method": request.method, "path": request.rel_url.raw_path_qs, "body": len(await request.read())}
+            received = {
+                "method": request.method,
+                "path": request.rel_url.raw_path_qs,
+                "body": len(await request.read()),
+            }
             users = {k: request.headers.getall(k) for k in set(request.headers) if k.lower().startswith("x-remote-")}
-            return web.json_response({"kind": "Heard", **heard, "user": users, "headers": dict(request.headers)})
+            return web.json_response({"kind": "Heard", **received, "user": users, "headers": dict(request.headers)})
         return web.json_response({"kind": "Status", "code": 404}, status=404)
 
     def _documents(self, request: web.BaseRequest) -> dict[str, tuple[Any, str]]:
         listed = {"kind": "APIResourceList", "groupVersion": f"{self.group}/{self.version}"}
         found = {self.root: {**listed, "resources": self.resources}, **self.pages}
-        answers = {path: (content, "application/json") for path, content in found.items()}
+        responses = {path: (content, "application/json") for path, content in found.items()}
         if self.aggregated and "APIGroupDiscoveryList" in request.headers.get("Accept", ""):
-            answers["/apis"] = self._aggregated(), AGGREGATED
-        return answers
+            responses["/apis"] = self._aggregated(), AGGREGATED
+        return responses
 
     def _aggregated(self) -> dict[str, Any]:
         resources = [

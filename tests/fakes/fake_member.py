@@ -127,18 +127,16 @@ class FakeMember:
         """Create or update an object as a user of the member would. Not counted as a request."""
         metadata = obj["metadata"]
         key = Key(metadata.get("namespace") or "", metadata["name"])
-        asked = WriteOptions(MADE, manager="rival")
+        requested = WriteOptions(MADE, manager="rival")
         if self.api.store.get(resource, key) is None:
-            self.api.writes.create(resource, key.namespace, obj, asked)
+            self.api.writes.create(resource, key.namespace, obj, requested)
         else:
-            self.api.writes.update(resource, key, lambda _: obj, asked)
+            self.api.writes.update(resource, key, lambda _: obj, requested)
 
     def put_status(self, resource: Resource, obj: Object) -> None:
         """Update an object's status as one of the member's controllers would."""
         key = Key(obj["metadata"].get("namespace") or "", obj["metadata"]["name"])
-        self.api.writes.update(
-            resource, key, lambda _: obj, WriteOptions(MADE, manager="rival", subresource="status")
-        )
+        self.api.writes.update(resource, key, lambda _: obj, WriteOptions(MADE, manager="rival", subresource="status"))
 
     def remove(self, resource: Resource, name: str, namespace: str = "") -> None:
         self.api.store.remove(resource, Key(namespace, name))
@@ -193,7 +191,7 @@ class FakeMember:
         body = await request.read()
         if behaves.write_latency:
             await asyncio.sleep(behaves.write_latency)
-        asked = WriteOptions(
+        requested = WriteOptions(
             verb,
             manager=query.get("fieldManager") or request.headers.get("User-Agent", "unknown").partition("/")[0],
             dry_run=query.get("dryRun") == "All",
@@ -201,10 +199,10 @@ class FakeMember:
             tracks=verb != "apply",
         )
         content = request.headers.get("Content-Type", "")
-        answer = self._write(resource, Key(namespace, name), asked, query, body, content)
+        response = self._write(resource, Key(namespace, name), requested, query, body, content)
         if behaves.losing_answers and random.random() < behaves.losing_answers and request.transport is not None:
             request.transport.abort()
-        return answer
+        return response
 
     def _authenticate(self, header: str) -> None:
         wanted = self.behaves.token
@@ -251,29 +249,29 @@ class FakeMember:
         return response
 
     def _write(
-        self, resource: Resource, key: Key, asked: WriteOptions, query: Mapping[str, str], body: bytes, content: str
+        self, resource: Resource, key: Key, requested: WriteOptions, query: Mapping[str, str], body: bytes, content: str
     ) -> web.Response:
         """Perform a write synchronously, so that writes never interleave."""
-        api, verb = self.api, asked.verb
+        api, verb = self.api, requested.verb
         if verb in ("delete", "deletecollection"):
             options: Object = orjson.loads(body) if body else {}
             if options.get("dryRun") == ["All"]:
-                asked = WriteOptions(verb, dry_run=True)
+                requested = WriteOptions(verb, dry_run=True)
             if "propagationPolicy" in query:
                 options["propagationPolicy"] = query["propagationPolicy"]
             if verb == "deletecollection":
-                return json_answer(api.delete_all(resource, key.namespace, query, options, asked))
-            stored, gone = api.writes.delete(resource, key, options, asked)
+                return json_answer(api.delete_all(resource, key.namespace, query, options, requested))
+            stored, gone = api.writes.delete(resource, key, options, requested)
             return json_answer(_deleted(resource, stored) if gone else stored.encode(resource))
         if verb in ("patch", "apply"):
-            stored, status = api.patch(resource, key, content, body, query, asked)
+            stored, status = api.patch(resource, key, content, body, query, requested)
             return json_answer(stored.encode(resource), status)
         obj: Any = orjson.loads(body) if body[:1] == b"{" else decode_body(body, content, resource.kind).obj
-        if asked.subresource == "token":
+        if requested.subresource == "token":
             return json_answer(orjson.dumps(api.token(key.namespace, key.name, obj)), 201)
         if verb == "create":
-            return json_answer(api.writes.create(resource, key.namespace, obj, asked).encode(resource), 201)
-        return json_answer(api.writes.update(resource, key, lambda _: obj, asked).encode(resource))
+            return json_answer(api.writes.create(resource, key.namespace, obj, requested).encode(resource), 201)
+        return json_answer(api.writes.update(resource, key, lambda _: obj, requested).encode(resource))
 
 
 def _verb(method: str, name: str, query: Mapping[str, str], content: str) -> str:

@@ -24,8 +24,8 @@ class FakeTransport:
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = False) -> CommandResult:
         self.commands.append(list(argv))
-        answer = self.answers.get(argv[0])
-        return answer(argv, stdin) if answer else CommandResult(127, "", f"{argv[0]}: no such program")
+        response = self.answers.get(argv[0])
+        return response(argv, stdin) if response else CommandResult(127, "", f"{argv[0]}: no such program")
 
     async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
         return await self.run(argv, stdin=b"".join(content))

@@ -87,19 +87,19 @@ class _Store:
             except RevisionConflictError:
                 continue
 
-    def _check(self, place: str, namespace: str, name: str, revision: int) -> None:
-        current = self.entries.get((place, namespace, name))
+    def _check(self, location: str, namespace: str, name: str, revision: int) -> None:
+        current = self.entries.get((location, namespace, name))
         if current is None or current.revision != revision:
             raise RevisionConflictError(name, current)
 
-    def _put(self, kind: str, place: str, namespace: str, name: str, obj: Object) -> Entry:
+    def _put(self, kind: str, location: str, namespace: str, name: str, obj: Object) -> Entry:
         self.revision += 1
-        entry = self.entries[place, namespace, name] = Entry.of(obj, encode_stored(obj), self.revision)
-        self._notify(kind, place, entry)
+        entry = self.entries[location, namespace, name] = Entry.of(obj, encode_stored(obj), self.revision)
+        self._notify(kind, location, entry)
         return entry
 
-    def _notify(self, kind: str, place: str, entry: Entry) -> None:
-        change = Change(self.revision, kind, place, entry)
+    def _notify(self, kind: str, location: str, entry: Entry) -> None:
+        change = Change(self.revision, kind, location, entry)
         self.log.append(change)
         for listener in self.listeners:
             listener(change)
@@ -117,17 +117,19 @@ class MemoryApi:
     def kind(self, resource: Resource) -> Kind:
         found = self._kinds.get(resource.qualified)
         if found is None:
-            place = resource.qualified
-            cache: Any = SimpleNamespace(get=lambda namespace, name: self.store.entries.get((place, namespace, name)))
-            strategy = DefinitionStrategy(resource) if place == DEFINITIONS else strategy_for(resource)
-            found = self._kinds[place] = Kind(resource, place, cache, strategy, resource.api_version)
+            location = resource.qualified
+            cache: Any = SimpleNamespace(
+                get=lambda namespace, name: self.store.entries.get((location, namespace, name))
+            )
+            strategy = DefinitionStrategy(resource) if location == DEFINITIONS else strategy_for(resource)
+            found = self._kinds[location] = Kind(resource, location, cache, strategy, resource.api_version)
         return found
 
     def list(self, resource: Resource, namespace: str = "") -> list[Object]:
         return [
             entry.decode()
-            for (place, where, _), entry in list(self.store.entries.items())
-            if place == resource.qualified and namespace in ("", where)
+            for (location, where, _), entry in list(self.store.entries.items())
+            if location == resource.qualified and namespace in ("", where)
         ]
 
     def get(self, resource: Resource, namespace: str, name: str) -> Object | None:
@@ -221,21 +223,21 @@ class MemoryClient:
         if self.user:
             try:
                 controller_rights.check(self.user, verb, resource, namespace, name, subresource)
-            except Forbidden as refusal:
-                self.refused.append(str(refusal))
+            except Forbidden as rejection:
+                self.refused.append(str(rejection))
                 raise
 
     async def wait_return(self, known: int, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    async def _wrote(self, verb: str, resource: Resource, name: str, answer: Object) -> Object:
+    async def _wrote(self, verb: str, resource: Resource, name: str, response: Object) -> Object:
         if resource.plural != "events":
             self.writes.append(f"{verb} {resource.qualified}/{name}")
             if len(self.writes) == self.faults.dies_after:
                 self.dead.set()
         if self.dead.is_set():
             await asyncio.Event().wait()
-        return answer
+        return response
 
     async def get(self, resource: Resource, name: str, *, namespace: str = "", subresource: str = "") -> Object:
         self._authorize("get", resource, namespace, name, subresource)
@@ -302,9 +304,9 @@ class MemoryClient:
         last = await self.api.delete(resource, namespace, name, options or {})
         return await self._changed(before, "delete", resource, name, last)
 
-    async def _changed(self, before: int, verb: str, resource: Resource, name: str, answer: Object) -> Object:
+    async def _changed(self, before: int, verb: str, resource: Resource, name: str, response: Object) -> Object:
         """Count a write only if it changed something: dying after a no-op equals dying before the next write."""
-        return answer if self.api.store.revision == before else await self._wrote(verb, resource, name, answer)
+        return response if self.api.store.revision == before else await self._wrote(verb, resource, name, response)
 
     async def watch(
         self, resource: Resource, *, namespace: str = "", resource_version: str = "", on_open: Any = None, **_: Any
@@ -348,10 +350,10 @@ class MemoryClient:
         if path.startswith("/api/v1/nodes/"):
             node = path.split("/")[4]
             self._authorize({"GET": "get", "PUT": "update"}.get(method, "delete"), resources.NODES, "", node, "proxy")
-            answer = self.api.disks.answer(method, path, params or {})
+            response = self.api.disks.answer(method, path, params or {})
             if method != "GET":
                 await self._wrote(method, resources.NODES, path.removeprefix("/api/v1/nodes/"), {})
-            return answer
+            return response
         served = [r for r in resources.ALL if bool(r.group) == (path == "/apis") and "list" in r.verbs]
         groups: dict[tuple[str, str], list[Object]] = {}
         for r in served:

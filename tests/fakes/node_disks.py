@@ -32,36 +32,36 @@ class NodeDisks:
         node, _, _, _, *volume = path.removeprefix("/api/v1/nodes/").split("/")
         if node in self.silent:
             raise ServiceUnavailable(f"no answer from {node}")
-        there = self.volumes.setdefault(node, {})
-        free = self.size - sum(there.values())
+        existing = self.volumes.setdefault(node, {})
+        free = self.size - sum(existing.values())
         if method == "GET":
-            said = free if self.free is None else self.free
-            return orjson.dumps({"capacity": self.size, "available": said, "volumes": there})
+            message = free if self.free is None else self.free
+            return orjson.dumps({"capacity": self.size, "available": message, "volumes": existing})
         [name] = volume
         if method == "DELETE":
-            there.pop(name, None)
+            existing.pop(name, None)
             return b"{}"
         if source := params.get("from"):
-            return self._copy(there, name, source, params)
+            return self._copy(existing, name, source, params)
         wanted = int(params["bytes"])
-        if wanted > there.get(name, 0) + free:
+        if wanted > existing.get(name, 0) + free:
             raise ApiError(f"{wanted} bytes are wanted and {free} are free", code=507)
         as_image = params.get("backing") == "image"
-        if as_image != (name in self.images) and name in there:
+        if as_image != (name in self.images) and name in existing:
             raise AssertionError(f"{name} was an image, or was none")
         if as_image:
             self.images.add(name)
-        there[name] = max(wanted, there.get(name, 0))
+        existing[name] = max(wanted, existing.get(name, 0))
         path = f"{DIRECTORY}/{name}" + ("/disk.img" if as_image else "")
         return orjson.dumps({"path": path, "limited": as_image or self.has_quotas})
 
-    def _copy(self, there: dict[str, int], name: str, source: str, params: Mapping[str, str]) -> bytes:
+    def _copy(self, existing: dict[str, int], name: str, source: str, params: Mapping[str, str]) -> bytes:
         """Start a copy, which completes on the next request."""
-        if name not in there:
-            if source not in there:
+        if name not in existing:
+            if source not in existing:
                 raise ApiError(f"there is no volume {source} on this node", code=404)
             if source in self.used and params.get("live") != "yes":
                 raise ApiError(f"a pod of this node uses volume {source}", code=409)
-            there[name], self.copied[name] = int(params["bytes"]), source
+            existing[name], self.copied[name] = int(params["bytes"]), source
             return orjson.dumps({"path": None, "from": source})
         return orjson.dumps({"path": f"{DIRECTORY}/{name}", "from": source})

@@ -69,19 +69,19 @@ class StubHost:
         if source == facts_script.SOURCE:
             return self._facts()
         if source == _EXAMINE:
-            mine = {
+            own = {
                 "hostname": f"stub-{self._number}",
                 "machine_id": f"{self._number:032x}",
                 "product_uuid": f"uuid-{self._number}",
             }
             mac = f"52:54:00:00:{self._number // 256:02x}:{self._number % 256:02x}"
             device = {"name": "lo", "mtu": 1500, "mac": mac, "state": "UP"}
-            return FIT | mine | {"devices": [device]}
-        question = json.loads(arguments[1])
+            return FIT | own | {"devices": [device]}
+        query = json.loads(arguments[1])
         if source == _CALL and arguments[0] == "listen":
-            await asyncio.sleep(question["seconds"])
+            await asyncio.sleep(query["seconds"])
             return None
-        return [{"closed": [], "seconds": 0.001, "whole": True} for _ in question["targets"]]
+        return [{"closed": [], "seconds": 0.001, "whole": True} for _ in query["targets"]]
 
     def _facts(self) -> dict[str, Any]:
         folders = ("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/etcd")

@@ -43,7 +43,7 @@ LONGEST = (
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    places = {Path(__file__).parent / name: place for place, name in enumerate(LONGEST)}
+    places = {Path(__file__).parent / name: location for location, name in enumerate(LONGEST)}
     items.sort(key=lambda item: places.get(item.path, len(places)))
 
 
@@ -51,7 +51,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def dialled(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     """Record the HOST:PORT of every connection attempt, and block those that are not on loopback."""
     found = set[str]()
-    ask, connect = socket.getaddrinfo, socket.socket.connect
+    query, connect = socket.getaddrinfo, socket.socket.connect
 
     def heed(host: Any, port: Any) -> None:
         found.add(f"{host}:{port}")
@@ -60,7 +60,7 @@ def dialled(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 
     def asking(host: Any, port: Any, *more: Any, **named: Any) -> Any:
         heed(host, port)
-        return ask(host, port, *more, **named)
+        return query(host, port, *more, **named)
 
     def connecting(self: socket.socket, address: Any) -> None:
         if self.family != socket.AF_UNIX:
@@ -118,8 +118,8 @@ def _wait_healthy(url: str, process: "subprocess.Popen[bytes]") -> None:
         if process.poll() is not None:
             pytest.fail(f"etcd exited with {process.returncode} before it was healthy")
         try:
-            with urllib.request.urlopen(url, timeout=1) as answer:
-                if json.load(answer).get("health") == "true":
+            with urllib.request.urlopen(url, timeout=1) as response:
+                if json.load(response).get("health") == "true":
                     return
         except (urllib.error.URLError, OSError):
             time.sleep(0.05)
@@ -141,9 +141,9 @@ class Api:
         sent = {"Content-Type": content_type} if data is not None else {}
         async with self.session.request(
             method, URL(self.url + path, encoded=True), data=data, headers={**sent, **headers}
-        ) as answer:
-            raw = await answer.read()
-            return answer.status, json.loads(raw) if "json" in answer.content_type else raw.decode()
+        ) as response:
+            raw = await response.read()
+            return response.status, json.loads(raw) if "json" in response.content_type else raw.decode()
 
     async def namespace(self, name: str) -> str:
         """Create a namespace with its default ServiceAccount and return its core v1 path prefix."""

@@ -145,8 +145,8 @@ def wait_ready(home: pathlib.Path, port: int, apiserver: "subprocess.Popen[bytes
             context = ssl.create_default_context(cafile=home / "certs" / "apiserver.crt")
             url = f"https://127.0.0.1:{port}/readyz"
             request = urllib.request.Request(url, headers={"Authorization": f"Bearer {TOKEN}"})
-            with urllib.request.urlopen(request, timeout=2, context=context) as answer:
-                if answer.status == 200:
+            with urllib.request.urlopen(request, timeout=2, context=context) as response:
+                if response.status == 200:
                     return
         time.sleep(0.1)
     pytest.fail(f"the apiserver was not ready within 60 s: {log()}")

@@ -37,18 +37,18 @@ def processes(folder: Path) -> dict[int, str]:
     found = {}
     for process in Path("/proc").glob("[0-9]*"):
         try:
-            told = (process / "cmdline").read_text() + (process / "environ").read_text()
+            reported = (process / "cmdline").read_text() + (process / "environ").read_text()
         except OSError:  # the process exited
             continue
-        if str(folder) in told:
-            found[int(process.name)] = told
+        if str(folder) in reported:
+            found[int(process.name)] = reported
     return found
 
 
 async def wait_started(folder: Path, program: str = "") -> None:
     async def hindrance() -> str:
         found = processes(folder)
-        return "" if any(program in told for told in found.values()) else f"only {found}"
+        return "" if any(program in reported for reported in found.values()) else f"only {found}"
 
     assert not await still_pending(hindrance, PROCESS_TIMEOUT, again=0.05)
 

@@ -56,11 +56,11 @@ async def measured(directory: Path, settings: ManagerSettings) -> AsyncIterator[
 
         async def cores() -> Mapping[tuple[str, str, str], float]:
             pods = (await client.list(resources.PODS))["items"]
-            there = [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]
-            apps = [pod["metadata"]["labels"]["app"] for pod in there]
+            existing = [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]
+            apps = [pod["metadata"]["labels"]["app"] for pod in existing]
             return {
                 (pod["metadata"]["namespace"], pod["metadata"]["name"], one["name"]): found.load[app] / apps.count(app)
-                for pod, app in zip(there, apps, strict=True)
+                for pod, app in zip(existing, apps, strict=True)
                 for one in pod["spec"]["containers"]
             }
 
@@ -108,7 +108,7 @@ async def test_replicas_follow_the_load(tmp_path: Path, monkeypatch: pytest.Monk
         async def replicas() -> int:
             return int((await plane.client.get(resources.DEPLOYMENTS, "web", namespace="default"))["spec"]["replicas"])
 
-        async def said(text: str) -> str:
+        async def message(text: str) -> str:
             found = await plane.kubectl("describe", "hpa", "web")
             return found if text in found else ""
 
@@ -120,15 +120,15 @@ async def test_replicas_follow_the_load(tmp_path: Path, monkeypatch: pytest.Monk
         assert (pod[0][:4], pod[1], pod[3]) == ("web-", "main", "64Mi")
         assert 200 <= int(pod[2].removesuffix("m")) <= 300
         assert "node-1" in await plane.kubectl("top", "nodes")
-        await until(lambda: said("ValidMetricFound"), "its load is known", timeout=60)
+        await until(lambda: message("ValidMetricFound"), "its load is known", timeout=60)
 
         plane.load["web"] = 2.0
         up = "New size: 4; reason: cpu resource utilization (percentage of request) above target"
-        await until(lambda: said(up), "there are more for a high load", timeout=60)
+        await until(lambda: message(up), "there are more for a high load", timeout=60)
         assert await replicas() == 4
 
         plane.load["web"] = 0.25
         await until(
-            lambda: said("New size: 1; reason: All metrics below target"), "there is one for a low load", timeout=60
+            lambda: message("New size: 1; reason: All metrics below target"), "there is one for a low load", timeout=60
         )
         assert await replicas() == 1

@@ -128,9 +128,9 @@ async def status_of(api: Api, directory: Path, pair: Pair | None, headers: dict[
     try:
         async with (
             aiohttp.ClientSession(connector=connector) as session,
-            session.get(f"{api.url}/api/v1/secrets", headers=headers) as answer,
+            session.get(f"{api.url}/api/v1/secrets", headers=headers) as response,
         ):
-            return answer.status
+            return response.status
     except aiohttp.ClientError:
         return 0
 

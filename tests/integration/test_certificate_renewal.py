@@ -128,12 +128,12 @@ async def test_all_certificates_renew_repeatedly_without_failed_requests(
         )
         seen: dict[str, dict[int, CertificateContent]] = {name: {} for name in NAMES}
 
-        def look() -> None:
+        def check() -> None:
             for name in NAMES:
                 info = inspect_certificate((pki / f"{name}.crt").read_bytes())
                 seen[name][info.serial] = info.content
 
-        look()
+        check()
         keeper = CertificateManager(settings, clients["kubelet-client"], NoRecorder(), (ADDRESS,))
         keeping = asyncio.create_task(keeper.run())
         requests = 0
@@ -144,7 +144,7 @@ async def test_all_certificates_renew_repeatedly_without_failed_requests(
                     for client in clients.values():  # each raises if it is rejected
                         await client.list(resources.SERVICES)
                         requests += 1
-                    look()
+                    check()
                     await asyncio.sleep(0.05)
         finally:
             keeping.cancel()
@@ -160,7 +160,7 @@ async def test_all_certificates_renew_repeatedly_without_failed_requests(
 async def test_node_certificate_cannot_obtain_other_certificates(tmp_path: Path) -> None:
     name, group = "system:node:n1", ("system:nodes",)
     client_auth, server_auth = ("client auth", "digital signature"), ("server auth", "digital signature")
-    refused = {
+    rejected = {
         "another node's name": (CertificateContent("system:node:n2", group), KUBELET_CLIENT, client_auth),
         "a group more": (CertificateContent(name, (*group, "system:masters")), KUBELET_CLIENT, client_auth),
         "usages of a server": (CertificateContent(name, group), KUBELET_CLIENT, server_auth),
@@ -178,12 +178,12 @@ async def test_node_certificate_cannot_obtain_other_certificates(tmp_path: Path)
         install_node_certificates(pki, 3600)
         user = f"{{client-certificate: {pki}/kubelet-client.crt, client-key: {pki}/kubelet-client.key}}"
         async with ApiClient(load_kubeconfig(config(api, pki, "thief", user))) as thief:
-            asked = (
+            requested = (
                 ask_for_certificate(thief, content, signer=signer, usages=usages, prefix="csr")
-                for content, signer, usages in refused.values()
+                for content, signer, usages in rejected.values()
             )
-            answers = await asyncio.gather(*asked, return_exceptions=True)
+            responses = await asyncio.gather(*requested, return_exceptions=True)
 
-    for what, answer in zip(refused, answers, strict=True):
-        assert isinstance(answer, DeniedError), (what, answer)
-        assert "Host n1 may only renew its own certificates" in str(answer)
+    for what, response in zip(rejected, responses, strict=True):
+        assert isinstance(response, DeniedError), (what, response)
+        assert "Host n1 may only renew its own certificates" in str(response)

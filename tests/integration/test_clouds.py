@@ -151,11 +151,11 @@ def account_resources() -> dict[str, Any]:
 def leave_behind(cluster: Cluster) -> str:
     """Create the resources that controllers would for a claim and a Service. Return the claim's disk."""
     session, name = Session(REGION), cluster.spec.name
-    there = cluster.machines().observe_all()
+    existing = cluster.machines().observe_all()
     owned = [{"Key": f"kubernetes.io/cluster/{name}", "Value": "owned"}]
-    subnet = there[f"subnet/{REGION}a"].id
+    subnet = existing[f"subnet/{REGION}a"].id
     session.elb.create_load_balancer(Name=f"{name}-web", Type="network", Subnets=[subnet], Tags=owned)
-    session.elb.create_target_group(Name=f"{name}-web", Protocol="TCP", Port=80, VpcId=there["vpc"].id, Tags=owned)
+    session.elb.create_target_group(Name=f"{name}-web", Protocol="TCP", Port=80, VpcId=existing["vpc"].id, Tags=owned)
     claim = [{"Key": f"kubernetes.io/created-for/pvc/{key}", "Value": value} for key, value in CLAIM.items()]
     tags = [{"ResourceType": "volume", "Tags": [*owned, *claim]}]
     made = session.ec2.create_volume(AvailabilityZone=f"{REGION}a", Size=1, TagSpecifications=tags)
@@ -183,7 +183,7 @@ def test_destroy_deletes_everything_and_calls_match_the_iam_policy(aws: None, tm
     neighbour.create()
     before = account_resources()
     tried = Cluster(tmp_path, "tried")
-    asked = calls_of(tried.session)
+    requested = calls_of(tried.session)
     tried.create()
     tried.create(lambda name: pytest.fail(f"a second run calls {name}"))
     assert set(tried.machines().observe(tried.spec.hosts).values()) == {MachineState.RUNNING}
@@ -205,7 +205,7 @@ def test_destroy_deletes_everything_and_calls_match_the_iam_policy(aws: None, tm
     tagging = {"ec2:CreateTags", "elasticloadbalancing:AddTags", "iam:TagRole", "iam:TagInstanceProfile"}
     passing = {"iam:PassRole"}  # both are needed by create calls
     asking, own, starting = policy["Statement"]
-    assert asked | choosing | tagging | passing | naming == {*asking["Action"], *own["Action"]}
+    assert requested | choosing | tagging | passing | naming == {*asking["Action"], *own["Action"]}
     # Permission to write or pass any role would amount to full access.
     assert not [action for action in asking["Action"] if action.startswith("iam:")]
     assert own["Resource"] == ["arn:aws:iam::*:role/hanse-*", "arn:aws:iam::*:instance-profile/hanse-*"]
@@ -217,17 +217,17 @@ def test_plan_matches_the_actions_and_contains_no_secrets(aws: None, tmp_path: p
     before = account_resources()
     cluster = Cluster(tmp_path, "told")
     prices = json.loads((pathlib.Path(cloud_package.__file__).parent / "prices.json").read_text())
-    asked, said = calls_of(cluster.session), list[str]()
+    requested, message = calls_of(cluster.session), list[str]()
 
     planned = {f"create {thing.name}" for thing in cluster.machines().missing_network()}
     cost = cluster.machines().monthly_cost(cluster.spec.hosts)
-    assert only_reads(asked)
-    asyncio.run(cluster.machines().make_network(cluster.spec.hosts, said.append))
-    assert planned == set(said)
-    asyncio.run(cluster.machines().create(cluster.spec.hosts, said.append))
-    asked.clear()
+    assert only_reads(requested)
+    asyncio.run(cluster.machines().make_network(cluster.spec.hosts, message.append))
+    assert planned == set(message)
+    asyncio.run(cluster.machines().create(cluster.spec.hosts, message.append))
+    requested.clear()
     cluster.create()
-    assert only_reads(asked), "a second run changes nothing"
+    assert only_reads(requested), "a second run changes nothing"
 
     made = {kind: len(found) - len(before[kind]) for kind, found in account_resources().items()}
     volumes = {one["VolumeId"]: one["Size"] for one in shared_session().ec2.describe_volumes()["Volumes"]}
@@ -239,18 +239,18 @@ def test_plan_matches_the_actions_and_contains_no_secrets(aws: None, tmp_path: p
     assert cost.startswith(f"about {total:.0f} USD per month")
 
     tags = [one["Value"] for one in shared_session().ec2.describe_tags()["Tags"]]
-    told = "\n".join([*said, *planned, *tags, cluster.home.journal.read_text()])
+    reported = "\n".join([*message, *planned, *tags, cluster.home.journal.read_text()])
     files = [one for one in cluster.home.path.rglob("*ed25519*") if one.suffix != ".pub"]
     keys = [line for one in files for line in one.read_text().splitlines()]
     assert len(keys) > 5 * 5
-    assert not [line for line in (*keys, os.environ["AWS_SECRET_ACCESS_KEY"]) if line in told]
+    assert not [line for line in (*keys, os.environ["AWS_SECRET_ACCESS_KEY"]) if line in reported]
     cluster.destroy()
     assert account_resources() == before
     assert dialled == {urlsplit(os.environ["AWS_ENDPOINT_URL"]).netloc}
 
 
-def only_reads(asked: set[str]) -> bool:
-    return bool(asked) and all(call.partition(":")[2].startswith(("Describe", "Get", "List")) for call in asked)
+def only_reads(requested: set[str]) -> bool:
+    return bool(requested) and all(call.partition(":")[2].startswith(("Describe", "Get", "List")) for call in requested)
 
 
 class Refusal(io.BytesIO):
@@ -263,13 +263,13 @@ class Refusal(io.BytesIO):
 def test_throttled_calls_are_retried_and_take_effect_once(aws: None, tmp_path: pathlib.Path) -> None:
     before = account_resources()
     cluster = Cluster(tmp_path, "throttled")
-    refused: set[str] = set()
+    rejected: set[str] = set()
 
     def throttle(event_name: str, request: Any, **_: Any) -> AWSResponse | None:
         call = event_name.rpartition(".")[2]
-        if call in refused or call.startswith(("Describe", "Get", "List")):
+        if call in rejected or call.startswith(("Describe", "Get", "List")):
             return None
-        refused.add(call)
+        rejected.add(call)
         body = b"<Response><Errors><Error><Code>RequestLimitExceeded</Code></Error></Errors></Response>"
         return AWSResponse(request.url, 503, {}, Refusal(body))
 
@@ -280,7 +280,7 @@ def test_throttled_calls_are_retried_and_take_effect_once(aws: None, tmp_path: p
     machines._visibility_timeout = 10.0
     asyncio.run(machines.create(cluster.spec.hosts, lambda _: None))
 
-    assert {"RunInstances", "CreateVpc", "AllocateAddress"} <= refused
+    assert {"RunInstances", "CreateVpc", "AllocateAddress"} <= rejected
     assert {len(account_resources()[kind]) - len(before[kind]) for kind in ("instances", "addresses", "vpcs")} == {
         4,
         3,
@@ -352,9 +352,9 @@ def test_killed_run_resumes_without_duplicating_resources(aws: None, tmp_path: p
 class LateDriver:
     """A driver whose observations are stale, to simulate eventual consistency."""
 
-    def __init__(self, driver: Any, told: list[tuple[float, Any]]) -> None:
-        """`told` holds the past observations, and persists across runs."""
-        self._driver, self._told = driver, told
+    def __init__(self, driver: Any, reported: list[tuple[float, Any]]) -> None:
+        """`reported` holds the past observations, and persists across runs."""
+        self._driver, self._told = driver, reported
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._driver, name)
@@ -368,11 +368,11 @@ class LateDriver:
 def test_killed_runs_resume_under_eventual_consistency(aws: None, tmp_path: pathlib.Path) -> None:
     before = account_resources()
     tried = Cluster(tmp_path, "late")
-    told: list[tuple[float, Any]] = []
+    reported: list[tuple[float, Any]] = []
 
     def late(reach: Reach, spec: ClusterSpec | None = None) -> CloudMachines:
         machines = tried.machines(reach, spec=spec)
-        machines._driver = LateDriver(machines._driver, told)
+        machines._driver = LateDriver(machines._driver, reported)
         machines._visibility_timeout = 5 * BEHIND
         return machines
 
@@ -419,12 +419,12 @@ def test_admin_cidrs_are_updated_and_foreign_rules_are_kept(aws: None, tmp_path:
         rules = [one for one in group["IpPermissions"] if one.get("FromPort") == port]
         return {network["CidrIp"] for one in rules for network in one["IpRanges"]}
 
-    theirs = {"IpProtocol": "tcp", "FromPort": 9100, "ToPort": 9100, "IpRanges": [{"CidrIp": "192.0.2.9/32"}]}
-    cluster.session.ec2.authorize_security_group_ingress(GroupId=control, IpPermissions=[theirs])
-    said: list[str] = []
+    foreign = {"IpProtocol": "tcp", "FromPort": 9100, "ToPort": 9100, "IpRanges": [{"CidrIp": "192.0.2.9/32"}]}
+    cluster.session.ec2.authorize_security_group_ingress(GroupId=control, IpPermissions=[foreign])
+    message: list[str] = []
     for _ in range(2):
-        cluster.machines().admit(["198.51.100.7/32"], said.append)
-    assert said == ["allow access only from 198.51.100.7/32"]
+        cluster.machines().admit(["198.51.100.7/32"], message.append)
+    assert message == ["allow access only from 198.51.100.7/32"]
     assert (open_to(22), open_to(9100)) == ({"198.51.100.7/32"}, {"192.0.2.9/32"})
     assert open_to(6443) == {"198.51.100.7/32", cluster.settings.network}
     cluster.destroy()
@@ -433,9 +433,9 @@ def test_admin_cidrs_are_updated_and_foreign_rules_are_kept(aws: None, tmp_path:
 def test_terminated_machine_is_recreated_with_the_same_address(aws: None, tmp_path: pathlib.Path) -> None:
     cluster = Cluster(tmp_path, "renewed")
     cluster.create()
-    there = cluster.machines().observe_all()
+    existing = cluster.machines().observe_all()
     lost = cluster.spec.hosts[3]
-    cluster.session.ec2.terminate_instances(InstanceIds=[there[f"machine/{lost.name}"].id])
+    cluster.session.ec2.terminate_instances(InstanceIds=[existing[f"machine/{lost.name}"].id])
     assert cluster.machines().observe([lost]) == {lost.name: MachineState.ABSENT}
 
     cluster.create()
@@ -454,16 +454,16 @@ def test_master_is_replaced(aws: None, tmp_path: pathlib.Path) -> None:
 
     machines = cluster.machines(spec=after)
     asyncio.run(machines.create([after.hosts[-1]], lambda _: None))
-    said: list[str] = []
-    asyncio.run(cluster.machines().remove([cluster.spec.hosts[0]], said.append))
+    message: list[str] = []
+    asyncio.run(cluster.machines().remove([cluster.spec.hosts[0]], message.append))
 
-    there = machines.observe_all()
+    existing = machines.observe_all()
     *_, disk = machines._driver.former_disks()
-    assert (disk.gib, f"keeping disk {disk.id} of a former" in said[-1]) == (20, True)
-    assert {name for name in there if name.startswith("registered/")} == {
+    assert (disk.gib, f"keeping disk {disk.id} of a former" in message[-1]) == (20, True)
+    assert {name for name in existing if name.startswith("registered/")} == {
         f"registered/{host.address}" for host in after.masters
     }
-    assert {name for name in there if name.startswith("address-of/")} == {
+    assert {name for name in existing if name.startswith("address-of/")} == {
         f"address-of/{host.name}" for host in after.masters
     }
     assert counts() == made | {"volumes": made["volumes"] + 1}
@@ -527,13 +527,13 @@ def test_existing_network_is_unchanged_and_the_api_gets_a_dns_name(aws: None, tm
     cluster.create()
 
     assert [host.address for host in cluster.spec.hosts] == ["10.7.0.13", "10.7.1.14"]
-    told = names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
-    assert [one["Name"] for one in told if one["Type"] == "CNAME"] == ["api.guest.example.com."]
+    reported = names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
+    assert [one["Name"] for one in reported if one["Type"] == "CNAME"] == ["api.guest.example.com."]
     assert cluster.spec.api_endpoint == "https://api.guest.example.com:6443"
     assert not cluster.machines().missing_network()
     cluster.destroy()
-    told = names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
-    assert "CNAME" not in {one["Type"] for one in told}
+    reported = names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
+    assert "CNAME" not in {one["Type"] for one in reported}
     assert account_resources() | {"whole": ec2.describe_subnets(SubnetIds=ids)["Subnets"]} == before
 
 

@@ -33,16 +33,16 @@ def send(plane: ControlPlane, method: str, path: str, body: Any, kind: str) -> t
     request = urllib.request.Request(plane.url + path, data, headers, method=method)
     try:
         context = ssl.create_default_context(cafile=plane.ca_file)
-        with urllib.request.urlopen(request, context=context, timeout=60) as answer:
-            return answer.status, json.loads(answer.read())
+        with urllib.request.urlopen(request, context=context, timeout=60) as response:
+            return response.status, json.loads(response.read())
     except urllib.error.HTTPError as error:
         return error.code, json.loads(error.read())
 
 
 def patch(plane: ControlPlane, path: str, body: Any, kind: str) -> Any:
-    code, answer = send(plane, "PATCH", path, body, kind)
-    assert code == 200, answer
-    return answer
+    code, response = send(plane, "PATCH", path, body, kind)
+    assert code == 200, response
+    return response
 
 
 def test_csi_volume_lifecycle() -> None:
@@ -62,8 +62,8 @@ def offers_capacity(plane: ControlPlane) -> None:
         "metadata": {"name": "#%123-invalid-name"},
     }
     path = f"{STORAGE}/namespaces/default/csistoragecapacities"
-    code, answer = send(plane, "POST", path, wrong, PROTOBUF)
-    assert (code, answer["reason"]) == (422, "Invalid")
+    code, response = send(plane, "POST", path, wrong, PROTOBUF)
+    assert (code, response["reason"]) == (422, "Invalid")
 
 
 def is_provisioned(plane: ControlPlane) -> None:
@@ -76,9 +76,9 @@ def is_provisioned(plane: ControlPlane) -> None:
         "resources": {"requests": {"storage": "1Gi"}},
     }
     claim = call(plane, CLAIMS, {"metadata": {"name": "data"}, "spec": spec})
-    asked = "volume.kubernetes.io/storage-provisioner"
+    requested = "volume.kubernetes.io/storage-provisioner"
     eventually(
-        lambda: (call(plane, f"{CLAIMS}/data")["metadata"].get("annotations") or {}).get(asked) == DRIVER,
+        lambda: (call(plane, f"{CLAIMS}/data")["metadata"].get("annotations") or {}).get(requested) == DRIVER,
         "the claim names who is to make its volume",
     )
     metadata = claim["metadata"]
@@ -106,8 +106,8 @@ def is_provisioned(plane: ControlPlane) -> None:
         },
         "status": {},
     }
-    code, answer = send(plane, "POST", VOLUMES, volume, PROTOBUF)
-    assert code == 201, answer
+    code, response = send(plane, "POST", VOLUMES, volume, PROTOBUF)
+    assert code == 201, response
     eventually(lambda: call(plane, f"{CLAIMS}/data")["status"].get("phase") == "Bound", "the claim is bound")
 
 
@@ -187,8 +187,8 @@ def is_deleted(plane: ControlPlane) -> None:
         "only its driver holds it back",
     )
     for finalizer in (OF_ATTACHER, OF_PROVISIONER):
-        place = volume_of(plane)["metadata"]["finalizers"].index(finalizer)
-        where = f"/metadata/finalizers/{place}"
+        location = volume_of(plane)["metadata"]["finalizers"].index(finalizer)
+        where = f"/metadata/finalizers/{location}"
         steps = [{"op": "test", "path": where, "value": finalizer}, {"op": "remove", "path": where}]
         patch(plane, f"{VOLUMES}/{name}", steps, JSON_PATCH)
     assert call(plane, VOLUMES)["items"] == []

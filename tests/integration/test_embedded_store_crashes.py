@@ -96,9 +96,9 @@ async def test_full_store_rejects_writes_but_allows_deletes(tmp_path: Path) -> N
         while status == 201:
             taken += 1
             body = {"metadata": {"name": f"c{taken}"}, "data": {"text": "x" * 200_000}}
-            status, answer = await api.call("POST", maps, body)
-        assert (status, answer["code"]) == (507, 507)
-        assert "database space exceeded" in answer["message"]
+            status, response = await api.call("POST", maps, body)
+        assert (status, response["code"]) == (507, 507)
+        assert "database space exceeded" in response["message"]
         assert taken > 3
         for number in range(taken):
             assert (await api.call("DELETE", f"{maps}/c{number}"))[0] == 200
@@ -127,15 +127,15 @@ async def test_deletes_free_space_on_a_full_disk(small_disk: Path) -> None:
     store = EmbeddedStore(Address(small_disk / "store.db"))
     fill = small_disk / "other-data"
     taken: list[bytes] = []
-    refused: StoreError | None = None
-    while refused is None:
+    rejected: StoreError | None = None
+    while rejected is None:
         key = b"/%05d" % len(taken)
         try:
             await store.txn([], [backend.put(key, b"x" * 100_000)])
             taken.append(key)
         except StoreError as error:
-            refused = error
-    assert refused.full
+            rejected = error
+    assert rejected.full
     for at, key in enumerate(taken[1:]):
         fill_up(fill)  # other writers immediately use any freed space
         if at % 30 == 20:

@@ -31,9 +31,9 @@ DEFINITION = {
 
 async def collected_with(client: ApiClient, owner: Resource, body: Object) -> None:
     """Create an owner and a dependent, delete the owner, and wait for the dependent's deletion."""
-    there = await made(client, owner, {**body, "metadata": {"name": "south", "namespace": "default"}})
+    existing = await made(client, owner, {**body, "metadata": {"name": "south", "namespace": "default"}})
     reference = {
-        "apiVersion": owner.api_version, "kind": owner.kind, "name": "south", "uid": there["metadata"]["uid"]
+        "apiVersion": owner.api_version, "kind": owner.kind, "name": "south", "uid": existing["metadata"]["uid"]
     }  # fmt: skip
     metadata = {"name": "tomatoes", "namespace": "default", "ownerReferences": [reference]}
     await client.create(resources.CONFIG_MAPS, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})

@@ -130,8 +130,8 @@ def test_tcp(tmp_path: Path) -> None:
         threading.Thread(target=take, daemon=True).start()
         with captured(tmp_path / "tcp.pcap", port):
             send(GelfOutput(read_receiver(f"gelf://127.0.0.1:{port}")))
-    told = read(tmp_path / "tcp.pcap", "-q", "-z", "follow,tcp,raw,0")
-    stream = b"".join(bytes.fromhex(line.strip()) for line in told.splitlines() if line.strip().isalnum())
+    reported = read(tmp_path / "tcp.pcap", "-q", "-z", "follow,tcp,raw,0")
+    stream = b"".join(bytes.fromhex(line.strip()) for line in reported.splitlines() if line.strip().isalnum())
     *texts, rest = stream.split(b"\0")
     assert rest == b""
     found = [json.loads(text) for text in texts]

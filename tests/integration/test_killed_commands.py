@@ -47,11 +47,11 @@ def test_status_shows_the_command_that_completes_a_killed_run(site: StubbedSite,
         where = f"killed at edge {point}"
         site.renew()
         assert site.run(typed, f"#{point}=kill").code == -9, where
-        told = site.unfinished()
-        if not told:
+        reported = site.unfinished()
+        if not reported:
             assert set(site.did()) <= {"snapshot"}, f"{where}: status does not report the unfinished work"
-            told = [{"command": typed}]
-        for one in told:
+            reported = [{"command": typed}]
+        for one in reported:
             ended = site.run(one["command"])
             assert ended.code == 0, f"{where}: `{one['command']}`: {ended.out}"
         assert [one["command"] for one in site.unfinished()] == in_the_end, where

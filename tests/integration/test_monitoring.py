@@ -87,8 +87,8 @@ async def prometheus(home: pathlib.Path, port: int, config: str) -> AsyncIterato
 
 async def value_of(api: Api, query: str) -> str:
     """Return the value of a query's first series, or "" if there is none."""
-    status, answer = await api.call("GET", f"/prometheus/api/v1/query?query={quote(query)}")
-    found = answer["data"]["result"] if status == 200 else ()
+    status, response = await api.call("GET", f"/prometheus/api/v1/query?query={quote(query)}")
+    found = response["data"]["result"] if status == 200 else ()
     return str(found[0]["value"][1]) if found else ""
 
 
@@ -97,9 +97,9 @@ async def test_prometheus_scrapes_the_api_server_and_is_proxied_by_it(etcd_url: 
     write_pki(tmp_path)
     port, own = free_ports(2)
     async with serving(etcd_url, tmp_path / "server", *flags(tmp_path, port, own)) as api:
-        status, answer = await api.call("GET", "/prometheus/-/ready")
+        status, response = await api.call("GET", "/prometheus/-/ready")
         assert status == 503
-        assert "Prometheus at" in answer["message"]
+        assert "Prometheus at" in response["message"]
         config = CONFIG.format(serving=api.server.serving[0], pki=tmp_path, port=port)
         async with prometheus(tmp_path, own, config):
             async with asyncio.timeout(60):
@@ -113,8 +113,8 @@ async def test_prometheus_scrapes_the_api_server_and_is_proxied_by_it(etcd_url: 
             assert (await api.call("GET", "/prometheus/api/v1/query?query=up", **others))[0] == 403
             assert (await api.call("GET", "/metrics/nodes")) == (200, [])
             await only_apiservers_can_connect(tmp_path, own)
-            told = (await api.call("GET", "/apis"))[1]["groups"]
-            preferred = {group["name"]: group["preferredVersion"]["version"] for group in told}
+            reported = (await api.call("GET", "/apis"))[1]["groups"]
+            preferred = {group["name"]: group["preferredVersion"]["version"] for group in reported}
             assert preferred["custom.metrics.k8s.io"] == "v1beta2"
             assert (await api.call("GET", "/apis/external.metrics.k8s.io/v1beta1"))[0] == 200
             assert (await api.call("GET", "/apis/external.metrics.k8s.io/v1"))[0] == 404
@@ -152,8 +152,8 @@ async def only_apiservers_can_connect(pki: pathlib.Path, port: int) -> None:
     for certificate, comes_in in (("front-proxy-client", True), ("apiserver-kubelet-client", False)):
         context = ssl.create_default_context(cafile=pki / "ca.crt")
         context.load_cert_chain(pki / f"{certificate}.crt", pki / f"{certificate}.key")
-        refused = contextlib.nullcontext() if comes_in else pytest.raises(aiohttp.ClientError)
+        rejected = contextlib.nullcontext() if comes_in else pytest.raises(aiohttp.ClientError)
         async with aiohttp.ClientSession() as session:
-            with refused:
-                async with session.get(f"https://127.0.0.1:{port}/prometheus/-/ready", ssl=context) as answer:
-                    assert answer.status == 200
+            with rejected:
+                async with session.get(f"https://127.0.0.1:{port}/prometheus/-/ready", ssl=context) as response:
+                    assert response.status == 200

@@ -277,4 +277,4 @@ async def test_every_page_fits_in_every_language(admin: Page, plane: ControlPlan
             await admin.size(width, 812)
             found[f"{address} {width}"] = await text_problems(admin)
         found[address] = await accessibility_problems(admin)
-    assert {address: told for address, told in found.items() if told} == {}
+    assert {address: reported for address, reported in found.items() if reported} == {}

@@ -93,7 +93,7 @@ def test_claim_is_deleted_after_its_last_pod_and_with_its_namespace() -> None:
         call(plane, home, method="DELETE")
         eventually(lambda: not call(plane, VOLUMES)["items"], "no volume is left")
 
-        def there() -> list[str]:
+        def existing() -> list[str]:
             return [found["metadata"]["name"] for found in call(plane, "/api/v1/namespaces")["items"]]
 
-        eventually(lambda: "many" not in there(), "the namespace is gone")
+        eventually(lambda: "many" not in existing(), "the namespace is gone")

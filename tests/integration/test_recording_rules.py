@@ -61,8 +61,8 @@ def samples() -> Iterator[dict[str, Any]]:
     for query, (labels, value) in EXPECTED.items():
         rounded = f"round(sum by (namespace, workload, pod, container, node, instance) ({query}), 0.001)"
         shown = {**({} if query.startswith(("apiserver", "instance")) else {"namespace": "a"}), **labels}
-        told = "{" + ",".join(f'{key}="{text}"' for key, text in shown.items()) + "}"
-        yield {"expr": rounded, "eval_time": "15m", "exp_samples": [{"labels": told, "value": value}]}
+        reported = "{" + ",".join(f'{key}="{text}"' for key, text in shown.items()) + "}"
+        yield {"expr": rounded, "eval_time": "15m", "exp_samples": [{"labels": reported, "value": value}]}
 
 
 def test_recording_rules_produce_the_expected_values(promtool: str, tmp_path: pathlib.Path) -> None:
@@ -75,13 +75,13 @@ def test_recording_rules_produce_the_expected_values(promtool: str, tmp_path: pa
 
 
 def test_dashboard_queries_are_valid_promql(promtool: str, tmp_path: pathlib.Path) -> None:
-    asked = [
+    requested = [
         target["expr"].replace("$__rate_interval", "5m")
         for name in render.FEDERATION_DASHBOARDS
         for panel in render.dashboard(name)["panels"]
         for target in panel["targets"]
     ]
-    rules = [{"record": f"asked:{number}", "expr": query} for number, query in enumerate(asked)]
+    rules = [{"record": f"asked:{number}", "expr": query} for number, query in enumerate(requested)]
     file = tmp_path / "dashboards.yml"
     file.write_text(yaml.safe_dump({"groups": [{"name": "dashboards", "rules": rules}]}))
     done = subprocess.run([promtool, "check", "rules", str(file)], capture_output=True, text=True, check=False)

@@ -52,16 +52,16 @@ def home(left: pathlib.Path) -> ClusterHome:
     return ClusterHome(left / "home", NAME)
 
 
-def lost(was: Any, now: Any, place: str = "") -> Iterator[str]:
+def lost(was: Any, now: Any, location: str = "") -> Iterator[str]:
     """Yield the fields that were lost or changed. Added fields are allowed."""
     if isinstance(was, dict) and isinstance(now, dict):
         for key, value in was.items():
-            yield from lost(value, now[key], f"{place}.{key}") if key in now else [f"{place}.{key} is gone"]
+            yield from lost(value, now[key], f"{location}.{key}") if key in now else [f"{location}.{key} is gone"]
     elif isinstance(was, list) and isinstance(now, list) and len(was) == len(now):
         for number, (one, other) in enumerate(zip(was, now, strict=True)):
-            yield from lost(one, other, f"{place}[{number}]")
+            yield from lost(one, other, f"{location}[{number}]")
     elif was != now:
-        yield f"{place} was {was!r}, is {now!r}"
+        yield f"{location} was {was!r}, is {now!r}"
 
 
 def steady(one: dict[str, Any]) -> dict[str, Any]:
@@ -74,7 +74,7 @@ def test_every_object_is_preserved(left: pathlib.Path) -> None:
     wanted = json.loads((left / "objects.json").read_text())
     assert len(wanted) > 50
     with control_plane(left / "data") as api:
-        faults = [fault for place, was in wanted.items() for fault in lost(steady(was), api.ask(place), place)]
+        faults = [fault for location, was in wanted.items() for fault in lost(steady(was), api.ask(location), location)]
     assert faults == []
 
 
@@ -113,8 +113,8 @@ def test_snapshot_decrypts_to_a_valid_etcd_snapshot(home: ClusterHome, tmp_path:
     raw.write_bytes(b"".join(opened(snapshot, key)))
     label = label_of(snapshot, key)
     tools = EtcdPrograms(folder=pathlib.PurePosixPath(etcd_program()).parent)
-    told = subprocess.run(tools.check(str(raw)), capture_output=True, text=True, check=True)
-    assert checked(told.stdout).revision == label.revision
+    reported = subprocess.run(tools.check(str(raw)), capture_output=True, text=True, check=True)
+    assert checked(reported.stdout).revision == label.revision
 
 
 def test_federation_restarts_with_its_objects(left: pathlib.Path, tmp_path: pathlib.Path) -> None:

@@ -42,18 +42,18 @@ async def test_influxdb_receives_the_samples_of_prometheus(influxd: str, tmp_pat
         "INFLUXDB_MONITOR_STORE_ENABLED": "false",
     }  # fmt: skip
     (tmp_path / "prometheus.yml").write_text(CONFIG.format(port=port, database=database))
-    told = [f"{name}={value}" for name, value in environment.items()]
-    with process(tmp_path / "influxd.log", "env", "-i", *told, influxd, "run", "-config", "/dev/null"):
+    reported = [f"{name}={value}" for name, value in environment.items()]
+    with process(tmp_path / "influxd.log", "env", "-i", *reported, influxd, "run", "-config", "/dev/null"):
         async with aiohttp.ClientSession() as session, asyncio.timeout(TIMEOUT):
 
-            async def asked(url: str, **params: str) -> Any:
-                async with session.get(url, params=params) as answer:
-                    return await answer.json()
+            async def requested(url: str, **params: str) -> Any:
+                async with session.get(url, params=params) as response:
+                    return await response.json()
 
             influx, prometheus = f"http://127.0.0.1:{database}/query", f"http://127.0.0.1:{port}/api/v1"
             while True:
                 try:
-                    await asked(influx, q="CREATE DATABASE metrics")
+                    await requested(influx, q="CREATE DATABASE metrics")
                     break
                 except aiohttp.ClientConnectorError:  # still starting
                     await asyncio.sleep(0.1)
@@ -66,16 +66,20 @@ async def test_influxdb_receives_the_samples_of_prometheus(influxd: str, tmp_pat
             ):
                 found: dict[str, Any] = {}
                 while len(found) < SERIES:
-                    found = await _arrived(asked, influx)
+                    found = await _arrived(requested, influx)
                 for name, (at, value) in sorted(found.items())[:SERIES]:
                     query = f'{{__name__="{name}"}}[1m]'
-                    answer = await asked(f"{prometheus}/query", query=query, time=str(time.time()))
-                    kept = [(moment, float(seen)) for one in answer["data"]["result"] for moment, seen in one["values"]]
+                    response = await requested(f"{prometheus}/query", query=query, time=str(time.time()))
+                    kept = [
+                        (moment, float(seen)) for one in response["data"]["result"] for moment, seen in one["values"]
+                    ]
                     assert (at / 1000, float(value)) in kept, name
 
 
-async def _arrived(asked: Any, influx: str) -> dict[str, tuple[int, float]]:
+async def _arrived(requested: Any, influx: str) -> dict[str, tuple[int, float]]:
     """The first sample of each measurement, with its time."""
-    answer = await asked(influx, db="metrics", epoch="ms", q="SELECT value FROM /^(go|process|prometheus)_/ LIMIT 1")
-    [result] = answer["results"]
+    response = await requested(
+        influx, db="metrics", epoch="ms", q="SELECT value FROM /^(go|process|prometheus)_/ LIMIT 1"
+    )
+    [result] = response["results"]
     return {one["name"]: (one["values"][0][0], one["values"][0][1]) for one in result.get("series", ())}

@@ -20,9 +20,9 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
 
 
 def ask(talk: Connection, method: str, path: str, body: object = None) -> Any:
-    answer = talk.ask(method, path, body)
-    assert answer.status < 300, answer
-    return json.loads(answer.body)
+    response = talk.ask(method, path, body)
+    assert response.status < 300, response
+    return json.loads(response.body)
 
 
 def wait_for_object(talk: Connection, path: str, holds: Callable[[Any], bool]) -> Any:
@@ -48,9 +48,9 @@ def test_quota_is_initialized_enforced_and_released(plane: ControlPlane) -> None
 
         ask(talk, "POST", f"{NAMESPACE}/pods", pod("first"))
         ask(talk, "POST", f"{NAMESPACE}/pods", pod("second"))
-        refused = talk.ask("POST", f"{NAMESPACE}/pods", pod("third"))
-        assert refused.status == 403
-        assert b"exceeded quota: all, requested: pods=1,requests.cpu=500m, used: pods=2,requests.cpu=1" in refused.body
+        rejected = talk.ask("POST", f"{NAMESPACE}/pods", pod("third"))
+        assert rejected.status == 403
+        assert b"exceeded quota: all, requested: pods=1,requests.cpu=500m, used: pods=2,requests.cpu=1" in rejected.body
 
         ask(talk, "DELETE", f"{NAMESPACE}/pods/first?gracePeriodSeconds=0")
         wait_for_object(talk, path, lambda found: found["status"]["used"]["pods"] == "1")

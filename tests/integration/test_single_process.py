@@ -34,8 +34,8 @@ def call(plane: ControlPlane, path: str, body: Any = None, method: str = "") -> 
         method=method or ("GET" if body is None else "POST"),
     )
     context = ssl.create_default_context(cafile=plane.ca_file)
-    with urllib.request.urlopen(request, context=context, timeout=60) as answer:
-        raw = answer.read()
+    with urllib.request.urlopen(request, context=context, timeout=60) as response:
+        raw = response.read()
     return json.loads(raw) if raw.startswith(b"{") else raw
 
 

@@ -50,21 +50,21 @@ def written(folder: pathlib.Path, cluster: str, hours: int) -> pathlib.Path:
 
 
 def test_snapshots_round_trip_and_are_pruned_per_cluster(bucket: S3Folder, server: str, tmp_path: pathlib.Path) -> None:
-    mine = [written(tmp_path, "dev", hours) for hours in (2, 0, 1)]
+    own = [written(tmp_path, "dev", hours) for hours in (2, 0, 1)]
     others = written(tmp_path, "dev-2", 0)
-    for path in (*mine, others):
+    for path in (*own, others):
         bucket.put(path)
 
     assert [one.revision for one in bucket.snapshots("dev")] == [100, 101, 102]
     assert len(bucket.snapshots()) == 4
-    fetched = bucket.fetch(mine[0].name, tmp_path / "back")
-    assert fetched.read_bytes() == mine[0].read_bytes()
-    assert [path.name for path in (tmp_path / "back").iterdir()] == [mine[0].name]
+    fetched = bucket.fetch(own[0].name, tmp_path / "back")
+    assert fetched.read_bytes() == own[0].read_bytes()
+    assert [path.name for path in (tmp_path / "back").iterdir()] == [own[0].name]
 
     assert S3Folder("s3://backups", endpoint=server).snapshots() == [], "folders are apart"
 
-    assert bucket.prune("dev", 1) == [mine[1].name, mine[2].name]
-    assert [one.name for one in bucket.snapshots()] == [others.name, mine[0].name]
+    assert bucket.prune("dev", 1) == [own[1].name, own[2].name]
+    assert [one.name for one in bucket.snapshots()] == [others.name, own[0].name]
 
 
 @pytest.mark.parametrize("amazon", [False, True])
@@ -84,8 +84,10 @@ def test_checksums_are_requested_only_from_aws(
     path.write_bytes(bytes(size))
     folder.put(path)
     assert folder.fetch(path.name, tmp_path / "back").read_bytes() == path.read_bytes()
-    told = [line for line in sent if "checksum" in line.lower() or "aws-chunked" in line or "trailer" in line.lower()]
-    assert bool(told) is amazon, told
+    reported = [
+        line for line in sent if "checksum" in line.lower() or "aws-chunked" in line or "trailer" in line.lower()
+    ]
+    assert bool(reported) is amazon, reported
     folder.prune("dev", 0)
 
 

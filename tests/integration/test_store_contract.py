@@ -38,13 +38,13 @@ def prefix(request: pytest.FixtureRequest) -> bytes:
 
 
 async def put(store: Backend, key: bytes, value: bytes = b"v", lease: int = 0) -> int:
-    answer = await store.txn([], [backend.put(key, value, lease)])
-    return answer.header.revision
+    response = await store.txn([], [backend.put(key, value, lease)])
+    return response.header.revision
 
 
 async def values(store: Backend, prefix: bytes, revision: int = 0) -> dict[bytes, bytes]:
-    answer = await store.range(prefix, range_end(prefix), revision=revision)
-    return {kv.key[len(prefix) :]: kv.value for kv in answer.kvs}
+    response = await store.range(prefix, range_end(prefix), revision=revision)
+    return {kv.key[len(prefix) :]: kv.value for kv in response.kvs}
 
 
 def nothing(_control: WatchControl) -> None:
@@ -56,8 +56,8 @@ async def seen(store: Backend, prefix: bytes, start: int, number: int) -> list[t
     found: list[tuple[int, bytes, bytes, int]] = []
     stream = store.watch(prefix, range_end(prefix), start, nothing)
     async with asyncio.timeout(TIMEOUT), contextlib.aclosing(stream):  # type: ignore[type-var]
-        async for answer in stream:
-            for event in answer.events:
+        async for response in stream:
+            for event in response.events:
                 kv = event.kv
                 found.append((event.type, kv.key[len(prefix) :], kv.value, kv.mod_revision))
             if len(found) >= number:
@@ -80,8 +80,8 @@ class Following:
         self.opened.set()
 
     async def _run(self) -> None:
-        async for answer in self._stream:
-            await self.answers.put(answer)
+        async for response in self._stream:
+            await self.answers.put(response)
 
     async def next(self) -> Any:
         async with asyncio.timeout(TIMEOUT):
@@ -110,27 +110,27 @@ async def test_a_transaction_writes_only_when_its_conditions_hold(store: Backend
     key = prefix + b"a"
     made = await store.txn([backend.compare_mod(key, 0)], [backend.put(key, b"1")], [backend.get(key)])
     assert made.succeeded
-    refused = await store.txn([backend.compare_mod(key, 0)], [backend.put(key, b"2")], [backend.get(key)])
-    assert not refused.succeeded
-    (there,) = refused.responses[0].response_range.kvs
-    assert (there.value, there.mod_revision) == (b"1", made.header.revision)
-    assert refused.header.revision == made.header.revision
+    rejected = await store.txn([backend.compare_mod(key, 0)], [backend.put(key, b"2")], [backend.get(key)])
+    assert not rejected.succeeded
+    (existing,) = rejected.responses[0].response_range.kvs
+    assert (existing.value, existing.mod_revision) == (b"1", made.header.revision)
+    assert rejected.header.revision == made.header.revision
 
 
 async def test_transaction_uses_one_revision(store: Backend, prefix: bytes) -> None:
     before = await store.current_revision()
-    answer = await store.txn([], [backend.put(prefix + b"a", b"1"), backend.put(prefix + b"b", b"2")])
-    assert answer.header.revision == before + 1 == await store.current_revision()
+    response = await store.txn([], [backend.put(prefix + b"a", b"1"), backend.put(prefix + b"b", b"2")])
+    assert response.header.revision == before + 1 == await store.current_revision()
     found = await store.range(prefix, range_end(prefix))
     assert [kv.mod_revision for kv in found.kvs] == [before + 1, before + 1]
 
 
 async def test_a_transaction_reads_what_it_wrote(store: Backend, prefix: bytes) -> None:
     key = prefix + b"a"
-    answer = await store.txn([], [backend.get(key), backend.put(key, b"1"), backend.get(key)])
-    before, after = answer.responses[0].response_range, answer.responses[2].response_range
+    response = await store.txn([], [backend.get(key), backend.put(key, b"1"), backend.get(key)])
+    before, after = response.responses[0].response_range, response.responses[2].response_range
     assert not before.kvs
-    assert (after.kvs[0].value, after.kvs[0].mod_revision) == (b"1", answer.header.revision)
+    assert (after.kvs[0].value, after.kvs[0].mod_revision) == (b"1", response.header.revision)
 
 
 @pytest.mark.parametrize("field", ["version", "create_revision", "mod_revision", "lease", "value"])
@@ -208,8 +208,8 @@ async def test_old_revisions_can_be_read(store: Backend, prefix: bytes) -> None:
     assert await values(store, prefix, second) == {b"a": b"1", b"b": b"1"}
     assert await values(store, prefix, deleted - 1) == {b"a": b"2", b"b": b"1"}
     assert await values(store, prefix) == {b"a": b"2"}
-    answer = await store.range(prefix + b"a", revision=first)
-    assert answer.header.revision == deleted
+    response = await store.range(prefix + b"a", revision=first)
+    assert response.header.revision == deleted
     with pytest.raises(StoreError, match="future revision"):
         await store.range(prefix, revision=deleted + 1000)
 
@@ -221,9 +221,9 @@ async def test_compacted_revisions_cannot_be_read(store: Backend, prefix: bytes)
     kept = await put(store, prefix + b"a", b"2")
     last = await put(store, prefix + b"a", b"3")
     await store.compact(kept)
-    with pytest.raises(StoreError, match="has been compacted") as refused:
+    with pytest.raises(StoreError, match="has been compacted") as rejected:
         await store.range(prefix, range_end(prefix), revision=first)
-    assert refused.value.compacted
+    assert rejected.value.compacted
     assert await values(store, prefix, kept) == {b"a": b"2"}
     assert await values(store, prefix, last) == await values(store, prefix) == {b"a": b"3"}
     with pytest.raises(StoreError, match="has been compacted"):
@@ -236,9 +236,9 @@ async def test_watch_from_a_compacted_revision_fails(store: Backend, prefix: byt
     first = await put(store, prefix + b"a", b"1")
     last = await put(store, prefix + b"a", b"2")
     await store.compact(last)
-    with pytest.raises(StoreError) as refused:
+    with pytest.raises(StoreError) as rejected:
         await seen(store, prefix, first, 1)
-    assert refused.value.compacted
+    assert rejected.value.compacted
     assert await seen(store, prefix, last, 1) == [(PUT, b"a", b"2", last)]
 
 
@@ -275,11 +275,11 @@ async def test_events_of_a_revision_arrive_together_and_in_order(
     for watch in (live, follow(start)):
         revisions: list[int] = []
         while len(revisions) < 400:
-            answer = await watch.next()
-            if answer.events and not answer.fragment:
+            response = await watch.next()
+            if response.events and not response.fragment:
                 # A revision never spans two responses.
-                assert not revisions or answer.events[0].kv.mod_revision > revisions[-1]
-            revisions += [event.kv.mod_revision for event in answer.events]
+                assert not revisions or response.events[0].kv.mod_revision > revisions[-1]
+            revisions += [event.kv.mod_revision for event in response.events]
         assert revisions == sorted(revisions)
         assert len(set(revisions)) == 101
 
@@ -310,9 +310,9 @@ async def test_watch_reports_progress_on_request(
     while reached < revision:
         # etcd may report an older revision until the watch has caught up.
         await watch.control.ask_progress()
-        answer = await watch.next()
-        assert not answer.events
-        reached = answer.header.revision if not answer.created else 0
+        response = await watch.next()
+        assert not response.events
+        reached = response.header.revision if not response.created else 0
 
 
 async def test_aborted_watch_ends_with_an_error(
@@ -350,17 +350,17 @@ async def test_large_values_are_stored_and_oversized_ones_rejected(store: Backen
     start = await put(store, prefix + b"a", value)
     assert await values(store, prefix) == {b"a": value}
     assert (await seen(store, prefix, start, 1))[0][2] == value
-    with pytest.raises(StoreError, match="request is too large") as refused:
+    with pytest.raises(StoreError, match="request is too large") as rejected:
         await put(store, prefix + b"b", value + value[:700_000])
-    assert not refused.value.ambiguous
+    assert not rejected.value.ambiguous
     assert await values(store, prefix) == {b"a": value}
 
 
 async def test_one_of_several_concurrent_creates_wins(store: Backend, prefix: bytes) -> None:
     key = prefix + b"a"
     creates = [store.commit([backend.compare_mod(key, 0)], [backend.put(key, b"%d" % n)], []) for n in range(40)]
-    answers = [answer for answer, _ in await asyncio.gather(*creates)]
-    (winner,) = [n for n, answer in enumerate(answers) if answer.succeeded]
+    responses = [response for response, _ in await asyncio.gather(*creates)]
+    (winner,) = [n for n, response in enumerate(responses) if response.succeeded]
     assert await values(store, prefix) == {b"a": b"%d" % winner}
 
 
@@ -372,8 +372,8 @@ async def test_no_change_of_concurrent_writers_is_lost(store: Backend, prefix: b
         while True:
             (kv,) = (await store.range(key)).kvs
             change = [backend.put(key, b"%d" % (int(kv.value) + 1))]
-            answer, _ = await store.commit([backend.compare_mod(key, kv.mod_revision)], change, [])
-            if answer.succeeded:
+            response, _ = await store.commit([backend.compare_mod(key, kv.mod_revision)], change, [])
+            if response.succeeded:
                 return
 
     await asyncio.gather(*(add() for _ in range(20)))

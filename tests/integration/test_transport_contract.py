@@ -155,11 +155,11 @@ async def test_changed_host_key_is_rejected_even_when_new_ones_are_accepted(sshd
 async def test_changed_host_key_is_pinned_when_confirmed(sshd: Sshd) -> None:
     other = (sshd.folder / "stranger.pub").read_text().strip()
     access = sshd.access(other)
-    with pytest.raises(HostKeyError) as refused:
+    with pytest.raises(HostKeyError) as rejected:
         await connect(sshd.spec(), access)
-    new, old = re.findall(r"SHA256:[^ ,]+", refused.value.why)
+    new, old = re.findall(r"SHA256:[^ ,]+", rejected.value.why)
     verb = f"accept-key {access.known_hosts.parent.name} {sshd.spec().name} --fingerprint {new}"
-    assert verb in refused.value.next_step
+    assert verb in rejected.value.next_step
 
     with pytest.raises(HostKeyError):
         await connect(sshd.spec(), dataclasses.replace(access, accepted_fingerprint=old))

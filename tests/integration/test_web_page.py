@@ -114,10 +114,10 @@ async def test_administrator_finds_a_problem_and_changes_objects(
     for language in ("en", "zh"):
         await page.run(f"localStorage.setItem('hanse-ui-language', '{language}')")
         await page.open(f"{plane.url}/ui/?{language}")
-        for place in (*PLACES, "deployments/shop/web"):
-            await go(page, f"#/{place}")
+        for location in (*PLACES, "deployments/shop/web"):
+            await go(page, f"#/{location}")
             await page.until(IS_SHOWN)
-            assert await page.run("document.documentElement.scrollWidth") == 375, place
+            assert await page.run("document.documentElement.scrollWidth") == 375, location
     assert await page.run("window.ran") is None
 
 
@@ -233,4 +233,4 @@ async def test_every_page_is_accessible(page: Page, plane: ControlPlane, api: Ap
             found[f"{address} {width}"] = await accessibility_problems(page)
         await page.run("document.getElementById('menu').open = true")
         found[f"menu {width}"] = await accessibility_problems(page)
-    assert {address: told for address, told in found.items() if told} == {}
+    assert {address: reported for address, reported in found.items() if reported} == {}

@@ -77,10 +77,10 @@ class Client:
 
     async def _send_all(self) -> None:
         async with asyncio.TaskGroup() as group:
-            for target, asked in self._targets:
-                group.create_task(self._send(target, asked))
+            for target, requested in self._targets:
+                group.create_task(self._send(target, requested))
 
-    async def _send(self, target: Target, asked: Outcomes) -> None:
+    async def _send(self, target: Target, requested: Outcomes) -> None:
         began = time.monotonic()
         async with asyncio.TaskGroup() as running:
             for number in itertools.count():
@@ -88,19 +88,19 @@ class Client:
                 if self._over.is_set() or number / RATE > LONGEST:
                     return
                 await asyncio.sleep(max(0.0, due))
-                running.create_task(_twice(target, number, asked))
+                running.create_task(_twice(target, number, requested))
 
 
-async def _twice(target: Target, number: int, asked: Outcomes) -> None:
+async def _twice(target: Target, number: int, requested: Outcomes) -> None:
     for is_last in (False, True):
         why = await _once(target, number, target.addresses[(number + is_last) % len(target.addresses)])
         if not why:
-            asked.answered.append(time.monotonic())
-            asked.retried += is_last
+            requested.answered.append(time.monotonic())
+            requested.retried += is_last
             return
         if not is_last:
             await asyncio.sleep(RETRY)
-    asked.lost.append((time.monotonic(), why))
+    requested.lost.append((time.monotonic(), why))
 
 
 async def _once(target: Target, number: int, address: str) -> str:

@@ -41,8 +41,8 @@ async def make_token(api: ApiClient, namespace: str, days: int, labels: Mapping[
         "spec": {"expirationSeconds": days * 86400},
     }
     accounts = resources.SERVICE_ACCOUNTS
-    answer = await api.create(accounts, request, namespace=namespace, name=ACCOUNT, subresource="token")
-    return str(answer["status"]["token"])
+    response = await api.create(accounts, request, namespace=namespace, name=ACCOUNT, subresource="token")
+    return str(response["status"]["token"])
 
 
 def _objects(namespace: str, labels: Mapping[str, str]) -> list[tuple[resources.Resource, Object]]:

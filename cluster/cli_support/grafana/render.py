@@ -36,7 +36,7 @@ def load_definition(name: str) -> dict[str, Any]:
 def dashboard(name: str) -> dict[str, Any]:
     """Return a dashboard's Grafana JSON model."""
     about = load_definition(name)
-    asked = {"cluster": "label_values(up, cluster)", **about.get("variables", {})}
+    requested = {"cluster": "label_values(up, cluster)", **about.get("variables", {})}
     source = {"name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus"}
     return {
         "uid": f"hanse-{name}",
@@ -45,7 +45,7 @@ def dashboard(name: str) -> dict[str, Any]:
         "schemaVersion": 39,
         "refresh": "30s",
         "time": {"from": "now-1h", "to": "now"},
-        "templating": {"list": [source, *(_variable(key, query) for key, query in asked.items())]},
+        "templating": {"list": [source, *(_variable(key, query) for key, query in requested.items())]},
         "panels": list(_panels(about["panels"])),
     }
 
@@ -71,8 +71,8 @@ def _panels(described: list[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
             "gridPos": {"x": x, "y": y, "w": width, "h": height},
             "fieldConfig": {"defaults": {"unit": panel.get("unit", "short"), "min": 0}, "overrides": []},
             "targets": [
-                {"refId": chr(ord("A") + place), "datasource": _SOURCE, "expr": query, "legendFormat": legend}
-                for place, (legend, query) in enumerate(panel["queries"].items())
+                {"refId": chr(ord("A") + location), "datasource": _SOURCE, "expr": query, "legendFormat": legend}
+                for location, (legend, query) in enumerate(panel["queries"].items())
             ],
         }
         x, height_before = x + width, height

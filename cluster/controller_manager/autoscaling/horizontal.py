@@ -278,8 +278,8 @@ class HorizontalPodAutoscalerController:
         counted = [one for one in labels if selector.matches(one)]
         rivals = sorted(
             str(other)
-            for other, theirs in self._selectors.items()
-            if other.namespace == key.namespace and any(theirs.matches(one) for one in counted)
+            for other, foreign in self._selectors.items()
+            if other.namespace == key.namespace and any(foreign.matches(one) for one in counted)
         )
         if len(rivals) > 1:
             why = f"pods by selector {text} are controlled by multiple HPAs: [{' '.join(rivals)}]"

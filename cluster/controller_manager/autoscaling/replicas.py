@@ -222,12 +222,12 @@ def _grouped(pods: Sequence[Object], samples: Samples, resource: str, now: dt.da
 
 def _is_starting(pod: Object, sample: Sample, now: dt.datetime, startup: Startup) -> bool:
     """Return whether the Pod's CPU sample reflects startup rather than load."""
-    said, began = condition(pod, "Ready"), (pod.get("status") or {}).get("startTime")
-    if said is None or not began:
+    message, began = condition(pod, "Ready"), (pod.get("status") or {}).get("startTime")
+    if message is None or not began:
         return True
     start = parse_time(began)
-    changed = parse_time(said["lastTransitionTime"]) if said.get("lastTransitionTime") else start
-    is_unready = said["status"] == "False"
+    changed = parse_time(message["lastTransitionTime"]) if message.get("lastTransitionTime") else start
+    is_unready = message["status"] == "False"
     if start + dt.timedelta(seconds=startup.cpu_initialization) > now:
         return is_unready or sample.at < changed + dt.timedelta(seconds=sample.window)
     return is_unready and start + dt.timedelta(seconds=startup.readiness_delay) > changed

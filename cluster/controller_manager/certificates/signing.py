@@ -118,8 +118,8 @@ class CertificateSigningController:
         access = required_access(csr, request)
         if access and await self._is_authorized(csr, access):
             whose = "self kubelet client" if access == "selfnodeclient" else "kubelet client"
-            said = f"Auto approving {whose} certificate after SubjectAccessReview."
-            await self._decide(csr, "Approved", "AutoApproved", said)
+            message = f"Auto approving {whose} certificate after SubjectAccessReview."
+            await self._decide(csr, "Approved", "AutoApproved", message)
 
     async def _is_authorized(self, csr: Object, access: str) -> bool:
         spec = csr["spec"]
@@ -140,8 +140,8 @@ class CertificateSigningController:
                 },
             },
         }
-        answer = await self._client.create(ACCESS_REVIEWS, review)
-        return bool((answer.get("status") or {}).get("allowed"))
+        response = await self._client.create(ACCESS_REVIEWS, review)
+        return bool((response.get("status") or {}).get("allowed"))
 
     async def _decide(self, csr: Object, kind: str, reason: str, message: str) -> None:
         await self._client.update(REQUESTS, _with_condition(csr, kind, reason, message), subresource="approval")

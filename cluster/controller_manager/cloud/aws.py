@@ -66,17 +66,17 @@ class AwsCloud:
         """Yield the instances that exist. Uses a filter, because a query by ID fails if any ID is unknown."""
         every = sorted(ids)
         for begin in range(0, len(every), _BATCH_SIZE):
-            asked = [{"Name": "instance-id", "Values": every[begin : begin + _BATCH_SIZE]}]
-            for page in self._ec2.get_paginator("describe_instances").paginate(Filters=asked):
+            requested = [{"Name": "instance-id", "Values": every[begin : begin + _BATCH_SIZE]}]
+            for page in self._ec2.get_paginator("describe_instances").paginate(Filters=requested):
                 yield from (one for reservation in page["Reservations"] for one in reservation["Instances"])
 
     # --- load balancers ------------------------------------------------------------------------------------
 
     def ensure_balancer(self, wanted: Balancer) -> str:
         with _translate_errors():
-            asked = {node.rpartition("/")[2] for node in wanted.nodes}
+            requested = {node.rpartition("/")[2] for node in wanted.nodes}
             # A stopped instance may still be Ready, and would make the whole registration fail.
-            nodes = [one for one in self._instances(asked) if one["State"]["Name"] == "running"]
+            nodes = [one for one in self._instances(requested) if one["State"]["Name"] == "running"]
             if not nodes:
                 raise CloudError("no node is ready to receive traffic yet")
             vpc = nodes[0]["VpcId"]
@@ -221,11 +221,11 @@ class AwsCloud:
 
     def _groups(self) -> Sequence[Mapping[str, Any]]:
         """Return the nodes' shared security group, which controllers may modify."""
-        asked = [
+        requested = [
             {"Name": f"tag:{self._owned}", "Values": ["owned"]},
             {"Name": f"tag:{CLUSTER_TAG}", "Values": [self._cluster_id]},
         ]
-        found: Sequence[Mapping[str, Any]] = self._ec2.describe_security_groups(Filters=asked)["SecurityGroups"]
+        found: Sequence[Mapping[str, Any]] = self._ec2.describe_security_groups(Filters=requested)["SecurityGroups"]
         return found
 
     def _open(self, wanted: Balancer, vpc: str) -> None:
@@ -242,8 +242,8 @@ class AwsCloud:
             rules |= {(protocol, port.node_port, source) for source in {network, *wanted.sources}}
         for group in self._groups():
             self._revoke(group, _rules_of(group, wanted.uid) - rules, wanted.uid)
-            there = {rule for rule, _ in _all_rules(group)}  # AWS rejects duplicate rules
-            for missing, uid in ((rules - there, wanted.uid), (health - rules - there, SHARED)):
+            existing = {rule for rule, _ in _all_rules(group)}  # AWS rejects duplicate rules
+            for missing, uid in ((rules - existing, wanted.uid), (health - rules - existing, SHARED)):
                 if missing:
                     permissions = _permissions(missing, uid)
                     self._ec2.authorize_security_group_ingress(GroupId=group["GroupId"], IpPermissions=permissions)

@@ -59,8 +59,8 @@ class CloudLoadBalancerController:
                     await self._remove(service)
                 return None
             return await self._ensure(service, has_finalizer)
-        except CloudError as fault:
-            self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Error syncing load balancer: {fault}")
+        except CloudError as error:
+            self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Error syncing load balancer: {error}")
             return Requeue(RETRY_DELAY)
         except (Conflict, NotFound):
             return None  # the informer will deliver a newer version

@@ -175,8 +175,8 @@ class ResourceClaimController:
             if existing is not None and (controller_of(existing) or {}).get("uid") == uid:
                 return None
         for claim in self._claims.by_index(BY_CONTROLLER, uid):
-            told = (claim["metadata"].get("annotations") or {}).get(FOR_CLAIM)
-            if told == pod_claim["name"] and not is_being_deleted(claim):
+            reported = (claim["metadata"].get("annotations") or {}).get(FOR_CLAIM)
+            if reported == pod_claim["name"] and not is_being_deleted(claim):
                 return str(claim["metadata"]["name"])  # created before a restart
         template = self._templates.get(Key(namespace, template_name))
         if template is None:

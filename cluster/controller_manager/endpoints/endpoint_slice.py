@@ -279,10 +279,10 @@ class EndpointSliceController:
         nodes = self._nodes.list()
         zones, shares = zones_of(nodes), shares_of(nodes) if is_automatic(service) else None
         for family in families:
-            mine = [s for s in existing if s.get("addressType") == family]
+            own = [s for s in existing if s.get("addressType") == family]
             backends = backends_of(service, pods, family, zones)
-            hints = self._zone_hints(service, backends, mine, family, shares)
-            await self._apply(key, plan_slices(service, backends, mine, family, hints))
+            hints = self._zone_hints(service, backends, own, family, shares)
+            await self._apply(key, plan_slices(service, backends, own, family, hints))
         for obj in existing:
             if obj.get("addressType") not in families:
                 await self._delete(key, obj)
@@ -311,10 +311,10 @@ class EndpointSliceController:
                 kind, reason, why = "Normal", "TopologyAwareHintsEnabled", "Topology Aware Hints has been enabled"
             except NoFairHints as error:
                 why = str(error)
-        place = key_of(service), family
-        before = self._hint_messages.pop(place, None)
+        location = key_of(service), family
+        before = self._hint_messages.pop(location, None)
         if shares is not None:
-            self._hint_messages[place] = why
+            self._hint_messages[location] = why
         if before != why and (shares is not None or before is not None):
             self._events.record(service, kind, reason, f"{why}, addressType: {family}")
         return found

@@ -56,16 +56,16 @@ def repacked(subsets: Sequence[Object]) -> list[Object]:
             offered = by_port.setdefault(repr(port), ([port] if port else [], {}))[1]
             for field, is_ready in (("addresses", True), ("notReadyAddresses", False)):
                 for address in subset.get(field) or ():
-                    place = address.get("ip") or "", (address.get("targetRef") or {}).get("uid") or ""
-                    places.setdefault(place, address)
-                    offered[place] = offered.get(place, True) and is_ready
+                    location = address.get("ip") or "", (address.get("targetRef") or {}).get("uid") or ""
+                    places.setdefault(location, address)
+                    offered[location] = offered.get(location, True) and is_ready
     found: dict[frozenset[tuple[tuple[str, str], bool]], Object] = {}
     for ports, offered in by_port.values():
         subset = found.setdefault(
             frozenset(offered.items()),
             {
-                "addresses": [places[place] for place, is_ready in offered.items() if is_ready],
-                "notReadyAddresses": [places[place] for place, is_ready in offered.items() if not is_ready],
+                "addresses": [places[location] for location, is_ready in offered.items() if is_ready],
+                "notReadyAddresses": [places[location] for location, is_ready in offered.items() if not is_ready],
                 "ports": [],
             },
         )

@@ -79,13 +79,13 @@ class LoadBalancerController:
             return
         try:
             addresses = self._addresses(service, pools)
-        except NoAddress as refusal:
+        except NoAddress as rejection:
             self._assigned.pop(key, None)
-            if (condition(service, BALANCED) or {}).get("message") != str(refusal):
+            if (condition(service, BALANCED) or {}).get("message") != str(rejection):
                 self._events.record(
-                    service, "Warning", "SyncLoadBalancerFailed", f"Cannot assign an address: {refusal}"
+                    service, "Warning", "SyncLoadBalancerFailed", f"Cannot assign an address: {rejection}"
                 )
-                await self._write(service, (), "NoAddress", str(refusal))
+                await self._write(service, (), "NoAddress", str(rejection))
             return
         self._assigned[key] = addresses
         if addresses == _addresses_of(service) and managed:
@@ -103,10 +103,10 @@ class LoadBalancerController:
         for family in families:
             try:
                 found.append(self._address(service, pools, family))
-            except NoAddress as refusal:
+            except NoAddress as rejection:
                 if not prefers or wanted_address(service, family):
                     raise
-                errors.append(refusal)
+                errors.append(rejection)
         if not found:
             raise errors[0]
         return tuple(found)

@@ -83,8 +83,8 @@ def allocate_zones(backends: Sequence[Backend], shares: Shares, current: Mapping
         gap = surplus[giving], -surplus[receiving]
         if min(gap) < 0.5 or max(gap) < 1:
             return found
-        mine = [address for address, zone in found.items() if zone == giving]
-        moved = next((address for address in mine if current.get(address) == receiving), mine[0])
+        own = [address for address, zone in found.items() if zone == giving]
+        moved = next((address for address in own if current.get(address) == receiving), own[0])
         found[moved] = receiving
         surplus[giving] -= 1
         surplus[receiving] += 1

@@ -214,13 +214,13 @@ class JobController:
         namespace, name = key_of(pod)
         metadata = {"uid": pod["metadata"]["uid"], "$deleteFromPrimitiveList/finalizers": [FINALIZER], **precondition}
         try:
-            answer = await self._client.patch(
+            response = await self._client.patch(
                 resources.PODS, name, {"metadata": metadata}, namespace=namespace, patch_type="strategic"
             )
         except NotFound:
             return
         if job is not None:
-            self._written.wrote(job["metadata"]["uid"], self._pods, answer)
+            self._written.wrote(job["metadata"]["uid"], self._pods, response)
 
     # --- starting and stopping -----------------------------------------------------------------------------
 

@@ -80,8 +80,8 @@ class Snapshots:
         snapshot = await self._add_finalizers(snapshot)
         try:
             content = await self._content(snapshot)
-        except SnapshotError as refusal:
-            await self._report_error(snapshot, str(refusal))
+        except SnapshotError as rejection:
+            await self._report_error(snapshot, str(rejection))
             return
         status = snapshot_status(content)
         if status != snapshot.get("status"):

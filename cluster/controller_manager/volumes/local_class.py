@@ -61,8 +61,10 @@ async def ensure_local_class(client: ApiClient) -> None:
         return
     default = not any(is_default_class(c) and c["metadata"]["name"] != "local" for c in present)
     mark = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": MARK, "namespace": NAMESPACE}}
-    said = {"made": "The StorageClass local and the CSIDriver local.hanse.io. Delete this ConfigMap to recreate them."}
-    for resource, obj in (*_wanted(default=default), (resources.CONFIG_MAPS, {**mark, "data": said})):
+    message = {
+        "made": "The StorageClass local and the CSIDriver local.hanse.io. Delete this ConfigMap to recreate them."
+    }
+    for resource, obj in (*_wanted(default=default), (resources.CONFIG_MAPS, {**mark, "data": message})):
         try:
             await client.create(resource, obj)
         except AlreadyExists:

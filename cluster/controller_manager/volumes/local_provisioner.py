@@ -115,13 +115,13 @@ class LocalProvisioner:
             node = next(iter(self._nodes.by_index(_BY_HOST, source.host)), None)
             if node is None:
                 raise NoSource(f"the source is on node {source.host}, which is no longer in the cluster")
-            place = await source.copied(self._disks, node, volume_name(claim), requested_bytes(claim))
+            location = await source.copied(self._disks, node, volume_name(claim), requested_bytes(claim))
         except (NoSource, ApiError) as error:
             self._events.record(claim, "Warning", "ProvisioningFailed", str(error))
             return Requeue(COPY_RETRY_DELAY)
-        if place is None:
+        if location is None:
             return Requeue(COPY_POLL_INTERVAL)
-        await self._make_volume(claim, volume_for(claim, storage_class, node, place))
+        await self._make_volume(claim, volume_for(claim, storage_class, node, location))
         return None
 
     async def _provision(self, claim: Object, storage_class: Object, node_name: str) -> None:
@@ -130,10 +130,10 @@ class LocalProvisioner:
             await self._reschedule(claim, f"node {node_name} no longer exists")
             return
         as_image = wants_image(storage_class)
-        place = VolumeLocation(f"{DIRECTORY}/{name}" + (f"/{LOCAL_IMAGE}" if as_image else ""), as_image)
+        location = VolumeLocation(f"{DIRECTORY}/{name}" + (f"/{LOCAL_IMAGE}" if as_image else ""), as_image)
         if has_kubelet(node):
             try:
-                place = await self._disks.make(node_name, name, requested_bytes(claim), as_image=as_image)
+                location = await self._disks.make(node_name, name, requested_bytes(claim), as_image=as_image)
             except ApiError as error:
                 why = f"node {node_name}: {error}"
                 if error.http_code == INSUFFICIENT_STORAGE or not is_ready(node):
@@ -141,7 +141,7 @@ class LocalProvisioner:
                     return
                 self._events.record(claim, "Warning", "ProvisioningFailed", why)
                 raise
-        await self._make_volume(claim, volume_for(claim, storage_class, node, place))
+        await self._make_volume(claim, volume_for(claim, storage_class, node, location))
 
     async def _make_volume(self, claim: Object, volume: Object) -> None:
         try:

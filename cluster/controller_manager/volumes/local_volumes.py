@@ -78,7 +78,7 @@ class VolumeLocation:
     """Whether the volume's size limit is enforced."""
 
 
-def volume_for(claim: Object, storage_class: Object, node: Object, place: VolumeLocation) -> Object:
+def volume_for(claim: Object, storage_class: Object, node: Object, location: VolumeLocation) -> Object:
     """The PersistentVolume of a directory or an image."""
     namespace, name = key_of(claim)
     # Node affinity matches the hostname label, which may differ from the Node's name.
@@ -90,7 +90,7 @@ def volume_for(claim: Object, storage_class: Object, node: Object, place: Volume
             "name": volume_name(claim),
             "annotations": {
                 annotations.PROVISIONED_BY: LOCAL_PROVISIONER,
-                SIZE_LIMIT: "enforced" if place.is_limited else "none",
+                SIZE_LIMIT: "enforced" if location.is_limited else "none",
             },
             "finalizers": [FINALIZER],
         },
@@ -100,7 +100,7 @@ def volume_for(claim: Object, storage_class: Object, node: Object, place: Volume
             "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy") or "Delete",
             "storageClassName": class_of_claim(claim),
             "volumeMode": volume_mode(claim),
-            "local": {"path": place.path},
+            "local": {"path": location.path},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
             "claimRef": {
                 "kind": "PersistentVolumeClaim",
@@ -175,10 +175,10 @@ class NodeDisks:
     async def make(self, node: str, volume: str, size: int, *, as_image: bool = False) -> VolumeLocation:
         """Create a volume, or expand an existing one to `size` bytes. Fails with 507 if the disk is full."""
         params = {"bytes": str(size), **({BACKING: "image"} if as_image else {})}
-        place = _location(await self._request("PUT", node, volume, params))
-        if as_image and not is_image(place.path):
+        location = _location(await self._request("PUT", node, volume, params))
+        if as_image and not is_image(location.path):
             raise ServiceUnavailable(f"the kubelet of {node} is too old to create disk images")
-        return place
+        return location
 
     async def copy(
         self, node: str, volume: str, size: int, source: str, *, as_image: bool = False, live: bool = False
@@ -189,19 +189,19 @@ class NodeDisks:
         Fails with 409 if a Pod uses the source (unless `live`), 404 if it is missing, and 507 if the disk is full.
         """
         params = {"bytes": str(size), "from": source, **({BACKING: "image"} if as_image else {})}
-        answer = await self._request("PUT", node, volume, params | ({"live": "yes"} if live else {}))
-        if answer.get("from") != source:  # an older kubelet created an empty volume
+        response = await self._request("PUT", node, volume, params | ({"live": "yes"} if live else {}))
+        if response.get("from") != source:  # an older kubelet created an empty volume
             await self.remove(node, volume)
             raise ServiceUnavailable(f"the kubelet of {node} is too old to copy volumes")
-        return _location(answer) if answer["path"] else None
+        return _location(response) if response["path"] else None
 
     async def remove(self, node: str, volume: str) -> None:
         await self._request("DELETE", node, volume)
 
     async def disk_capacity(self, node: str) -> DiskCapacity:
-        answer = await self._request("GET", node)
+        response = await self._request("GET", node)
         try:
-            return DiskCapacity(int(answer["capacity"]), int(answer["available"]), answer.get("volumes") or {})
+            return DiskCapacity(int(response["capacity"]), int(response["available"]), response.get("volumes") or {})
         except (KeyError, TypeError) as error:
             raise ServiceUnavailable(f"the kubelet of {node} returned an invalid capacity report: {error!r}") from error
 
@@ -211,17 +211,17 @@ class NodeDisks:
         path = f"/api/v1/nodes/{node}/proxy/hanse/volumes" + (f"/{volume}" if volume else "")
         try:
             async with asyncio.timeout(KUBELET_TIMEOUT):
-                answer = await self._client.request(method, path, params=params)
+                response = await self._client.request(method, path, params=params)
         except TimeoutError:
             raise ServiceUnavailable(f"no response to {method} {path} within {KUBELET_TIMEOUT:g} s") from None
         try:
-            found: Object = json.loads(answer) if answer else {}
+            found: Object = json.loads(response) if response else {}
         except ValueError as error:  # another program is listening on the port
             raise ServiceUnavailable(f"the response to {method} {path} is not valid JSON: {error}") from error
         return found
 
 
-def _location(answer: Object) -> VolumeLocation:
+def _location(response: Object) -> VolumeLocation:
     """Parse a kubelet's response. Older kubelets omit `limited` and limit only images."""
-    path = str(answer["path"])
-    return VolumeLocation(path, bool(answer.get("limited", is_image(path))))
+    path = str(response["path"])
+    return VolumeLocation(path, bool(response.get("limited", is_image(path))))

@@ -253,10 +253,10 @@ def _configurations(claim: Object, chosen: Mapping[str, Alternative]) -> list[Ob
 
 def _node_selector(places: Sequence[Object], node_name: str) -> Object | None:
     """Return the node selector from which all devices are reachable, or None for all Nodes."""
-    if any(place.get("nodeName") for place in places):
+    if any(location.get("nodeName") for location in places):
         only = {"key": "metadata.name", "operator": "In", "values": [node_name]}
         return {"nodeSelectorTerms": [{"matchFields": [only]}]}
-    terms = [place["nodeSelector"]["nodeSelectorTerms"][0] for place in places if place.get("nodeSelector")]
+    terms = [location["nodeSelector"]["nodeSelectorTerms"][0] for location in places if location.get("nodeSelector")]
     if not terms:
         return None
     together: dict[str, list[Object]] = {}

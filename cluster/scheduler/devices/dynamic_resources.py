@@ -37,8 +37,8 @@ class Reservation:
 def claim_names(pod: Object) -> Iterator[str]:
     """Yield the names of the Pod's ResourceClaims, which all exist once the Pod is queued."""
     made = {s["name"]: s.get("resourceClaimName") for s in (pod.get("status") or {}).get("resourceClaimStatuses") or ()}
-    for asked in pod["spec"].get("resourceClaims") or ():
-        if name := asked.get("resourceClaimName") or made.get(asked["name"]):
+    for requested in pod["spec"].get("resourceClaims") or ():
+        if name := requested.get("resourceClaimName") or made.get(requested["name"]):
             yield name
 
 
@@ -152,8 +152,8 @@ class DynamicResources:
             return []
         assumed = {device for _, one in self._assumed.values() for device in allocated_devices(_with(one))}
         in_use = self._in_use.keys() | assumed
-        place = (node.name, node.labels)
-        return solve(plan.waiting, plan.wanted, self._current_inventory(), in_use, self._selects, place)
+        location = (node.name, node.labels)
+        return solve(plan.waiting, plan.wanted, self._current_inventory(), in_use, self._selects, location)
 
     def _current_inventory(self) -> Inventory:
         if self._inventory is None:
@@ -195,8 +195,8 @@ async def write(client: ApiClient, pod: PodInfo, reservations: Iterable[Reservat
             ]
         for subresource, patch in patches:
             patch["metadata"] = {**patch.get("metadata", {}), "uid": metadata["uid"], "resourceVersion": version}
-            answer = await client.patch(
+            response = await client.patch(
                 RESOURCE_CLAIMS, metadata["name"], patch, namespace=metadata["namespace"], patch_type="strategic",
                 subresource=subresource,
             )  # fmt: skip
-            version = answer["metadata"]["resourceVersion"]
+            version = response["metadata"]["resourceVersion"]

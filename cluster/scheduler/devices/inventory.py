@@ -67,14 +67,14 @@ class Pool:
         return dict(left)
 
 
-def is_for(place: Object, node_name: str, labels: Mapping[str, str]) -> bool:
+def is_for(location: Object, node_name: str, labels: Mapping[str, str]) -> bool:
     """Return whether the Node matches a slice's or device's node selection."""
-    if place.get("nodeName"):
-        return bool(place["nodeName"] == node_name)
-    selector = place.get("nodeSelector")
+    if location.get("nodeName"):
+        return bool(location["nodeName"] == node_name)
+    selector = location.get("nodeSelector")
     if selector:
         return any(node_term(term).matches(node_name, labels) for term in selector.get("nodeSelectorTerms") or ())
-    return bool(place.get("allNodes"))
+    return bool(location.get("allNodes"))
 
 
 class Inventory:
@@ -115,8 +115,8 @@ def _pools(slices: Iterable[Object]) -> list[Pool]:
         pool = Pool(driver, name)
         for spec in current:
             for device in spec.get("devices") or ():
-                place = device if spec.get("perDeviceNodeSelection") else spec
-                pool.devices.append(Device(DeviceId(driver, name, device["name"]), device, place))
+                location = device if spec.get("perDeviceNodeSelection") else spec
+                pool.devices.append(Device(DeviceId(driver, name, device["name"]), device, location))
             for counters in spec.get("sharedCounters") or ():
                 pool.counters |= {
                     (counters["name"], n): _amount(c) for n, c in (counters.get("counters") or {}).items()

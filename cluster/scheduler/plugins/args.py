@@ -29,7 +29,7 @@ def read_arguments(reading: ConfigReader, configs: Any, path: str, api_version: 
     for at, config in reading.objects(configs, path):
         reading.known(config, at, ("name", "args"))
         name = reading.text(config.get("name"), f"{at}.name")
-        args, place = reading.fields(config.get("args"), f"{at}.args"), f"{at}.args"
+        args, location = reading.fields(config.get("args"), f"{at}.args"), f"{at}.args"
         if name in seen:
             reading.errors.append(duplicate(at, name))
         seen.add(name)
@@ -37,9 +37,9 @@ def read_arguments(reading: ConfigReader, configs: Any, path: str, api_version: 
             reading.errors.append(not_supported(f"{at}.name", name, sorted(_READERS)))
             continue
         if args.get("kind", f"{name}Args") != f"{name}Args" or args.get("apiVersion", api_version) != api_version:
-            reading.errors.append(invalid(place, args.get("kind"), f"must be {api_version}, kind {name}Args"))
+            reading.errors.append(invalid(location, args.get("kind"), f"must be {api_version}, kind {name}Args"))
             continue
-        found |= _READERS[name](reading, args, place)
+        found |= _READERS[name](reading, args, location)
     return found
 
 
@@ -82,10 +82,10 @@ def _fit(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     groups = reading.strings(args.get("ignoredResourceGroups"), f"{path}.ignoredResourceGroups")
     for field_name, values in (("ignoredResources", resources), ("ignoredResourceGroups", groups)):
         for at, value in enumerate(values):
-            place = f"{path}.{field_name}[{at}]"
-            reading.errors += [invalid(place, value, fault) for fault in qualified_name(value)]
+            location = f"{path}.{field_name}[{at}]"
+            reading.errors += [invalid(location, value, error) for error in qualified_name(value)]
             if field_name == "ignoredResourceGroups" and "/" in value:
-                reading.errors.append(invalid(place, value, "resource group name can't contain '/'"))
+                reading.errors.append(invalid(location, value, "resource group name can't contain '/'"))
     strategy = _strategy(reading, args.get("scoringStrategy"), f"{path}.scoringStrategy")
     return {
         "ignored_resources": frozenset(resources),
@@ -182,7 +182,7 @@ def _default_spread(reading: ConfigReader, constraint: Fields, path: str) -> Def
     if not key:
         errors.append(required(f"{path}.topologyKey", "can not be empty"))
     elif broken := qualified_name(key):
-        errors += [invalid(f"{path}.topologyKey", key, fault) for fault in broken]
+        errors += [invalid(f"{path}.topologyKey", key, error) for error in broken]
     if not action:
         errors.append(required(f"{path}.whenUnsatisfiable", "can not be empty"))
     elif action not in _ACTIONS:

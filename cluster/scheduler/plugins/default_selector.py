@@ -56,7 +56,7 @@ class DefaultSelectors:
         found = Selector.from_labels(equal)
         owner = next((o for o in pod.pod["metadata"].get("ownerReferences") or () if o.get("controller")), None)
         if owner is not None and OWNERS.get(owner["kind"]) == owner.get("apiVersion"):
-            theirs = self._owners.get((owner["kind"], Key(pod.key.namespace, owner["name"])))
-            if theirs is not None and not theirs.nothing:
-                found = Selector((*found.requirements, *theirs.requirements))
+            foreign = self._owners.get((owner["kind"], Key(pod.key.namespace, owner["name"])))
+            if foreign is not None and not foreign.nothing:
+                found = Selector((*found.requirements, *foreign.requirements))
         return None if found.empty else found

@@ -95,8 +95,8 @@ class Binding:
                 )
             if volume is not None:
                 taken.add(volume["metadata"]["name"])
-            elif fault := self._provisioning_error(late, node.labels):
-                return fault
+            elif error := self._provisioning_error(late, node.labels):
+                return error
             found.append((late.claim, volume))
         return found
 

@@ -34,21 +34,21 @@ class Capacities:
         self.remove(capacity)
         selector, key = selector_of(capacity.get("nodeTopology")), key_of(capacity)
         label, value = next(iter((selector.only_equal or {}).items()), ("", ""))
-        place = self._places[key] = (str(capacity.get("storageClassName") or ""), label, value)
-        self._at[place][key] = (selector, largest_volume(capacity))
+        location = self._places[key] = (str(capacity.get("storageClassName") or ""), label, value)
+        self._at[location][key] = (selector, largest_volume(capacity))
         self._labels[label] = self._labels.get(label, 0) + 1
 
     def remove(self, capacity: Object) -> None:
         key = key_of(capacity)
-        place = self._places.pop(key, None)
-        if place is None:
+        location = self._places.pop(key, None)
+        if location is None:
             return
-        del self._at[place][key]
-        if not self._at[place]:
-            del self._at[place]
-        self._labels[place[1]] -= 1
-        if not self._labels[place[1]]:
-            del self._labels[place[1]]
+        del self._at[location][key]
+        if not self._at[location]:
+            del self._at[location]
+        self._labels[location[1]] -= 1
+        if not self._labels[location[1]]:
+            del self._labels[location[1]]
 
     def has_capacity(self, class_name: str, size: int, node_labels: Mapping[str, str]) -> bool:
         """Return whether a volume of `size` bytes can be provisioned for a Node with these labels."""

@@ -41,9 +41,9 @@ def claims_of(pod: Object, claim: Lookup, storage_class: Lookup) -> PodClaims:
     bound, late, immediate = [], [], False
     for name, ephemeral in claim_names(pod):
         found = claim(Key(pod["metadata"]["namespace"], name))
-        fault = _claim_error(pod, found, name, ephemeral=ephemeral)
-        if found is None or fault:
-            return PodClaims(fault=fault)
+        error = _claim_error(pod, found, name, ephemeral=ephemeral)
+        if found is None or error:
+            return PodClaims(fault=error)
         if is_fully_bound(found):
             bound.append(found)
         elif not found["spec"].get("volumeName") and binds_late(storage_class(Key("", class_of_claim(found)))):

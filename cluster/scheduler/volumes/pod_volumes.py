@@ -33,9 +33,9 @@ class PodVolumes:
     def refusal(self, node: NodeInfo, gone: Collection[str] = ()) -> Rejection | None:
         """Return the first rejection for this Node, assuming that the Pods in `gone` were removed."""
         for check in self.checks:
-            refused = check(node, gone)
-            if refused is not None:
-                return refused
+            rejected = check(node, gone)
+            if rejected is not None:
+                return rejected
         return None
 
 

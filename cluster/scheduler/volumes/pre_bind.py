@@ -92,18 +92,18 @@ class VolumeBinder:
         try:
             async with slot:
                 if volume is not None:
-                    answer = await self._client.patch(VOLUMES, volume["metadata"]["name"], _claimed(volume, claim))
+                    response = await self._client.patch(VOLUMES, volume["metadata"]["name"], _claimed(volume, claim))
                 else:
                     # No resourceVersion precondition: an unsuitable volume is detected later.
                     annotations = {SELECTED_NODE: promise.node_name}
                     patch = {"metadata": {"uid": claim["metadata"]["uid"], "annotations": annotations}}
                     key = key_of(claim)
-                    answer = await self._client.patch(CLAIMS, key.name, patch, namespace=key.namespace)
+                    response = await self._client.patch(CLAIMS, key.name, patch, namespace=key.namespace)
         except BaseException as error:  # including timeouts: other Pods are waiting for this write
             promise.fault = str(error) or "the write timed out"
             self.changed(key_of(claim))
             raise
-        promise.version = int(answer["metadata"]["resourceVersion"])
+        promise.version = int(response["metadata"]["resourceVersion"])
         self.changed(key_of(claim))
 
     def _is_bound(self, promise: AssumedBinding, node: NodeInfo) -> bool:

@@ -53,23 +53,23 @@ def _is_disk(volume: Object) -> bool:
 def disks_clash(pod: Object, other: Object) -> bool:
     """Return whether two Pods use the same disk in a way that cannot be shared."""
     return any(
-        _clash(mine, theirs)
-        for mine in pod["spec"].get("volumes") or ()
-        if _is_disk(mine)
-        for theirs in other["spec"].get("volumes") or ()
+        _clash(own, foreign)
+        for own in pod["spec"].get("volumes") or ()
+        if _is_disk(own)
+        for foreign in other["spec"].get("volumes") or ()
     )
 
 
-def _clash(mine: Object, theirs: Object) -> bool:
+def _clash(own: Object, foreign: Object) -> bool:
     for kind, same in (
         ("gcePersistentDisk", lambda a, b: a.get("pdName") == b.get("pdName")),
         ("iscsi", lambda a, b: a.get("iqn") == b.get("iqn")),
         ("rbd", _same_image),
     ):
-        a, b = mine.get(kind), theirs.get(kind)
+        a, b = own.get(kind), foreign.get(kind)
         if a and b and same(a, b) and not (a.get("readOnly") and b.get("readOnly")):
             return True
-    a, b = mine.get("awsElasticBlockStore"), theirs.get("awsElasticBlockStore")
+    a, b = own.get("awsElasticBlockStore"), foreign.get("awsElasticBlockStore")
     return bool(a and b and a.get("volumeID") == b.get("volumeID"))
 
 

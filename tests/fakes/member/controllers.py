@@ -207,8 +207,8 @@ class Controllers:
                 metadata = {"name": name, "namespace": key.name}
                 self._put(resource, {"kind": resource.kind, "apiVersion": "v1", "metadata": metadata})
             return
-        for place, inside in self._store.in_namespace(key.name):
-            self._store.remove_at(place, inside)
+        for location, inside in self._store.in_namespace(key.name):
+            self._store.remove_at(location, inside)
         self._store.remove(resources.NAMESPACES, key)
 
     def _establish(self, key: Key) -> None:

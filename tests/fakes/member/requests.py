@@ -186,9 +186,9 @@ class Api:
         """Return a watcher that already holds the events up to now. Raises BadRequest."""
         matches = self.matches(resource, query, name)
         watcher = Watcher(resource, namespace, matches or (lambda _: True), self.encoder(resource, partial=partial))
-        asked = query.get("resourceVersion") or ""
+        requested = query.get("resourceVersion") or ""
         initial = query.get("sendInitialEvents") == "true" and self.behaves.watch_list
-        if initial or asked in ("", "0"):
+        if initial or requested in ("", "0"):
             encode = self.encoder(resource, partial=partial)
             for stored in self.store.objects(resource, namespace):
                 if matches is None or matches(stored):
@@ -196,10 +196,12 @@ class Api:
             if initial:
                 watcher.bookmark(self.store.version, initial=True)
         else:
-            if not asked.isdecimal():
-                raise BadRequest(f'Invalid value: "{asked}": strconv.ParseUint: parsing "{asked}": invalid syntax')
+            if not requested.isdecimal():
+                raise BadRequest(
+                    f'Invalid value: "{requested}": strconv.ParseUint: parsing "{requested}": invalid syntax'
+                )
             try:
-                for change in self.store.since(int(asked)):
+                for change in self.store.since(int(requested)):
                     watcher.notify(change)
             except ApiError as error:
                 watcher.fail(error)
@@ -245,7 +247,7 @@ class Api:
         return self.writes.update(resource, key, make, asked), 200
 
     def _apply(
-        self, resource: Resource, key: Key, body: bytes, query: Mapping[str, str], asked: WriteOptions
+        self, resource: Resource, key: Key, body: bytes, query: Mapping[str, str], requested: WriteOptions
     ) -> tuple[Stored, int]:
         if not query.get("fieldManager"):
             raise BadRequest(
@@ -258,26 +260,26 @@ class Api:
 
         def merge(live: Object | None) -> Object:
             return managed_fields.apply(
-                resource, live, applied, asked.manager, force, self.writes.now(), asked.subresource
+                resource, live, applied, requested.manager, force, self.writes.now(), requested.subresource
             )
 
         if self.store.get(resource, key) is not None:
-            return self.writes.update(resource, key, merge, asked), 200
-        if asked.subresource:
+            return self.writes.update(resource, key, merge, requested), 200
+        if requested.subresource:
             raise NotFound(f'{resource.qualified} "{key.name}" not found')
         if (applied.get("metadata") or {}).get("uid"):
             raise BadRequest("uid mismatch: the provided object specified uid, and no existing object was found")
         obj = merge(None)
         obj["metadata"]["name"] = key.name
-        return self.writes.create(resource, key.namespace, obj, asked), 201
+        return self.writes.create(resource, key.namespace, obj, requested), 201
 
     def delete_all(
-        self, resource: Resource, namespace: str, query: Mapping[str, str], options: Object, asked: WriteOptions
+        self, resource: Resource, namespace: str, query: Mapping[str, str], options: Object, requested: WriteOptions
     ) -> bytes:
         matches = self.matches(resource, query)
         chosen = [one for one in self.store.objects(resource, namespace) if matches is None or matches(one)]
         for one in chosen:
-            self.writes.delete(resource, one.key, options, asked)
+            self.writes.delete(resource, one.key, options, requested)
         items = b",".join(one.body for one in chosen)
         metadata = b'{"resourceVersion":"%d"}' % self.store.version
         head = b'{"kind":"%sList","apiVersion":"%s"' % (resource.kind.encode(), resource.api_version.encode())

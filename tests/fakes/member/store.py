@@ -91,14 +91,14 @@ class Store:
 
     def objects(self, resource: Resource, namespace: str = "") -> Sequence[Stored]:
         """Return an immutable list of objects, sorted by namespace and name."""
-        place = place_of(resource)
-        listed = self._listed.get((place, namespace))
+        location = place_of(resource)
+        listed = self._listed.get((location, namespace))
         if listed is None:
-            listed = self._listed[place, namespace] = tuple(self._in_order(place, namespace))
+            listed = self._listed[location, namespace] = tuple(self._in_order(location, namespace))
         return listed
 
-    def _in_order(self, place: Place, namespace: str) -> Iterator[Stored]:
-        found, order = self._objects.get(place, {}), self._order.get(place, [])
+    def _in_order(self, location: Place, namespace: str) -> Iterator[Stored]:
+        found, order = self._objects.get(location, {}), self._order.get(location, [])
         start = bisect.bisect_left(order, Key(namespace, "")) if namespace else 0
         for key in order[start:]:
             if namespace and key.namespace != namespace:
@@ -106,11 +106,11 @@ class Store:
             yield found[key]
 
     def places(self) -> list[Place]:
-        return [place for place, objects in self._objects.items() if objects]
+        return [location for location, objects in self._objects.items() if objects]
 
     def in_namespace(self, namespace: str) -> list[tuple[Place, Key]]:
-        found = ((place, key) for place, objects in self._objects.items() for key in objects)
-        return [(place, key) for place, key in found if key.namespace == namespace]
+        found = ((location, key) for location, objects in self._objects.items() for key in objects)
+        return [(location, key) for location, key in found if key.namespace == namespace]
 
     def since(self, version: int) -> list[Change]:
         """Return the changes after a version. Raises Gone if some were compacted."""
@@ -145,40 +145,40 @@ class Store:
 
     def put(self, resource: Resource, obj: Object) -> Stored:
         """Store `obj` unconditionally and set its resourceVersion."""
-        place, key = place_of(resource), key_of(obj)
+        location, key = place_of(resource), key_of(obj)
         self.version += 1
         obj["metadata"]["resourceVersion"] = str(self.version)
         body = orjson.dumps({name: value for name, value in obj.items() if name not in ("kind", "apiVersion")})
         stored = Stored(key, self.version, body, obj["metadata"].get("labels") or {})
-        old = self._objects.setdefault(place, {}).get(key)
-        self._objects[place][key] = stored
+        old = self._objects.setdefault(location, {}).get(key)
+        self._objects[location][key] = stored
         if old is None:
-            bisect.insort(self._order.setdefault(place, []), key)
-        self._notify(Change(ADDED if old is None else MODIFIED, self.version, place, stored, old))
+            bisect.insort(self._order.setdefault(location, []), key)
+        self._notify(Change(ADDED if old is None else MODIFIED, self.version, location, stored, old))
         return stored
 
     def remove(self, resource: Resource, key: Key) -> Stored | None:
         return self.remove_at(place_of(resource), key)
 
-    def remove_at(self, place: Place, key: Key) -> Stored | None:
-        old = self._objects.get(place, {}).pop(key, None)
+    def remove_at(self, location: Place, key: Key) -> Stored | None:
+        old = self._objects.get(location, {}).pop(key, None)
         if old is None:
             return None
-        order = self._order[place]
+        order = self._order[location]
         del order[bisect.bisect_left(order, key)]
         self.version += 1
         content: dict[str, Any] = orjson.loads(old.body)
         content["metadata"]["resourceVersion"] = str(self.version)
         last = Stored(key, self.version, orjson.dumps(content), old.labels)
-        self._notify(Change(DELETED, self.version, place, last, old))
+        self._notify(Change(DELETED, self.version, location, last, old))
         return last
 
     def fill(self, resource: Resource, objects: Iterable[Stored]) -> None:
         """Load objects in bulk, without generating changes."""
-        place = place_of(resource)
-        self._objects.setdefault(place, {}).update({stored.key: stored for stored in objects})
-        self._order[place] = sorted(self._objects[place])
-        self._changed(place)
+        location = place_of(resource)
+        self._objects.setdefault(location, {}).update({stored.key: stored for stored in objects})
+        self._order[location] = sorted(self._objects[location])
+        self._changed(location)
         self._forgotten = self.version
 
     def _notify(self, change: Change) -> None:
@@ -208,10 +208,10 @@ class Store:
         self.version = version
         self._forgotten = version
         self._listed.clear()
-        for place, objects in self._objects.items():
+        for location, objects in self._objects.items():
             for key, stored in objects.items():
                 content = orjson.loads(stored.body)
                 content["metadata"]["resourceVersion"] = str(min(stored.version, version))
-                self._objects[place][key] = stored._replace(
+                self._objects[location][key] = stored._replace(
                     version=min(stored.version, version), body=orjson.dumps(content)
                 )

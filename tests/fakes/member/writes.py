@@ -163,23 +163,23 @@ class Writes:
 
     # --- helpers
 
-    def _count(self, resource: Resource, asked: WriteOptions) -> None:
-        if asked.verb != MADE:
-            self.done[asked.verb, resource.qualified] += 1
+    def _count(self, resource: Resource, requested: WriteOptions) -> None:
+        if requested.verb != MADE:
+            self.done[requested.verb, resource.qualified] += 1
 
-    def _removed(self, resource: Resource, key: Key, asked: WriteOptions) -> Stored:
-        self._count(resource, asked)
+    def _removed(self, resource: Resource, key: Key, requested: WriteOptions) -> Stored:
+        self._count(resource, requested)
         removed = self._store.remove(resource, key)
         assert removed is not None  # just read, with no await in between
         return removed
 
-    def _stored(self, resource: Resource, obj: Object, asked: WriteOptions) -> Stored:
-        if asked.dry_run:
+    def _stored(self, resource: Resource, obj: Object, requested: WriteOptions) -> Stored:
+        if requested.dry_run:
             content = {name: value for name, value in obj.items() if name not in ("kind", "apiVersion")}
             metadata = obj["metadata"]
             key = Key(metadata.get("namespace") or "", metadata["name"])
             return Stored(key, self._store.version, orjson.dumps(content), metadata.get("labels") or {})
-        self._count(resource, asked)
+        self._count(resource, requested)
         return self._store.put(resource, obj)
 
     def _require_namespace(self, resource: Resource, namespace: str, metadata: Object, *, new: bool = False) -> None:
@@ -191,10 +191,10 @@ class Writes:
         metadata["namespace"] = namespace
         if not new:
             return
-        there = self._store.get(NAMESPACES, Key("", namespace))
-        if there is None:
+        existing = self._store.get(NAMESPACES, Key("", namespace))
+        if existing is None:
             raise not_found("", "namespaces", namespace)
-        if there.decode(NAMESPACES)["metadata"].get("deletionTimestamp"):
+        if existing.decode(NAMESPACES)["metadata"].get("deletionTimestamp"):
             why = f"unable to create new content in namespace {namespace} because it is being terminated"
             raise forbidden(resource.group, resource.plural, metadata.get("name") or "", why)
 
@@ -204,9 +204,9 @@ class Writes:
         elif asked.tracks:
             managed_fields.on_update(resource, old, new, asked.manager, self.now(), asked.subresource)
 
-    def _keep_other_part(self, resource: Resource, new: Object, old: Object, asked: WriteOptions) -> None:
+    def _keep_other_part(self, resource: Resource, new: Object, old: Object, requested: WriteOptions) -> None:
         """Make a /status write change only the status, and any other write leave it unchanged."""
-        if asked.subresource == "status":
+        if requested.subresource == "status":
             kept = {name: value for name, value in old.items() if name not in ("status", "metadata")}
             metadata = {**old["metadata"], "managedFields": new["metadata"].get("managedFields")}
             if metadata["managedFields"] is None:
@@ -270,7 +270,7 @@ class Writes:
             pod["containers"].append(copy_object(sidecar))
             rules.apply_defaults(resource, obj)
 
-    def _validate(self, resource: Resource, new: Object, old: Object | None, asked: WriteOptions) -> None:
+    def _validate(self, resource: Resource, new: Object, old: Object | None, requested: WriteOptions) -> None:
         why = self._behaves.refused.get(resource.kind)
         name = new["metadata"].get("name") or ""
         if why is not None:
@@ -283,7 +283,7 @@ class Writes:
         found = (
             rules.validate_create(resource, new)
             if old is None
-            else rules.validate_update(resource, new, old, asked.subresource)
+            else rules.validate_update(resource, new, old, requested.subresource)
         )
         if found:
             causes = [(error.reason, error.message, error.field) for error in found]

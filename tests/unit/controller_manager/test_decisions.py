@@ -74,16 +74,16 @@ def test_orphans_are_adopted_strays_released_and_others_left_alone() -> None:
         references = [{"uid": uid, "controller": True, "kind": "ReplicaSet", "name": "x"}] if uid else []
         return pod(name, metadata={"labels": {"app": app}, "ownerReferences": references})
 
-    mine, stray, orphan, theirs = (
+    own, stray, orphan, foreign = (
         owned("mine", "me", "web"),
         owned("stray", "me", "db"),
         owned("orphan", "", "web"),
         owned("theirs", "other", "web"),
     )
 
-    claims = plan_claims(owner, Selector.from_labels({"app": "web"}), [mine, stray, orphan, theirs])
+    claims = plan_claims(owner, Selector.from_labels({"app": "web"}), [own, stray, orphan, foreign])
 
-    assert (claims.kept, claims.adopt, claims.release) == ((mine,), (orphan,), (stray,))
+    assert (claims.kept, claims.adopt, claims.release) == ((own,), (orphan,), (stray,))
 
 
 def test_stale_cache_is_not_trusted_until_it_shows_the_write() -> None:
@@ -149,7 +149,7 @@ def test_stateful_pods_are_created_in_order() -> None:
 def test_parallel_stateful_pods_are_created_together() -> None:
     step = plan_step(stateful_set(podManagementPolicy="Parallel"), {}, "v1", "v1", NOW)
 
-    assert [wish.ordinal for wish in step.create] == [0, 1, 2]
+    assert [desired.ordinal for desired in step.create] == [0, 1, 2]
 
 
 def test_highest_ordinal_is_deleted_first() -> None:
@@ -265,10 +265,10 @@ def test_conditions_become_taints(ready: str, execute: bool, expected: list[tupl
 
 
 def test_recovered_node_loses_managed_taints_and_keeps_others() -> None:
-    theirs = {"key": "gpu", "effect": "NoExecute"}
+    foreign = {"key": "gpu", "effect": "NoExecute"}
     managed = {"key": "node.kubernetes.io/unreachable", "effect": "NoExecute"}
 
-    assert taints_for(node("True", [theirs, managed]), execute=True, now=NOW) == [theirs]
+    assert taints_for(node("True", [foreign, managed]), execute=True, now=NOW) == [foreign]
 
 
 def test_node_that_has_not_reported_yet_is_not_tainted() -> None:

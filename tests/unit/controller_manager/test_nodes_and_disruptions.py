@@ -130,11 +130,11 @@ def test_pod_of_a_deleted_node_gets_a_disruption_condition() -> None:
         return found
 
     web = virtual_time.run(play())
-    told = condition(web, "DisruptionTarget")
+    reported = condition(web, "DisruptionTarget")
 
     assert web["status"]["phase"] == "Failed"
-    assert told is not None
-    assert (told["status"], told["reason"]) == ("True", "DeletionByPodGC")
+    assert reported is not None
+    assert (reported["status"], reported["reason"]) == ("True", "DeletionByPodGC")
 
 
 def test_a_rollout_does_not_use_up_the_budget() -> None:
@@ -174,13 +174,15 @@ def test_stale_disruption_condition_is_reset() -> None:
         async with managed(api, "disruption-controller"):
             await api.create(resources.PODS, pod("web"))
             await settle(api)
-            told = {"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}
-            told["lastTransitionTime"] = virtual_time.stamp()
-            await api.patch(resources.PODS, "default", "web", {"status": {"conditions": [told]}}, "strategic", "status")
+            reported = {"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}
+            reported["lastTransitionTime"] = virtual_time.stamp()
+            await api.patch(
+                resources.PODS, "default", "web", {"status": {"conditions": [reported]}}, "strategic", "status"
+            )
             await settle(api)
         return condition(api.get(resources.PODS, "default", "web") or {}, "DisruptionTarget")
 
-    told = virtual_time.run(play())
+    reported = virtual_time.run(play())
 
-    assert told is not None
-    assert (told["status"], told.get("reason")) == ("False", None)
+    assert reported is not None
+    assert (reported["status"], reported.get("reason")) == ("False", None)

@@ -134,12 +134,12 @@ def test_each_subset_and_family_has_its_slice() -> None:
 
 def test_ports_with_the_same_addresses_share_a_slice() -> None:
     one, two = {"name": "a", "port": 80}, {"name": "b", "port": 81}
-    here, there = {"ip": "10.0.0.1"}, {"ip": "10.0.0.2"}
+    here, existing = {"ip": "10.0.0.1"}, {"ip": "10.0.0.2"}
 
     together, *rest = mirrored(endpoints({"addresses": [here], "ports": [one]}, {"addresses": [here], "ports": [two]}))[
         0
     ]
-    apart = mirrored(endpoints({"addresses": [here], "ports": [one]}, {"addresses": [there], "ports": [two]}))[0]
+    apart = mirrored(endpoints({"addresses": [here], "ports": [one]}, {"addresses": [existing], "ports": [two]}))[0]
 
     assert [port["port"] for port in together["ports"]] == [80, 81]
     assert rest == []
@@ -152,7 +152,7 @@ def test_manual_endpoints_are_mirrored_to_slices() -> None:
         metadata = {"name": "db", "namespace": "default"}
         seen: list[list[str]] = []
 
-        async def look() -> None:
+        async def check() -> None:
             await settle(api)
             found = api.list(resources.ENDPOINT_SLICES)
             seen.append([e["addresses"][0] for s in found for e in s["endpoints"]])
@@ -161,14 +161,14 @@ def test_manual_endpoints_are_mirrored_to_slices() -> None:
             written = endpoints({"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 5432}]})
             del written["metadata"]["uid"]
             await api.create(resources.ENDPOINTS, written)
-            await look()
+            await check()
             await api.create(resources.SERVICES, {"metadata": metadata, "spec": {"clusterIP": "None"}})
-            await look()
+            await check()
             moved = [{"addresses": [{"ip": "10.0.0.9"}], "ports": [{"port": 5433}]}]
             await api.patch(resources.ENDPOINTS, "default", "db", {"subsets": moved})
-            await look()
+            await check()
             await api.delete(resources.ENDPOINTS, "default", "db")
-            await look()
+            await check()
         return seen
 
     assert virtual_time.run(play()) == [[], ["10.0.0.1"], ["10.0.0.9"], []]

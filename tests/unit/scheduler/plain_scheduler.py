@@ -60,9 +60,9 @@ class Plain:
 
     def reasons(self, pod: PodInfo, node: NodeInfo, gone=frozenset()) -> tuple[str, ...]:
         """Return why the Node rejects the Pod if the Pods in `gone` were removed; empty if it fits."""
-        refused = refusal(pod.shape, node.copy(without=gone))
-        if refused is not None:
-            return refused.reasons
+        rejected = refusal(pod.shape, node.copy(without=gone))
+        if rejected is not None:
+            return rejected.reasons
         hard = [spread for spread in self._spreads(pod) if spread.hard]
         for spread in hard:
             value = node.labels.get(spread.topology_key)
@@ -116,8 +116,8 @@ class Plain:
         total = 0
         own = (*pod.shape.preferred_affinity, *pod.shape.preferred_anti_affinity)
         for info, other in self.state.bound_pods():
-            theirs = (*other.shape.affinity, *other.shape.preferred_affinity, *other.shape.preferred_anti_affinity)
-            for term, about in (*((t, other) for t in own), *((t, pod) for t in theirs)):
+            foreign = (*other.shape.affinity, *other.shape.preferred_affinity, *other.shape.preferred_anti_affinity)
+            for term, about in (*((t, other) for t in own), *((t, pod) for t in foreign)):
                 value = node.labels.get(term.topology_key)
                 if value is not None and value == info.labels.get(term.topology_key) and self._matches(term, about):
                     total += (-1 if term.anti else 1) * (term.weight or 1)

@@ -130,8 +130,8 @@ def _check_preemption(plain: Plain, state: ClusterState, cycle: Cycle, one: PodI
         for info in state.ready.values():
             lesser = frozenset(uid for uid, other in info.pods.items() if other.priority < one.priority)
             fits = bool(lesser) and not plain.reasons(one, info, lesser)
-            refused = cycle._class_of(one).refusal_of(info.name)
-            assert not fits or refused is None or refused.final, (info.name, plan)
+            rejected = cycle._class_of(one).refusal_of(info.name)
+            assert not fits or rejected is None or rejected.final, (info.name, plan)
         return "no victims"
     info, victims = state.ready[plan.node_name], frozenset(victim.uid for victim in plan.victims)
     assert all(victim.priority < one.priority for victim in plan.victims)

@@ -162,10 +162,10 @@ def test_scenario(case: dict[str, Any], tmp_path: pathlib.Path) -> None:
     if "gate" in expect:
         assert claims.missing_device_claim(pod.pod) == expect["gate"]
         return
-    with pytest.raises(Unschedulable) as refused:
+    with pytest.raises(Unschedulable) as rejected:
         cycle.choose(pod)
     if "message" in expect:
-        assert str(refused.value) == expect["message"]
+        assert str(rejected.value) == expect["message"]
         return
     outcome = preempt(cycle, profile, pod, case.get("budgets", []))
     if "preemption" in expect:

@@ -134,8 +134,8 @@ async def seconds_until_not(client: Client, number: int) -> float:
 def status(client: Client) -> Object:
     found = client.api.get(AUTOSCALERS, "default", "web")
     assert found is not None
-    said: Object = found["status"]
-    return said
+    message: Object = found["status"]
+    return message
 
 
 def conditions(client: Client) -> dict[str, tuple[str, str, str]]:

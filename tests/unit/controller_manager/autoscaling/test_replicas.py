@@ -39,10 +39,10 @@ def pod(name: str, state: str = "", request: str = "1000m", **spec: Any) -> dict
 PodCase = int | str | tuple[int, str]
 
 
-def world(*said: PodCase) -> tuple[list[dict[str, Any]], dict[str, Sample]]:
+def world(*message: PodCase) -> tuple[list[dict[str, Any]], dict[str, Sample]]:
     """Return Pods and samples, one per argument: a usage, a state, or both."""
     pods, samples = [], {}
-    for number, one in enumerate(said):
+    for number, one in enumerate(message):
         usage, state = one if isinstance(one, tuple) else (one, "") if isinstance(one, int) else (None, one)
         pods.append(pod(f"pod-{number}", state))
         if usage is not None:

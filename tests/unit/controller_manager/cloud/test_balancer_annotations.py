@@ -64,10 +64,10 @@ def test_tls_terminates_on_the_listed_ports() -> None:
 
 
 def test_internal_balancer_does_not_preserve_client_ips_by_default() -> None:
-    told = {"internal": "true", "target-group-attributes": "preserve_client_ip.enabled=true"}
+    reported = {"internal": "true", "target-group-attributes": "preserve_client_ip.enabled=true"}
 
     assert read({"scheme": "internal"}).target_attributes == {"preserve_client_ip.enabled": "false"}
-    assert read(told).target_attributes == {"preserve_client_ip.enabled": "true"}
+    assert read(reported).target_attributes == {"preserve_client_ip.enabled": "true"}
 
 
 def test_services_of_other_controllers_are_ignored() -> None:

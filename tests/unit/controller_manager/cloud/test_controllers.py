@@ -141,10 +141,10 @@ async def test_failed_eviction_does_not_block_other_evictions() -> None:
 def test_unexpected_cloud_error_is_retried() -> None:
     cloud = FakeCloud()
     cloud.machines = {"here:///z/a": "gone"}
-    answers = iter([KeyError("State")])
+    responses = iter([KeyError("State")])
 
     def states(ids: Collection[str]) -> Mapping[str, str]:
-        for error in answers:
+        for error in responses:
             raise error
         return cloud.machines
 

@@ -56,8 +56,8 @@ def test_service_gets_the_requested_address_or_a_free_one(
 ) -> None:
     try:
         found = choose_address(wants, read_pool(pool("192.0.2.1-192.0.2.3")), taken, {"192.0.2.1"})
-    except NoAddress as refusal:
-        found = str(refusal)
+    except NoAddress as rejection:
+        found = str(rejection)
     assert chosen in found
 
 
@@ -81,13 +81,13 @@ def test_addresses_are_assigned_until_exhausted_and_released() -> None:
         api, found = MemoryApi(), []
 
         def state() -> dict[str, Any]:
-            told = {}
+            reported = {}
             for each in api.list(resources.SERVICES):
                 status = each.get("status") or {}
                 (condition,) = status.get("conditions") or [{"status": None}]
                 ingress = (status.get("loadBalancer") or {}).get("ingress") or [{}]
-                told[each["metadata"]["name"]] = (condition["status"], ingress[0].get("ip"))
-            return told
+                reported[each["metadata"]["name"]] = (condition["status"], ingress[0].get("ip"))
+            return reported
 
         async with managed(api, "service-lb-controller"):
             await api.create(resources.SERVICES, service("one"))

@@ -82,10 +82,10 @@ def test_zone_shares_are_proportional_to_cpu(nodes: list[Object], shares: dict[s
 def test_ready_endpoints_are_allocated_by_cpu(zones: str, shares: dict[str, float], found: dict[str, int]) -> None:
     backends = [backend(number, zone) for number, zone in enumerate(zones)] + [backend(99, "a", ready=False)]
 
-    told = allocate_zones(backends, shares, {})
+    reported = allocate_zones(backends, shares, {})
 
-    assert Counter(told.values()) == found
-    assert allocate_zones(backends, shares, told) == told
+    assert Counter(reported.values()) == found
+    assert allocate_zones(backends, shares, reported) == reported
 
 
 @pytest.mark.parametrize(
@@ -123,7 +123,7 @@ def test_auto_mode_annotation_adds_and_removes_hints() -> None:
                 resources.NODES, "", f"node-{number}", {"status": {"allocatable": {"cpu": "2"}}}, subresource="status"
             )
 
-        def look() -> None:
+        def check() -> None:
             endpoints = [e for s in api.list(resources.ENDPOINT_SLICES) for e in s["endpoints"]]
             seen.append([e.get("hints") == {"forZones": [{"name": e["zone"]}]} for e in endpoints])
 
@@ -134,15 +134,15 @@ def test_auto_mode_annotation_adds_and_removes_hints() -> None:
                 resources.SERVICES, {"metadata": metadata, "spec": {"clusterIP": "None", "selector": {"app": "web"}}}
             )
             await settle(api)
-            look()
+            check()
             await api.patch(resources.SERVICES, "default", "web", {"metadata": {"annotations": {mode: None}}})
             await settle(api)
-            look()
+            check()
             await asyncio.sleep(1)
         return seen, [e["reason"] for e in api.list(resources.EVENTS) if "Topology" in e["reason"]]
 
-    seen, told = virtual_time.run(play())
+    seen, reported = virtual_time.run(play())
 
     assert seen == [[True] * 3, [False] * 3]
-    assert told[-1] == "TopologyAwareHintsDisabled"
-    assert "TopologyAwareHintsEnabled" in told
+    assert reported[-1] == "TopologyAwareHintsDisabled"
+    assert "TopologyAwareHintsEnabled" in reported

@@ -64,19 +64,19 @@ def settled_status(wanted: Object, exits: Exits) -> tuple[Object, list[Object]]:
 def test_ending(case: dict[str, Any]) -> None:
     status, pods = settled_status(job(**case["spec"]), Exits(case["exits"]))
 
-    told = status["conditions"][-1]
-    message = told["message"]
+    reported = status["conditions"][-1]
+    message = reported["message"]
     for pod in pods:
         message = message.replace(pod["metadata"]["name"], "POD")
     expected = dict(case["expect"])
-    assert [told["type"], told["reason"], message] == expected.pop("end")
-    announced = {"Complete": "SuccessCriteriaMet", "Failed": "FailureTarget"}[told["type"]]
-    assert [c["type"] for c in status["conditions"]] == [announced, told["type"]]
+    assert [reported["type"], reported["reason"], message] == expected.pop("end")
+    announced = {"Complete": "SuccessCriteriaMet", "Failed": "FailureTarget"}[reported["type"]]
+    assert [c["type"] for c in status["conditions"]] == [announced, reported["type"]]
     times = {"startTime", "completionTime", "conditions"}
     assert {k: v for k, v in status.items() if k not in times} == {
         "ready": 0, "terminating": 0, "uncountedTerminatedPods": {}, **expected
     }  # fmt: skip
-    assert ("completionTime" in status) == (told["type"] == "Complete")
+    assert ("completionTime" in status) == (reported["type"] == "Complete")
     assert not [pod for pod in pods if FINALIZER in (pod["metadata"].get("finalizers") or ())]
 
 
@@ -212,8 +212,8 @@ def test_a_deadline_counts_from_the_start_and_not_while_suspended(suspend: bool,
 
 
 def test_interim_condition_is_not_overridden() -> None:
-    told = {"type": "FailureTarget", "status": "True", "reason": "DeadlineExceeded", "message": "late"}
-    owner = job(backoffLimit=0) | {"status": {"conditions": [told], "failed": 5}}
+    reported = {"type": "FailureTarget", "status": "True", "reason": "DeadlineExceeded", "message": "late"}
+    owner = job(backoffLimit=0) | {"status": {"conditions": [reported], "failed": 5}}
 
     ending = find_end(take_tally(owner, [], NOW), NOW)
 

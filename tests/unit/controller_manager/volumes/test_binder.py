@@ -170,9 +170,9 @@ def test_claim_binds_to_its_named_volume_or_reports_why_not() -> None:
             "disk": "Bound",
             "small": "Available",
         }
-        told = events(api)
-        assert told["VolumeMismatch"] == 'Cannot bind to requested volume "small": requested PV is too small'
-        assert told["FailedBinding"] == 'volume "disk" already bound to a different claim.'
+        reported = events(api)
+        assert reported["VolumeMismatch"] == 'Cannot bind to requested volume "small": requested PV is too small'
+        assert reported["FailedBinding"] == 'volume "disk" already bound to a different claim.'
 
     virtual_time.run(play())
 

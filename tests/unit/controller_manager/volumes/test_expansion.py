@@ -57,8 +57,8 @@ def test_migrated_disk_is_annotated_with_its_resizer() -> None:
         await bound_claim(api, {"awsElasticBlockStore": {"volumeID": "vol-1"}})
         async with managed(api, "persistentvolume-expander-controller"):
             await asyncio.sleep(5)
-            told = await request_expansion(api)
-        assert told == [
+            reported = await request_expansion(api)
+        assert reported == [
             "CSI migration enabled for kubernetes.io/aws-ebs; waiting for external resizer to expand the pvc"
         ]
         claim = api.get(CLAIMS, "default", "data")

@@ -139,9 +139,9 @@ def test_volume_is_created_on_the_selected_node() -> None:
         [term] = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
         assert term["matchExpressions"][0]["values"] == ["host-n1"], "the label, not the Node's name"
         assert volume["spec"]["local"]["path"].endswith(volume["metadata"]["name"])
-        [told] = api.list(CAPACITIES)
-        assert told["capacity"] == "99Gi"
-        assert told["nodeTopology"] == {"matchLabels": {"kubernetes.io/hostname": "host-n1"}}
+        [reported] = api.list(CAPACITIES)
+        assert reported["capacity"] == "99Gi"
+        assert reported["nodeTopology"] == {"matchLabels": {"kubernetes.io/hostname": "host-n1"}}
 
     virtual_time.run(play())
 
@@ -162,8 +162,8 @@ def test_event_reports_whether_the_size_is_enforced(has_quotas: bool, said: str,
             await settle(api)
             await ask(api, "data", "n1")
             await settle(api)
-        volume, told = volume_of(api, "data")["metadata"], events(api)["ProvisioningSucceeded"]
-        assert told.removesuffix(" because the disk has no project quotas") == said.format(volume["name"])
+        volume, reported = volume_of(api, "data")["metadata"], events(api)["ProvisioningSucceeded"]
+        assert reported.removesuffix(" because the disk has no project quotas") == said.format(volume["name"])
         assert volume["annotations"]["hanse.io/size-limit"] == limit
 
     virtual_time.run(play())
@@ -238,8 +238,8 @@ def test_hollow_node_provisions_without_a_kubelet() -> None:
         await add_node(api, "n1", port=0)
         async with managed(api, CONTROLLERS):
             await settle(api)
-            [told] = api.list(CAPACITIES)
-            assert told["capacity"] == "90Gi"
+            [reported] = api.list(CAPACITIES)
+            assert reported["capacity"] == "90Gi"
             await ask(api, "data", "n1")
             await settle(api)
             assert claim(api, "data")["status"]["phase"] == "Bound"
@@ -350,6 +350,6 @@ def test_overcommitted_disk_reports_zero_capacity() -> None:
         api.disks.free = -(2**30)
         async with managed(api, CONTROLLERS):
             await settle(api)
-        assert [told["capacity"] for told in api.list(CAPACITIES)] == ["0"]
+        assert [reported["capacity"] for reported in api.list(CAPACITIES)] == ["0"]
 
     virtual_time.run(play())

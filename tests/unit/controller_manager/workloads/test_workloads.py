@@ -284,11 +284,11 @@ def test_surge_starts_the_new_daemon_pod_before_deleting_the_old() -> None:
 def deployment(strategy: str = "RollingUpdate", *, replicas: int = 1, reason: str = "", **status: int) -> Object:
     then = dict.fromkeys(("lastUpdateTime", "lastTransitionTime"), "2026-01-01T11:00:00Z")
     holds = "False" if reason == "ProgressDeadlineExceeded" else "True"
-    told = {"type": "Progressing", "status": holds, "reason": reason, **then}
+    reported = {"type": "Progressing", "status": holds, "reason": reason, **then}
     return {
         "metadata": {"name": "web"},
         "spec": {"replicas": replicas, "progressDeadlineSeconds": 600, "strategy": {"type": strategy}},
-        "status": {"conditions": [told] if reason else [], **status},
+        "status": {"conditions": [reported] if reason else [], **status},
     }
 
 
@@ -304,19 +304,19 @@ def deployment(strategy: str = "RollingUpdate", *, replicas: int = 1, reason: st
 def test_available_condition_requires_minimum_replicas(
     strategy: str, replicas: int, available: int, holds: str
 ) -> None:
-    told = available_condition(deployment(strategy, replicas=replicas), {"availableReplicas": available}, NOW)
+    reported = available_condition(deployment(strategy, replicas=replicas), {"availableReplicas": available}, NOW)
 
-    assert told["status"] == holds
+    assert reported["status"] == holds
 
 
 def test_scaling_a_complete_deployment_cannot_exceed_the_deadline() -> None:
     owner = deployment(replicas=5, reason="NewReplicaSetAvailable")
     status = {"replicas": 5, "updatedReplicas": 5, "availableReplicas": 3}
 
-    told = progressing_condition(owner, {"metadata": {"name": "web-1"}}, status, NOW)
+    reported = progressing_condition(owner, {"metadata": {"name": "web-1"}}, status, NOW)
 
-    assert told is not None
-    assert told["reason"] == "NewReplicaSetAvailable"
+    assert reported is not None
+    assert reported["reason"] == "NewReplicaSetAvailable"
 
 
 @pytest.mark.parametrize(
@@ -356,10 +356,14 @@ def test_rejected_replica_set_is_reported() -> None:
                 await asyncio.sleep(1)
         return stored(api, resources.DEPLOYMENTS, "web")["status"]
 
-    (told,) = virtual_time.run(play())["conditions"]
+    (reported,) = virtual_time.run(play())["conditions"]
 
-    assert (told["type"], told["status"], told["reason"]) == ("Progressing", "False", "ReplicaSetCreateError")
-    assert told["message"].endswith("exceeded quota: sets")
+    assert (reported["type"], reported["status"], reported["reason"]) == (
+        "Progressing",
+        "False",
+        "ReplicaSetCreateError",
+    )
+    assert reported["message"].endswith("exceeded quota: sets")
 
 
 def test_stalled_rollout_exceeds_its_deadline() -> None:
@@ -370,9 +374,9 @@ def test_stalled_rollout_exceeds_its_deadline() -> None:
             await settle(api)
         return stored(api, resources.DEPLOYMENTS, "web")["status"]
 
-    told = {c["type"]: (c["status"], c["reason"]) for c in virtual_time.run(play())["conditions"]}
+    reported = {c["type"]: (c["status"], c["reason"]) for c in virtual_time.run(play())["conditions"]}
 
-    assert told == {
+    assert reported == {
         "Progressing": ("False", "ProgressDeadlineExceeded"),
         "Available": ("False", "MinimumReplicasUnavailable"),
     }
@@ -385,8 +389,8 @@ def test_other_conditions_are_preserved() -> None:
         async with managed(api, "deployment-controller,replicaset-controller"):
             await api.create(resources.DEPLOYMENTS, workload("web"))
             await settle(api)
-            theirs = {"status": {"conditions": [{"type": "Checked", "status": "True"}]}}
-            await api.patch(resources.DEPLOYMENTS, "default", "web", theirs, "strategic", "status")
+            foreign = {"status": {"conditions": [{"type": "Checked", "status": "True"}]}}
+            await api.patch(resources.DEPLOYMENTS, "default", "web", foreign, "strategic", "status")
             await api.patch(resources.DEPLOYMENTS, "default", "web", {"spec": {"replicas": 2}})
             await settle(api)
         return {c["type"] for c in stored(api, resources.DEPLOYMENTS, "web")["status"]["conditions"]}

@@ -18,9 +18,9 @@ def device(name: str, *, model: str = "small", numa: int = 0, **more: Any) -> Ob
     return {"name": name, "attributes": {"model": {"string": model}, "numa": {"int": numa}}, **more}
 
 
-def sliced(*devices: Object, pool: str = "n1", generation: int = 1, of: int = 1, **place: Any) -> Object:
+def sliced(*devices: Object, pool: str = "n1", generation: int = 1, of: int = 1, **location: Any) -> Object:
     about = {"name": pool, "generation": generation, "resourceSliceCount": of}
-    return {"spec": {"driver": DRIVER, "pool": about, "devices": list(devices), **(place or {"nodeName": pool})}}
+    return {"spec": {"driver": DRIVER, "pool": about, "devices": list(devices), **(location or {"nodeName": pool})}}
 
 
 def exactly(name: str = "a", **spec: Any) -> Object:

@@ -30,8 +30,8 @@ def state_of(*nodes: tuple[int, int, int], images: list[dict[str, int]] | None =
     state = ClusterState()
     for at, (cpu, memory, gpu) in enumerate(nodes):
         allocatable = {"cpu": f"{cpu}m", "memory": str(memory), "pods": "10", **({GPU: str(gpu)} if gpu else {})}
-        there = [{"names": [name], "sizeBytes": size * MB} for name, size in (images[at] if images else {}).items()]
-        state.set_node({"metadata": {"name": "abc"[at]}, "status": {"allocatable": allocatable, "images": there}})
+        existing = [{"names": [name], "sizeBytes": size * MB} for name, size in (images[at] if images else {}).items()]
+        state.set_node({"metadata": {"name": "abc"[at]}, "status": {"allocatable": allocatable, "images": existing}})
     return state
 
 
