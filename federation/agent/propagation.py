@@ -27,9 +27,9 @@ async def propagate(
     Run propagation until cancelled.
 
     Args:
-         reading: Federation client with enough connections for one watch per kind and per placed Secret.
-         writing: Federation client for status updates.
-         clusters: Informer of Clusters, run by the caller.
+        reading: Federation client with enough connections for one watch per kind and per placed Secret.
+        writing: Federation client for status updates.
+        clusters: Informer of Clusters, run by the caller.
     """
     read = informers(reading)
 

@@ -19,9 +19,9 @@ async def request_certificate(
     Generate a key and request a certificate for it.
 
     Args:
-         identity: The UID of the member's kube-system.
-         server: External URL of the member's API server.
-         authority: CA of that server in PEM format.
+        identity: The UID of the member's kube-system.
+        server: External URL of the member's API server.
+        authority: CA of that server in PEM format.
 
     Raises DeniedError, ApiError or TimeoutError.
     """

@@ -48,9 +48,9 @@ class ServiceImportController:
     Reconciles ServiceImports in all members.
 
     Args:
-         clusters, secrets: federation informers, run by the caller.
-         federation: federation credentials, used to reach pull-mode members through their tunnels.
-         isolated: returns whether the federation considers itself cut off from its members.
+        clusters, secrets: federation informers, run by the caller.
+        federation: federation credentials, used to reach pull-mode members through their tunnels.
+        isolated: returns whether the federation considers itself cut off from its members.
     """
 
     def __init__(

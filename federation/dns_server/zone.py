@@ -86,9 +86,9 @@ class FederationZone:
     The zone's records and serial number.
 
     Args:
-         domain: `example.com`.
-         servers: addresses of the zone's name servers by name; the first is the primary.
-         epoch: added to versions to form serial numbers, so that they keep increasing in a recreated federation.
+        domain: `example.com`.
+        servers: addresses of the zone's name servers by name; the first is the primary.
+        epoch: added to versions to form serial numbers, so that they keep increasing in a recreated federation.
     """
 
     def __init__(self, domain: str, servers: dict[str, list[str]], epoch: int = 0) -> None:

@@ -32,11 +32,11 @@ def review_request(
     Decide whether to approve a request.
 
     Args:
-         csr: The stored request. The API server sets the requester.
-         request: The parsed signing request.
-         cluster: The Cluster that the request names.
-         token: The Secret of the requester's bootstrap token, if one was used.
-         others: All Clusters.
+        csr: The stored request. The API server sets the requester.
+        request: The parsed signing request.
+        cluster: The Cluster that the request names.
+        token: The Secret of the requester's bootstrap token, if one was used.
+        others: All Clusters.
     """
     if errors := format_errors(csr, request):
         return Verdict(False, "; ".join(errors))

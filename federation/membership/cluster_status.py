@@ -30,11 +30,11 @@ def status_of(
     Return the desired status.
 
     Args:
-         before: the current status; unchanged conditions keep their transition times.
-         facts: newly collected facts; None keeps the previous ones.
-         now: RFC 3339.
-         isolated: the federation considers itself cut off from this member and others.
-         more: additional conditions, without times.
+        before: the current status; unchanged conditions keep their transition times.
+        facts: newly collected facts; None keeps the previous ones.
+        now: RFC 3339.
+        isolated: the federation considers itself cut off from this member and others.
+        more: additional conditions, without times.
     """
     status, reason = _READY.get(health.phase, _UNREACHABLE)
     ready = _condition("Ready", status, reason, health.message or "GET /readyz succeeded")

@@ -42,9 +42,9 @@ class MemberServices:
     Provides Service facts from all member clusters.
 
     Args:
-         clusters: informer of Clusters, run by the caller.
-         secrets: informer of the Secrets in federation-system.
-         federation: federation credentials, used to reach pull-mode members through their tunnels.
+        clusters: informer of Clusters, run by the caller.
+        secrets: informer of the Secrets in federation-system.
+        federation: federation credentials, used to reach pull-mode members through their tunnels.
     """
 
     clusters: Informer

@@ -34,9 +34,9 @@ class MemberView:
     The DNS-relevant state of one member.
 
     Args:
-         changed: called for each Service whose facts may have changed.
-         complete: called once, after the initial sync.
-         nodes: whether to watch Nodes from the start.
+        changed: called for each Service whose facts may have changed.
+        complete: called once, after the initial sync.
+        nodes: whether to watch Nodes from the start.
     """
 
     def __init__(

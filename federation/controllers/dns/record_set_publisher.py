@@ -108,9 +108,9 @@ class RecordSetPublisher:
     Reconciles DNSRecordSets and the external zone.
 
     Args:
-         isolated: returns whether the federation considers itself cut off from its members.
-         provider: the external DNS provider, or None for the embedded name server.
-         resolve: returns the known addresses of a load balancer hostname.
+        isolated: returns whether the federation considers itself cut off from its members.
+        provider: the external DNS provider, or None for the embedded name server.
+        resolve: returns the known addresses of a load balancer hostname.
     """
 
     def __init__(

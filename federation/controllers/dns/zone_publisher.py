@@ -38,8 +38,8 @@ class ZonePublisher:
         Publish the records. Return False if a retry is needed; a name with another owner needs none.
 
         Args:
-             names: the names that may need to change, including removed ones.
-             synced: whether all inputs to the records are known.
+            names: the names that may need to change, including removed ones.
+            synced: whether all inputs to the records are known.
         """
         express = self._provider.express
         groups = by_name(records)

@@ -1,8 +1,8 @@
 """
 Syncs all objects to one member cluster, with its own queue, workers and cache.
 
-     sync = MemberSync("east", client, sources, reporter)
-     tasks.create_task(sync.run())
+    sync = MemberSync("east", client, sources, reporter)
+    tasks.create_task(sync.run())
 
 A sync is independent of other members. For each object it reads the current Placements, template and member copy, then
 processes deletions (prune.py) before applying (apply.py).

@@ -60,8 +60,8 @@ class ServedKinds:
     The discovery data and object cache of one member.
 
     Args:
-         on_kinds: called when kinds are added or removed, or when a kind's informer has synced.
-         on_copy: called with each added, changed or deleted object, and whether it was deleted.
+        on_kinds: called when kinds are added or removed, or when a kind's informer has synced.
+        on_copy: called with each added, changed or deleted object, and whether it was deleted.
     """
 
     def __init__(

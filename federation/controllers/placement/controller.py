@@ -1,8 +1,8 @@
 """
 The placement controller: assigns every resource template to member clusters. The only writer of Placement specs.
 
-     placer = PlacementController(client, PlacerSources(…))
-     tasks.create_task(placer.run())
+    placer = PlacementController(client, PlacerSources(…))
+    tasks.create_task(placer.run())
 
 It replans when a template, policy, member, autoscaler or member status changes, and writes if the plan differs. Its
 state is rebuilt from Placements after a restart. It never contacts members. See planning.py for scheduling,
@@ -81,8 +81,8 @@ class PlacementController:
     Reconciles Placements. Call `run` in a task. Not thread-safe.
 
     Args:
-         isolated: returns whether the federation considers itself cut off from its members.
-         now: the wall clock, used for timestamps in Placements and Clusters.
+        isolated: returns whether the federation considers itself cut off from its members.
+        now: the wall clock, used for timestamps in Placements and Clusters.
     """
 
     def __init__(

@@ -34,8 +34,8 @@ def without_running_ordinals(
     Return the current assignments, excluding ordinals that another cluster may still run according to its Pod count.
 
     Args:
-         going: clusters whose copies are being deleted.
-         unreachable: clusters that cannot be contacted and are not waited for.
+        going: clusters whose copies are being deleted.
+        unreachable: clusters that cannot be contacted and are not waited for.
     """
     evicting = [Assignment(one.cluster, one.replicas, ordinal_start=one.ordinal_start) for one in before.evicting]
     had, wanted = _ranges([*before.clusters, *evicting]), _ranges(assigned)

@@ -20,12 +20,12 @@ class Triggers:
     The event handlers of the placement controller.
 
     Args:
-         enqueue: queues an object that a user is waiting for.
-         enqueue_slow: queues an object at low priority.
-         observed_deletions: called for each template whose deletion was observed.
-         changed: called for each template whose creation or update was observed.
-         depends_on_status: returns whether member reports can change a Placement's clusters.
-         colocation: returns the objects whose placement depends on a given object.
+        enqueue: queues an object that a user is waiting for.
+        enqueue_slow: queues an object at low priority.
+        observed_deletions: called for each template whose deletion was observed.
+        changed: called for each template whose creation or update was observed.
+        depends_on_status: returns whether member reports can change a Placement's clusters.
+        colocation: returns the objects whose placement depends on a given object.
     """
 
     def __init__(

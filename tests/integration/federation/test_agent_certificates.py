@@ -56,7 +56,7 @@ def test_certificate_is_renewed_and_recovered_after_expiry_without_a_token(
     with agent(tmp_path / "second.log", member.kubeconfig, invited["arguments"]):
         eventually(lambda: is_ready() and max(ends) > last, "the member is back, alone")
     log = (tmp_path / "second.log").read_text()
-    assert "has a login" in log
+    assert "authenticated to" in log
     assert "BEGIN" not in log
 
 

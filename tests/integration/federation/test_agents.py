@@ -215,7 +215,7 @@ def test_pull_mode_member_leaves_and_rejoins_under_another_name(
     def namespaces() -> list[str]:
         return [one["metadata"]["name"] for one in call(login, lambda it: it.list(resources.NAMESPACES))["items"]]
 
-    eventually(lambda: "federation-system" not in namespaces(), "nothing of ours is left in the cluster")
+    eventually(lambda: "federation-system" not in namespaces(), "the federation's namespace is deleted")
     invited = world.federate(
         "join", "again", "--pull", f"--kubeconfig={member.kubeconfig}", "--image=agent.example/a:1"
     )
@@ -248,7 +248,7 @@ def test_member_reached_by_a_peer_agent_stays_suspect(world: Federation, member:
             eventually(lambda: world.cluster("far").get("phase") == "Suspect", "it is missed")
             while time.monotonic() - began < UNREACHABLE_AFTER + 4:
                 assert world.cluster("far").get("phase") in ("Ready", "Suspect")
-        eventually(lambda: world.cluster("far").get("phase") == "Unreachable", "nobody reaches it now")
+        eventually(lambda: world.cluster("far").get("phase") == "Unreachable", "it becomes Unreachable")
     world.federate("leave", "far", "--force")
     world.federate("leave", "near", "--force")
 

@@ -102,7 +102,7 @@ async def test_wildcard_response_from_a_secondary_counts_as_deleted(
     server, name = Server("127.0.0.1", port), f"shop.wild.{ZONE}"
     followers = Followers([server])
     followers.expect(name, {})
-    await followers._look(server, name)
+    await followers._wait_for_change(server, name)
     assert "does not show the change" not in caplog.text
 
 

@@ -161,7 +161,7 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     psutil.wait_procs([psutil.Process(first)] if psutil.pid_exists(first) else [], timeout=10)
     down = operator.run("status")
     assert down.returncode == 4
-    assert "does not answer" in down.stderr
+    assert "is unreachable" in down.stderr
     assert "apiserver" in operator.json("init", "prod")["started"]
     assert operator.json("status")["clusters"] == []
 

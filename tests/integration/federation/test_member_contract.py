@@ -174,21 +174,21 @@ async def test_apply_owns_its_fields_and_removes_omitted_ones(call: Call) -> Non
     status, made = await call("PATCH", f"{MAPS}/a?{MANAGER}", applied, APPLY)
     assert status == 201
     assert owned(made, "federation")["f:data"] == {"f:x": {}, "f:y": {}}
-    await call("PATCH", f"{MAPS}/a?fieldManager=somebody", {"data": {"z": "theirs"}}, MERGE)
+    await call("PATCH", f"{MAPS}/a?fieldManager=other-manager", {"data": {"z": "theirs"}}, MERGE)
     status, less = await call("PATCH", f"{MAPS}/a?{MANAGER}", named("ConfigMap", "a", data={"x": "2"}), APPLY)
     assert (status, less["data"]) == (200, {"x": "2", "z": "theirs"})
 
 
 async def test_another_managers_field_is_a_conflict_until_it_is_forced(call: Call) -> None:
-    await call("POST", f"{MAPS}?fieldManager=somebody", named("ConfigMap", "a", data={"x": "theirs"}))
+    await call("POST", f"{MAPS}?fieldManager=other-manager", named("ConfigMap", "a", data={"x": "theirs"}))
     ours = named("ConfigMap", "a", data={"x": "ours"})
     status, refused = await call("PATCH", f"{MAPS}/a?{MANAGER}", ours, APPLY)
     assert status == 409
-    assert refused["message"] == 'Apply failed with 1 conflict: conflict with "somebody" using v1: .data.x'
+    assert refused["message"] == 'Apply failed with 1 conflict: conflict with "other-manager" using v1: .data.x'
     _, forced = await call("PATCH", f"{MAPS}/a?{MANAGER}&force=true", ours, APPLY)
     assert forced["data"] == {"x": "ours"}
     assert "f:x" in owned(forced, "federation")["f:data"]
-    assert "f:x" not in owned(forced, "somebody")["f:data"]
+    assert "f:x" not in owned(forced, "other-manager")["f:data"]
 
 
 async def test_dry_run_responds_without_persisting(call: Call) -> None:

@@ -117,7 +117,7 @@ async def test_members_are_queried_together_and_a_partition_leaves_no_gap(tmp_pa
             link.turn(REFUSE)
             alone = await ask("query", "up")
             assert clusters(alone).keys() == {"east", "north"}
-            assert "cluster west is left out" in alone["warnings"][0]
+            assert "cluster west is omitted" in alone["warnings"][0]
             await asyncio.sleep(cut)
             link.turn(PASS)
             ended = time.time()

@@ -127,7 +127,7 @@ async def test_changes_during_an_outage_are_synced_after_recovery(endpoint: Endp
         await links.add_tombstones(dropped, east.name)
         late = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("late")))
         await links.place(late, east.name)
-        await links.reported(late, east.name, "Pending", message="does not answer")
+        await links.reported(late, east.name, "Pending", message="is unreachable")
         await east.come_back()
         await links.there(east.name, CONFIG_MAPS, kept, data={"a": "2"})
         await links.reported(dropped, east.name, "Gone")
@@ -145,7 +145,7 @@ async def test_member_is_probed_immediately_when_it_becomes_ready(
         await links.reported(template, east.name, "Applied")
         await east.crash()
         template = await links.federation.update(CONFIG_MAPS, {**template, "data": {"a": "2"}})
-        await links.reported(template, east.name, "Pending", message="does not answer")
+        await links.reported(template, east.name, "Pending", message="is unreachable")
         await east.come_back()
         for phase in ("Unreachable", "Ready"):
             await links.federation.patch(CLUSTERS, east.name, {"status": {"phase": phase}}, subresource="status")

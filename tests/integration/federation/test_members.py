@@ -95,6 +95,6 @@ def test_failed_join_and_leave_report_the_reason(host: Endpoint, tmp_path: Path)
     }
     (tmp_path / "dead").write_text(json.dumps(dead))
     said = federate(host.home, "join", "two", f"--kubeconfig={tmp_path / 'dead'}", code=1)
-    assert (said["what"], "does not answer" in said["why"]) == ("cluster two is no member", True)
+    assert (said["what"], "is unreachable" in said["why"]) == ("cluster two could not join", True)
     assert cluster(host.home, "two") == {}
     assert federate(host.home, "leave", "missing", code=2)["why"] == "it is not a member"

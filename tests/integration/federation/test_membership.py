@@ -168,7 +168,7 @@ async def test_join_with_insufficient_permissions_leaves_nothing_behind(
 ) -> None:
     config = load_kubeconfig(member.kubeconfig)
     nobody = ClientConfig(servers=config.servers, ca_data=config.ca_data, token="wrong")
-    with pytest.raises(JoinError, match="cluster three does not answer"):
+    with pytest.raises(JoinError, match="cluster three is unreachable"):
         await join(federation, "three", nobody)
     with pytest.raises(NotFound):
         await federation.get(CLUSTERS, "three")

@@ -71,13 +71,13 @@ def test_top_shows_members_with_metrics_and_warns_about_the_rest(federated: Fede
         member.did("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=json.dumps(ELSEWHERE))
         member.did("wait", "--for=condition=Available=false", f"apiservice/v1beta1.{GROUP}", "--timeout=20s")
     nobody = federated.api.kubectl("top", "pods")
-    assert "cluster east is left out" in nobody.stderr
+    assert "cluster east is omitted" in nobody.stderr
     east.did("delete", f"apiservice/v1beta1.{GROUP}")
     node = east.did("get", "nodes", "-o", "jsonpath={.items[0].metadata.name}")
     measure(east, node, "250m")
     part = federated.api.kubectl("top", "pods")
     assert [row.split() for row in part.stdout.splitlines()[1:]] == [["web", "250m", "64Mi"]]
-    assert "cluster west is left out" in part.stderr
+    assert "cluster west is omitted" in part.stderr
 
     west.did("delete", f"apiservice/v1beta1.{GROUP}")
     measure(west, node, "100m")

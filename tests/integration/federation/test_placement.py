@@ -195,7 +195,7 @@ async def test_dependencies_follow_their_workload(federation: Federation) -> Non
     volume = {"name": "v", "configMap": {"name": "settings"}}
     await federation.create(resources.DEPLOYMENTS, deployment("web", volumes=[volume]))
     placed = await federation.placed(ref, lambda found: parts(found) == {"west": None})
-    assert placed["spec"]["clusters"][0]["why"] == "Deployment web names it"
+    assert placed["spec"]["clusters"][0]["why"] == "Deployment web references it"
     await federation.client.delete(resources.DEPLOYMENTS, "web", namespace="default")
     uid = (await federation.placed(deployment_ref("web"), lambda found: not parts(found)))["spec"]["template"]["uid"]
     assert parts(await federation.placed(ref)) == {"west": None}
@@ -486,7 +486,7 @@ async def test_scaling_schedules_scale_workloads_and_autoscalers(federation: Fed
         while "failure" not in absent:
             await asyncio.sleep(0.1)
             absent = (await federation.client.get(SCALING_SCHEDULES, "absent", namespace="default")).get("status") or {}
-    assert absent["failure"] == "rule up: there is no Deployment.apps default/absent"
+    assert absent["failure"] == "rule up: Deployment.apps default/absent not found"
     assert sum(parts(await federation.placed(deployment_ref("still"))).values()) == 2
 
 

@@ -85,7 +85,7 @@ def test_member_without_a_tunnel_is_omitted_with_a_warning_until_it_reconnects(
         eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "its Pods are seen")
     left = kubectl(world, "get", "pods")
     assert "web" not in left.stdout
-    assert "cluster edge is left out" in left.stderr
+    assert "cluster edge is omitted" in left.stderr
     assert refused(load_kubeconfig(world.kubeconfig), f"{PROXY}/version") == 503
     with agent(tmp_path / "second.log", member.kubeconfig, invited["arguments"]):
         eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "they are seen again")

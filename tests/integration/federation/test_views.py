@@ -257,7 +257,7 @@ def test_unreachable_member_gives_a_partial_result_and_a_warning(federated: Fede
     assert f"cluster {black_hole} is omitted: it did not respond in time" in answer.stderr
     found = federated.api.kubectl("get", "pod", "only-east")
     assert found.returncode == 0
-    assert "hole is left out" in found.stderr
+    assert "hole is omitted" in found.stderr
     unsure = federated.api.kubectl("get", "pod", "nowhere")
     assert "was not found in any reachable cluster" in unsure.stderr
 
@@ -350,7 +350,7 @@ def test_watch_ends_with_410_when_a_member_disconnects_and_resumes_without_it(fe
     assert "cluster north broke" in last["object"]["message"]
     # A new list shows the remaining members, and a watch from that version ignores the lost one.
     answer = federated.api.kubectl("get", "--raw", "/api/v1/pods")
-    assert "cluster north is left out" in answer.stderr
+    assert "cluster north is omitted" in answer.stderr
     version = json.loads(answer.stdout)["metadata"]["resourceVersion"]
     quiet = federated.api.did("get", "--raw", f"/api/v1/pods?watch=1&timeoutSeconds=1&resourceVersion={version}")
     assert "ERROR" not in quiet

@@ -28,7 +28,7 @@ def test_all_servers_are_announced_in_addition_to_the_shared_endpoint() -> None:
     assert parse_cluster_info(announced(**info)).servers == ("https://192.0.2.9:6443",)  # kubeadm's format
     found = parse_cluster_info(announced(**info, extensions=more))
     assert (found.authority, found.servers) == (b"PEM", ("https://192.0.2.9:6443", *SERVERS))
-    with pytest.raises(DiscoveryError, match="cannot be read"):
+    with pytest.raises(DiscoveryError, match="cannot parse"):
         parse_cluster_info(b"{}")
 
 

@@ -170,7 +170,7 @@ def test_pods_of_unreachable_clusters_are_not_counted() -> None:
     dead = aggregate(one, [Reported("eu", runs(2)), Reported("us", runs(2), lost=True)])
     assert dead is not None
     assert (dead["readyReplicas"], dead["availableReplicas"]) == (2, 2)
-    assert [(one["status"], one["message"]) for one in dead["conditions"]] == [("Unknown", "us: does not answer")]
+    assert [(one["status"], one["message"]) for one in dead["conditions"]] == [("Unknown", "us: unreachable")]
 
 
 def test_desired_replicas_default_to_current_until_the_autoscaler_decides() -> None:

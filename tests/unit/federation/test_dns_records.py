@@ -108,8 +108,8 @@ def test_recovered_member_returns_after_fifteen_seconds_and_a_new_one_immediatel
     assert answered(decide(SERVICE, [member("a"), member("b")], memory=memory, now=18.0)) == "a b"
     # The delay does not apply if the other members fail first or the policy disables it.
     assert answered(decide(SERVICE, [member("a"), member("b", ready=0)], memory=memory, now=4.0)) == "a"
-    at_once = read_policy({"failbackSeconds": 0})
-    assert answered(decide(SERVICE, [member("a"), member("b")], at_once, memory, now=4.0)) == "a b"
+    no_delay = read_policy({"failbackSeconds": 0})
+    assert answered(decide(SERVICE, [member("a"), member("b")], no_delay, memory, now=4.0)) == "a b"
 
 
 def test_last_answer_is_kept_for_the_policys_stale_seconds() -> None:

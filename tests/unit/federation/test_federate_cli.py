@@ -32,10 +32,10 @@ def hanse_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     ("arguments", "said"),
     [
         (("init", "prod"), "needs a DNS zone"),
-        (("init", "Prod", "--dns-zone=a.b"), "is no name for a federation"),
-        (("init", "../up", "--dns-zone=a.b"), "is no name for a federation"),
-        (("init", "prod", "--dns-zone=a..b"), "is no DNS zone"),
-        (("init", "prod", "--dns-zone=a.b", "--bind-address=here"), "is no address"),
+        (("init", "Prod", "--dns-zone=a.b"), "is not a valid federation name"),
+        (("init", "../up", "--dns-zone=a.b"), "is not a valid federation name"),
+        (("init", "prod", "--dns-zone=a..b"), "is not a valid DNS zone"),
+        (("init", "prod", "--dns-zone=a.b", "--bind-address=here"), "is not a valid IP address"),
         (("init", "prod", "--dns-zone=a.b", "--secure-port=0"), "0 is not in the range"),
         (
             ("init", "prod", "--dns-zone=a.b", "--dns-provider=post"),
@@ -43,15 +43,15 @@ def hanse_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ),
         (("init", "prod", "--dns-zone=a.b", "--dns-provider=rfc2136"), "needs --dns-server and --dns-key-file"),
         (("init", "prod", "--dns-zone=a.b", "--dns-server=192.0.2.1"), "belong to the DNS provider rfc2136"),
-        (("status",), "there is no federation"),
-        (("stop", "prod"), "there is no federation prod"),
-        (("destroy", "prod"), "there is no federation prod"),
-        (("destroy", ".."), "is no name for a federation"),
-        (("kubeconfig", "prod"), "there is no federation prod"),
-        (("cordon", "east"), "there is no federation"),
+        (("status",), "no federation exists"),
+        (("stop", "prod"), "federation prod not found"),
+        (("destroy", "prod"), "federation prod not found"),
+        (("destroy", ".."), "is not a valid federation name"),
+        (("kubeconfig", "prod"), "federation prod not found"),
+        (("cordon", "east"), "no federation exists"),
         (("taint", "east", "gpu"), "'gpu' is neither"),
         (("taint", "east", "gpu:Never"), "'gpu:Never' is neither"),
-        (("taint", "east", "gpu=a b:NoSchedule"), "that is no taint"),
+        (("taint", "east", "gpu=a b:NoSchedule"), "invalid taint"),
     ],
 )
 def test_invalid_input_is_reported_and_creates_nothing(arguments: tuple[str, ...], said: str, hanse_home: Path) -> None:
@@ -64,7 +64,7 @@ def test_invalid_input_is_reported_and_creates_nothing(arguments: tuple[str, ...
 def test_errors_are_json_for_scripts() -> None:
     refused = CliRunner().invoke(federate, ("status", "prod", "--json"))
     said = json.loads(refused.output)
-    assert (said["exit_code"], said["what"]) == (2, "there is no federation prod")
+    assert (said["exit_code"], said["what"]) == (2, "federation prod not found")
 
 
 def test_name_is_required_when_several_federations_exist() -> None:
@@ -78,7 +78,7 @@ def test_name_is_required_when_several_federations_exist() -> None:
 def test_join_needs_a_kubeconfig_except_in_pull_mode() -> None:
     Home("here").write(FederationConfig("here", "a.b"))
     refused = CliRunner().invoke(federate, ("join", "east"))
-    assert (refused.exit_code, "there is no --kubeconfig" in refused.output) == (2, True)
+    assert (refused.exit_code, "neither --kubeconfig nor --context was specified" in refused.output) == (2, True)
 
 
 def test_zone_names_are_normalized() -> None:
@@ -118,7 +118,7 @@ async def test_service_that_exits_immediately_is_reported_with_its_last_output(t
     processes.start(Service("short", (sys.executable, "-c", "raise SystemExit('--zone is wrong')")))
     processes.start(SLEEP)
     try:
-        with pytest.raises(FederateError, match="short ended right after its start: --zone is wrong"):
+        with pytest.raises(FederateError, match="short exited right after starting: --zone is wrong"):
             await check_alive(processes, ["sleeper", "short"])
         await check_alive(processes, [])
     finally:

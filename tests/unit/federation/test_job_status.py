@@ -55,7 +55,7 @@ class Part:
         skew = chance.choice((0, 0, -30, 30))
         self.status: Status = {"active": completions, "startTime": at(max(0, second + skew))}
 
-    def go_on(self, second: int) -> None:
+    def advance(self, second: int) -> None:
         status = self.status
         if "conditions" in status and not status.get("active") and types(status)[-1] in ("Complete", "Failed"):
             return
@@ -92,7 +92,7 @@ def test_no_history_produces_an_invalid_status() -> None:
             elif chance.random() < 0.05:
                 parts[name] = None  # the cluster is lost, and its share restarts
             else:
-                part.go_on(second)
+                part.advance(second)
             said = {name: part.status if part is not None else None for name, part in parts.items()}
             after = {**known, "status": aggregate_job(known, said)}
             assert not validate_job_status(after, known), (known["status"], said)

@@ -107,8 +107,8 @@ def test_a_status_is_computed_from_all_members() -> None:
     ("expression", "why"),
     [
         ("{'x': clusters[9].name}", "index out of bounds"),
-        ("'text'", "is no map"),
-        ("{'x': duration('1s')}", "JSON has no word"),
+        ("'text'", "must return a map"),
+        ("{'x': duration('1s')}", "cannot be encoded as JSON"),
         ("{'x': clusters.map(a, clusters.map(b, [a, b]))}", ""),
         ("{'x': [1,2,3,4,5,6,7,8,9].map(a, " + "[1,2,3,4,5,6,7,8,9].map(b, " * 6 + "a" + ")" * 6 + ")}", "cost"),
     ],
@@ -132,11 +132,11 @@ def test_failing_expression_is_reported_and_changes_nothing_else(expression: str
 @pytest.mark.parametrize(
     ("spec", "why"),
     [
-        ({"health": "status.running >="}, "health is no expression"),
+        ({"health": "status.running >="}, "health is not a valid expression"),
         ({"health": "object.spec.x"}, "undeclared reference to 'object'"),
-        ({"replicas": ".metadata.generation"}, r"\.metadata\.generation is not for rules"),
-        ({"memberOwned": [".status"]}, r"\.status is not for rules"),
-        ({"target": {"group": "apps", "kind": "Deployment"}, "replicas": ".spec.x"}, "is known"),
+        ({"replicas": ".metadata.generation"}, r"\.metadata\.generation cannot be used in a rule"),
+        ({"memberOwned": [".status"]}, r"\.status cannot be used in a rule"),
+        ({"target": {"group": "apps", "kind": "Deployment"}, "replicas": ".spec.x"}, "are built in"),
     ],
 )
 def test_invalid_rules_report_a_reason(spec: dict[str, Any], why: str) -> None:

@@ -104,6 +104,6 @@ async def test_bootstrapping_agent_can_only_request_a_certificate() -> None:
 
 
 async def test_other_users_are_not_handled() -> None:
-    judge = MemberAuthorizer(stored())
-    assert not judge.handles(UserInfo("alice", ("system:authenticated",)))
-    assert all(judge.handles(user) for user in (EAST, BOOTSTRAPPER, UserInfo("x", (agents.RETURNING,))))
+    authorizer = MemberAuthorizer(stored())
+    assert not authorizer.handles(UserInfo("alice", ("system:authenticated",)))
+    assert all(authorizer.handles(user) for user in (EAST, BOOTSTRAPPER, UserInfo("x", (agents.RETURNING,))))

@@ -52,12 +52,12 @@ def test_kubeconfig_is_preferred_over_a_token_with_the_clusters_address() -> Non
     [
         (cluster(syncMode="Pull"), None, "pull mode"),
         (cluster(secretRef={}), None, "no spec.secretRef"),
-        (cluster(), None, "is not there"),
+        (cluster(), None, "not found"),
         (cluster(), secret(), "neither `kubeconfig` nor `token`"),
-        (cluster(), secret(kubeconfig="[]"), "not a mapping"),
-        (cluster(), secret(kubeconfig=kubeconfig(tokenFile="/etc/shadow")), "names files"),
+        (cluster(), secret(kubeconfig="[]"), "expected a mapping"),
+        (cluster(), secret(kubeconfig=kubeconfig(tokenFile="/etc/shadow")), "references files"),
         (cluster(), secret(kubeconfig=kubeconfig(exec=PLUGIN)), "exec plugins are not allowed"),
-        (cluster(), {"metadata": {}, "data": {"token": "!"}}, "no base64"),
+        (cluster(), {"metadata": {}, "data": {"token": "!"}}, "not valid base64"),
     ],
 )
 def test_unusable_credentials_report_a_reason(given: Object, held: Object | None, why: str) -> None:

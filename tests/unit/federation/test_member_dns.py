@@ -50,7 +50,7 @@ def test_conflicting_configuration_for_the_zone_is_an_error() -> None:
     for data, why in (
         ({"federations": "prod=other.example.com"}, "other.example.com"),
         ({"stubDomains": '{"fed.example.com": ["192.0.2.77"]}'}, "other servers"),
-        ({"stubDomains": "{"}, "cannot be read"),
+        ({"stubDomains": "{"}, "cannot parse"),
     ):
         with pytest.raises(MemberDnsError, match=why):
             with_keys(data, NAMES, None)
@@ -89,9 +89,9 @@ def test_only_a_server_block_import_can_hold_the_block() -> None:
 
 
 def test_zone_never_gets_two_blocks() -> None:
-    ours = with_server({"log.override": "log"}, IMPORTS, NAMES)
-    assert set(ours) == {"log.override", "federation-prod.server"}
-    assert with_server(ours, IMPORTS, NAMES) == ours
+    configured = with_server({"log.override": "log"}, IMPORTS, NAMES)
+    assert set(configured) == {"log.override", "federation-prod.server"}
+    assert with_server(configured, IMPORTS, NAMES) == configured
     for data, corefile in (
         ({"x.server": "fed.example.com:53 {\n}"}, IMPORTS),
         ({}, f"fed.example.com {{\n}}\n{IMPORTS}"),
@@ -125,7 +125,7 @@ async def test_provider_managed_corefile_is_left_alone() -> None:
         assert set(await data("coredns-custom")) == {"federation-test.server"}
 
         await put("coredns", {"Corefile": COREFILE}, labels=labels)
-        with pytest.raises(MemberDnsError, match=r"puts it back\. Name 192\.0\.2\.1"):
+        with pytest.raises(MemberDnsError, match=r"reverts changes\. Set 192\.0\.2\.1"):
             await configure(client, NAMES)
         assert await data("coredns") == {"Corefile": COREFILE}
 

@@ -56,7 +56,7 @@ async def test_loopback_urls_are_detected(url: str, loopback: bool) -> None:
 async def test_remote_hosts_are_not_given_loopback_addresses() -> None:
     config = ClientConfig(servers=("https://127.0.0.1:6443", "https://192.0.2.1:6443"))
     assert (await reachable_from_hosts("east", config)).servers == ("https://192.0.2.1:6443",)
-    with pytest.raises(WrongInputError, match=r"names https://127\.0\.0\.1:6443.*this machine alone") as refused:
+    with pytest.raises(WrongInputError, match=r"loopback server https://127\.0\.0\.1:6443.*other hosts") as refused:
         await reachable_from_hosts("east", ClientConfig(servers=config.servers[:1]))
     assert "tls-server-name" in refused.value.next_step
     assert "--pull" in refused.value.next_step

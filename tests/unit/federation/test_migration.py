@@ -68,13 +68,13 @@ def test_template_has_no_member_assigned_fields() -> None:
     ("obj", "resource", "why"),
     [
         (live(), resources.DEPLOYMENTS, ""),
-        (live(labels={"federation.hanse.io/managed": "true"}), resources.DEPLOYMENTS, "federated already"),
+        (live(labels={"federation.hanse.io/managed": "true"}), resources.DEPLOYMENTS, "already federated"),
         (live(labels={"federation.hanse.io/local": "true"}), resources.DEPLOYMENTS, "does not propagate"),
         (live(deletionTimestamp="2026-01-01T00:00:00Z"), resources.DEPLOYMENTS, "being deleted"),
         (
             live(ownerReferences=[{"kind": "Shop", "name": "a", "controller": True}]),
             resources.DEPLOYMENTS,
-            "Shop a made",
+            "Shop a controls it",
         ),
         (live(namespace="kube-system"), resources.DEPLOYMENTS, "does not propagate"),
         ({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}}, VIEWED, "does not propagate"),
@@ -137,7 +137,7 @@ def test_kinds_are_found_by_every_name_they_have(name: str) -> None:
 
 def test_unknown_kind_is_reported() -> None:
     for name in ("lamp", "pods.apps", ""):
-        with pytest.raises(WrongInputError, match="there is no kind"):
+        with pytest.raises(WrongInputError, match="unknown kind"):
             find_kind(name, resources.ALL)
 
 
@@ -151,8 +151,7 @@ def test_reschedule_reports_the_result_and_why_clusters_have_no_replicas() -> No
     one = Rebalanced(Ref("apps", "Deployment", "shop", "web"), "east (2)", "east (2)", skipped_clusters(record))
 
     assert describe(one) == (
-        "placed anew, and stays where it was: east (2); "
-        "not in north: 0 of 2 replicas by weight 1; not in west: it is cordoned"
+        "rescheduled with no change: east (2); not in north: 0 of 2 replicas by weight 1; not in west: it is cordoned"
     )
     assert describe(replace(one, before="west (2)", without={})) == "west (2) -> east (2)"
     many = {f"c{number}": "it is cordoned" for number in range(5)}

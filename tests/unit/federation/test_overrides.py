@@ -133,9 +133,9 @@ def test_documents_in_a_config_map_are_patched_structurally() -> None:
 @pytest.mark.parametrize(
     ("form", "text", "fault"),
     [
-        ("json", "{", "/data/x holds no json"),
-        ("yaml", "[" * 60_000, "/data/x holds no yaml"),
-        ("yaml", "a: 1\na: 2", "/data/x holds keys twice"),
+        ("json", "{", "/data/x is not valid json"),
+        ("yaml", "[" * 60_000, "/data/x is not valid yaml"),
+        ("yaml", "a: 1\na: 2", "/data/x has duplicate keys"),
         ("json", "{}", "json operation 1 (remove /no) at /data/x does not apply to the document"),
     ],
 )
@@ -181,10 +181,10 @@ def test_rules_reach_only_the_clusters_they_target() -> None:
     [
         ({"op": "replace", "path": "/spec/x", "value": 1}, "plaintext operation 1 (replace /spec/x) does not apply"),
         ({"op": "replace", "path": "/metadata/name", "value": "z"}, "may not change metadata.name to 'z'"),
-        ({"op": "replace", "path": "/metadata", "value": "z"}, "leave nothing of metadata"),
+        ({"op": "replace", "path": "/metadata", "value": "z"}, "may not remove metadata"),
         ({"op": "replace", "path": "/kind", "value": "Pod"}, "may not change kind from 'Deployment' to 'Pod'"),
         ({"op": "remove", "path": "/metadata/labels"}, "may not change metadata.labels that begin with federation."),
-        ({"op": "add", "path": "", "value": {}}, "would replace the object altogether"),
+        ({"op": "add", "path": "", "value": {}}, "would replace the entire object"),
     ],
 )
 def test_failed_overrides_report_a_reason_and_change_nothing(operation: dict[str, Any], fault: str) -> None:

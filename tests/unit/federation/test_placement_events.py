@@ -33,21 +33,21 @@ def placements(kind: str, key: Key) -> list[dict[str, Any]]:
 
 
 def test_events_cover_everything_with_the_worst_last() -> None:
-    found = {chapter.reason: (chapter.kind, chapter.message) for chapter in event_entries(PLACEMENT)}
+    found = {entry.reason: (entry.kind, entry.message) for entry in event_entries(PLACEMENT)}
     assert found == {
         "Placed": ("Normal", "Placed in 1 cluster by policy shop/near: east: 2 of 4 replicas by weight 1"),
         "PassedOver": ("Normal", "Not placed everywhere by policy shop/near: north: it is cordoned"),
-        "Evicting": ("Warning", "west: ClusterLost; its copy stays until what replaces it is ready"),
-        "Removing": ("Normal", "south: its copy goes (Deleted), and is not known to be gone"),
+        "Evicting": ("Warning", "west: ClusterLost; its copy stays until its replacement is ready"),
+        "Removing": ("Normal", "south: deleting its copy (Deleted); not confirmed yet"),
         "FailedOver": ("Normal", "Replicas of lost clusters run elsewhere; to return: 2 to west"),
         "Conflict": ("Warning", "east: it is there already"),
-        "Unplaced": ("Warning", "no cluster has room for 2 replicas"),
+        "Unplaced": ("Warning", "no cluster has capacity for 2 replicas"),
     }
     nowhere = {
         "metadata": PLACEMENT["metadata"],
         "spec": {"template": SPEC["template"], "fault": "a selector cannot be read"},
     }
-    assert [chapter.reason for chapter in event_entries(nowhere)] == ["NotPlaced", "PlacementFault"]
+    assert [entry.reason for entry in event_entries(nowhere)] == ["NotPlaced", "PlacementFault"]
 
 
 def test_events_report_missing_autoscalers_and_kept_replicas() -> None:
@@ -64,7 +64,7 @@ def test_events_report_missing_autoscalers_and_kept_replicas() -> None:
 
     kept = {"replicas": 20, "before": 6, "since": "2026-01-02T03:04:05Z"}
     told = event_entries({**PLACEMENT, "spec": {**SPEC, "keptReplicas": kept}})
-    message = "Its autoscaler is gone: replicas are 20, as it left them, and not 6"
+    message = "Autoscaler deleted: keeping its 20 replicas instead of 6"
     assert [(one.message, one.at) for one in told if one.reason == "ReplicasKept"] == [(message, kept["since"])]
 
 
@@ -101,7 +101,7 @@ def test_condition_reports_unplaced_replicas_and_keeps_its_transition_time() -> 
     passed = [{"cluster": "north", "why": "it is cordoned"}]
     nowhere = scheduled_condition({"passedOver": passed}, None, "now")
     assert (nowhere["status"], nowhere["reason"]) == ("False", "NoClusterFits")
-    assert nowhere["message"] == "no cluster may have it: north: it is cordoned"
+    assert nowhere["message"] == "no cluster is eligible: north: it is cordoned"
     assert scheduled_condition({}, {**nowhere, "lastTransitionTime": "then"}, "now")["lastTransitionTime"] == "then"
     assert scheduled_condition({"clusters": [{"name": "east"}]}, nowhere, "later") == {
         "type": "Scheduled",

@@ -64,7 +64,7 @@ def test_volumes_left_behind_are_reported_until_they_are_used_again() -> None:
     assert record_of(placement) == moved
     told = {one.reason: one.message for one in event_entries(placement)}
     assert told["VolumesLeft"] == (
-        "west: volumes of db-2 to db-3 stay there; in other clusters these Pods begin with empty ones"
+        "west: volumes of db-2 to db-3 stay there; in other clusters these Pods start with empty ones"
     )
     home = Plan((part("east", 0, 2), part("west", 2, 2)))
     assert not decide(DB, template(), moved, home, DEFAULT_POLICY, INPUT).record.left_volumes

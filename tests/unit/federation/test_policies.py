@@ -93,7 +93,7 @@ def test_members_are_read_from_their_cluster_objects() -> None:
 
     assert (member.region, member.zones, member.ready, member.unschedulable) == ("eu-2", ("a", "b"), True, True)
     assert member.capacity == Capacity(90, 2500, 6 * 2**30)
-    assert member.capacity.room(Demand(cpu=1000)) == 2
+    assert member.capacity.free_replicas(Demand(cpu=1000)) == 2
     assert member.less(1, Demand(cpu=1000)).capacity == Capacity(89, 1500, 6 * 2**30)
     assert member.serves("apps/v1", "Deployment")
     assert member.serves("v1", "Anything")
@@ -103,6 +103,10 @@ def test_members_are_read_from_their_cluster_objects() -> None:
 def test_members_without_reported_facts_accept_anything_once_ready() -> None:
     unknown = member_of({"metadata": {"name": "new"}, "spec": {}})
 
-    assert (unknown.phase, unknown.capacity.room(Demand(1, 1)), unknown.serves("v1", "Pod")) == ("Pending", None, True)
+    assert (unknown.phase, unknown.capacity.free_replicas(Demand(1, 1)), unknown.serves("v1", "Pod")) == (
+        "Pending",
+        None,
+        True,
+    )
     leaving = member_of({"metadata": {"name": "x", "deletionTimestamp": "now"}, "status": {"phase": "Ready"}})
     assert not leaving.ready

@@ -50,7 +50,7 @@ def test_every_inventory_error_is_reported_with_its_location() -> None:
         {"path": [], "message": "the file is empty", "line": 0, "column": 0},
     ]
     error = as_error({"event": "error", "exit_code": 2, "source": "hosts.yaml", "faults": faults})
-    assert error.what == "hosts.yaml is wrong"
+    assert error.what == "hosts.yaml is invalid"
     assert error.why == 'line 3: hosts[1].address: "x" is not an IP address; the file is empty'
 
 
@@ -89,7 +89,7 @@ def test_federation_that_was_never_installed_can_be_destroyed(
     home.write(FederationConfig("prod", "fed.example.com", provider="local"))
     told: list[str] = []
     hosts.destroy(home, told.append)
-    assert told == ["no host was ever laid down for it"]
+    assert told == ["the federation was never installed on a host"]
     assert not home.path.exists()
 
 
@@ -123,5 +123,5 @@ def test_local_federation_cannot_move_to_other_hosts(tmp_path: pathlib.Path, mon
 
 def test_provisioner_without_output_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "executable", "/bin/true")
-    with pytest.raises(FederateError, match="said nothing"):
+    with pytest.raises(FederateError, match="produced no output"):
         provision(["status", "x"], print)

@@ -60,7 +60,7 @@ def test_an_autoscalers_bounds_stay_in_order(
 
 
 def test_rule_that_does_not_fit_its_target_is_an_error() -> None:
-    with pytest.raises(ValueError, match="rule day has replicas, and an autoscaler has minReplicas"):
+    with pytest.raises(ValueError, match="rule day sets replicas, but an autoscaler needs minReplicas"):
         change(DAY, AUTOSCALER)
     with pytest.raises(ValueError, match="rule r has no replicas for Deployment"):
         change({"name": "r", "maxReplicas": 2}, {"apiVersion": "apps/v1", "kind": "Deployment"})

@@ -118,7 +118,7 @@ async def test_reset_closes_the_peer_and_a_closed_tunnel_closes_all_streams(pair
         await asyncio.gather(*pair.running)
         assert await read_all(left) == b""
         assert await read_all(over_there) == b""
-    with pytest.raises(ConnectionError, match="ended"):
+    with pytest.raises(ConnectionError, match="is closed"):
         await pair.dialling.dial()
 
 

@@ -30,7 +30,9 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
 async def test_key_is_copied_and_passed_as_a_file(home: Home, tmp_path: Path) -> None:
     (tmp_path / "key").write_text(KEY)
     [doubt] = await configure_provider(home, None, BIND, ProviderFiles(key=tmp_path / "key"))
-    assert "cannot be changed from here" in doubt  # nothing listens there, but the hosts may have better access
+    assert (
+        "cannot update zone fed.example.com from this host" in doubt
+    )  # nothing listens there, but the hosts may have better access
     flags = zone_flags(home, BIND)
     assert flags == ["--dns-provider=rfc2136", "--dns-server=127.0.0.1:9", f"--dns-key-file={home.dns_key}"]
     assert home.dns_key.read_text() == KEY

@@ -57,15 +57,18 @@ def test_token_gets_its_clusters_certificate_and_sets_the_identity_once() -> Non
             "organization",
         ),
         ({"content": CertificateContent(agents.user_of("east"), (agents.GROUP,), ("a.b",))}, "alternative names"),
-        ({"usages": ("server auth", "digital signature")}, "not those of a client"),
+        ({"usages": ("server auth", "digital signature")}, "expected client usages"),
         ({"known": cluster(syncMode="Push")}, "push mode"),
         ({"token": token_secret(make_token(), "west", "uid-west", NOW)}, "not for cluster east"),
         ({"token": token_secret(make_token(), "east", "uid-of-an-earlier-east", NOW)}, "not for cluster east"),
-        ({"token": None}, "does not speak for cluster east"),
-        ({"identity": ""}, "does not say which cluster"),
-        ({"known": cluster(uid="kube-2")}, "is another one"),
-        ({"others": (cluster("west", "kube-1"),)}, "is a member already, as west"),
-        ({"token": None, "user": agents.user_of("west"), "groups": (agents.GROUP,)}, "does not speak for cluster east"),
+        ({"token": None}, "is not authorized for cluster east"),
+        ({"identity": ""}, "does not identify its cluster"),
+        ({"known": cluster(uid="kube-2")}, "is a different cluster"),
+        ({"others": (cluster("west", "kube-1"),)}, "is already a member as west"),
+        (
+            {"token": None, "user": agents.user_of("west"), "groups": (agents.GROUP,)},
+            "is not authorized for cluster east",
+        ),
     ],
 )
 def test_invalid_requests_are_denied_with_a_reason(given: dict[str, Any], why: str) -> None:
@@ -78,7 +81,7 @@ def test_invalid_requests_are_denied_with_a_reason(given: dict[str, Any], why: s
 def test_agent_cannot_renew_for_a_later_cluster_with_the_same_name(group: str) -> None:
     mine: dict[str, Any] = {"token": None, "user": agents.user_of("east"), "known": cluster(uid="kube-1")}
     assert verdict(groups=(group, agents.uid_group("uid-east")), **mine).approved
-    assert "an earlier member called east" in verdict(groups=(group, agents.uid_group("uid-old")), **mine).why
+    assert "an earlier member named east" in verdict(groups=(group, agents.uid_group("uid-old")), **mine).why
     assert "an earlier member" in verdict(groups=(group,), **mine).why
 
 
@@ -91,6 +94,6 @@ def test_token_expires_after_a_day_and_is_never_shown() -> None:
     assert is_expired({"data": {"expiration": "bm90IGEgdGltZQ=="}}, NOW)
     assert token.secret not in repr(token)
     assert read_token(f"{token.text}\n") == token
-    with pytest.raises(ValueError, match="no bootstrap token") as said:
+    with pytest.raises(ValueError, match="invalid bootstrap token") as said:
         read_token("hunter2.hunter2")
     assert "hunter2" not in str(said.value)

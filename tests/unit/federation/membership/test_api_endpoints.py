@@ -70,7 +70,7 @@ async def test_unresponsive_master_is_skipped(monkeypatch: pytest.MonkeyPatch) -
     server = f"http://127.0.0.1:{gone.sockets[0].getsockname()[1]}"
     async with gone, FakeMember() as member:
         async with ApiClient(ClientConfig(servers=(server, member.url))) as client:
-            assert "no answer" in await probing.probe(client)
+            assert "no response" in await probing.probe(client)
             assert await probing.probe(client) == ""
         addresses = [{"serverAddress": one} for one in (server, member.url)]
         seen = {"spec": {"serverAddressByClientCIDRs": addresses, "caBundle": base64.b64encode(b"").decode()}}

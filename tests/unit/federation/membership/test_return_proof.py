@@ -32,16 +32,16 @@ def test_key_holder_authenticates_only_as_the_same_returning_member() -> None:
 
 
 def test_insufficient_proofs_are_rejected_with_a_reason() -> None:
-    with pytest.raises(ProofError, match="not the federation's"):
+    with pytest.raises(ProofError, match="was not issued by the federation"):
         read(pair(authority=OTHER_CA))
-    with pytest.raises(ProofError, match="has not ended"):
+    with pytest.raises(ProofError, match="has not expired"):
         read(pair(), ISSUED + dt.timedelta(days=1))
     with pytest.raises(ProofError, match="too long ago"):
         read(pair(), NOW + MAX_EXPIRED_AGE)
-    with pytest.raises(ProofError, match="none of a member's agent"):
+    with pytest.raises(ProofError, match="does not belong to a member's agent"):
         read(pair(CertificateContent("admin", ("system:masters",), usages=(Usage.CLIENT,))))
     for made in (NOW - dt.timedelta(minutes=6), NOW + dt.timedelta(minutes=6)):
-        with pytest.raises(ProofError, match="not of now"):
+        with pytest.raises(ProofError, match="not valid at this time"):
             read(pair(), made=made)
 
 
@@ -61,7 +61,7 @@ def test_long_lived_or_unsigned_proof_is_rejected() -> None:
     key = serialization.load_pem_private_key(held.key_pem, None)
     claims = {"aud": "federation.hanse.io/return", "iat": NOW, "exp": NOW + dt.timedelta(days=1)}
     long = jwt.encode(claims, key, algorithm="ES256", headers={"typ": header["typ"], "x5c": header["x5c"]})  # type: ignore[arg-type]
-    with pytest.raises(ProofError, match="not of now"):
+    with pytest.raises(ProofError, match="not valid at this time"):
         read_proof(long, [FEDERATION_CA.certificate], NOW)
     unsigned = good.rpartition(".")[0] + "."
     with pytest.raises(ProofError, match="not signed"):
