@@ -5,6 +5,7 @@ import pathlib
 import pytest
 
 from cluster import settings
+from inventory import faults
 from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec, PodNetwork, Role
@@ -95,3 +96,10 @@ def test_aliases_of_aliases_do_not_grow_without_bound() -> None:
 
 def test_default_kubernetes_version_matches_the_apiserver() -> None:
     assert ClusterSpec.__dataclass_fields__["kubernetes_version"].default == settings.KUBERNETES_MINOR
+
+
+def test_errors_can_be_caught_by_their_former_names() -> None:
+    with pytest.raises(faults.DescriptionError) as caught:
+        load_cluster("hosts: 3", "f")
+
+    assert [type(error) for error in caught.value.faults] == [faults.Fault]
