@@ -15,7 +15,7 @@ APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client opens
 # Debian packages that the integration tests run. etcd comes from the release bundle.
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark
 # What the long tests need to build and boot a virtual machine.
-SOAK_PACKAGES := qemu-system-x86 e2fsprogs
+SOAK_PACKAGES := qemu-system-x86 e2fsprogs qemu-user
 PYTEST := $(BIN)/python -m pytest
 # pytest, with cleanup of leftover processes and a retry for tests marked timing_sensitive.
 RUN_TESTS := $(BIN)/python -m tests.run
@@ -123,7 +123,6 @@ bench: setup  ## Run the benchmarks and write bench.json (SUITES=... selects som
 	HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(BIN)/python -m tests.bench $(SUITES)
 
 soak: setup  ## Run the long tests: operation histories, fault injection, invalid manifests, repeated machine tests (ROUNDS=5)
-	@$(call install,qemu-user)
 	@$(call install,$(SOAK_PACKAGES))
 	test -x $(VENV)/release/bin/etcd || $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
 	HANSE_HYPOTHESIS=searching $(PYTEST) tests/unit -q

@@ -11,7 +11,7 @@ metadata:
 spec:
   controller: hanse.io/ingress
 ---
-# Without a selector: each node adds its own HAProxy (cluster/ingress/presence.py).
+# Without a selector: each node adds its own HAProxy (cluster/ingress/node_endpoints.py).
 apiVersion: v1
 kind: Service
 metadata:
