@@ -21,9 +21,13 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--first", type=int, default=0, help="round to begin with")
-    parser.add_argument("--seconds", type=float, default=3.0, help="length of a round's trouble")
+    parser.add_argument("--seconds", type=float, default=3.0, help="duration of the faults in a round")
     parser.add_argument(
-        "--patience", type=float, default=CONVERGENCE_TIMEOUT, help="seconds to become right; more on a busy machine"
+        "--timeout",
+        "--patience",
+        type=float,
+        default=CONVERGENCE_TIMEOUT,
+        help="seconds to converge; raise it on a busy machine",
     )
     parser.add_argument("--shrink", action="store_true", help="look for the fewest steps of round --first that fail")
     parser.add_argument("--replay", type=pathlib.Path, help="a JSON list of steps")
@@ -42,7 +46,7 @@ def main() -> int:
                 given.rounds,
                 seconds=given.seconds,
                 first=given.first,
-                timeout=given.timeout,
+                converge_seconds=given.timeout,
                 workloads=True,
             )
         )

@@ -16,7 +16,7 @@ from federation.membership.join import join, wait_ready
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import Endpoint
 
-PATIENCE = 20.0  # seconds
+READY_TIMEOUT = 20.0  # seconds
 
 
 @contextlib.contextmanager
@@ -39,7 +39,7 @@ async def join_members(federation: ApiClient, kubeconfigs: dict[str, Path]) -> N
     for name, kubeconfig in kubeconfigs.items():
         await join(federation, name, load_kubeconfig(kubeconfig))
     for name in kubeconfigs:
-        cluster = await wait_ready(federation, name, PATIENCE)
+        cluster = await wait_ready(federation, name, READY_TIMEOUT)
         assert (cluster.get("status") or {}).get("phase") == "Ready", cluster
 
 

@@ -152,9 +152,11 @@ async def test_deletion_and_recreation_while_the_controller_is_down(federation: 
     await federation.start()
     placed = await federation.placed(SETTINGS, lambda found: not parts(found))
     assert parts(placed, "tombstones") == {"east": "Missing"}
-    anew = await federation.placed(config_map_ref("recreated"), lambda found: found["spec"]["template"]["uid"] != uid)
-    assert [(one["cluster"], one["uid"]) for one in anew["spec"]["tombstones"]] == [("east", uid)]
-    assert parts(anew) == {"east": None}
+    recreated = await federation.placed(
+        config_map_ref("recreated"), lambda found: found["spec"]["template"]["uid"] != uid
+    )
+    assert [(one["cluster"], one["uid"]) for one in recreated["spec"]["tombstones"]] == [("east", uid)]
+    assert parts(recreated) == {"east": None}
 
     await federation.stop()  # members delete the copies while the controller is down
     await federation.report(config_map_ref("recreated"), {"east": {"state": "Gone", "uid": uid}})

@@ -138,13 +138,13 @@ async def test_member_that_does_not_serve_a_kind_is_skipped(federation: World) -
         )  # type: ignore[misc]
     name = placement_name("policy", "PodDisruptionBudget", "web")
 
-    async def is_told_of_the_old() -> bool:
+    async def reports_the_old_copy() -> bool:
         found = await federation.api.get(PLACEMENTS, name, namespace="default")
         states = {one["name"]: one.get("state") for one in (found.get("status") or {}).get("clusters") or ()}
         assert states.get("old") != "Applied"
         return "old" in str(found["spec"].get("passedOver")) or "old" in states
 
-    await until(is_told_of_the_old, "the Placement names the old one")
+    await until(reports_the_old_copy, "the Placement names the old one")
     assert federation.members["old"].get(BUDGETS, "web", "default") is None
 
 

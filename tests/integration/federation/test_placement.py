@@ -367,10 +367,10 @@ async def test_burst_does_not_overcommit_a_member(federation: Federation) -> Non
         await federation.set_status(name, resources=room)
     by_room = {"replicaScheduling": {"preference": "Capacity"}}
     await federation.create(PROPAGATION_POLICIES, policy("room", "Deployment", "apps/v1", by_room))
-    at_once = asyncio.Semaphore(16)
+    limit = asyncio.Semaphore(16)
 
     async def create(number: int) -> None:
-        async with at_once:
+        async with limit:
             await federation.create(resources.DEPLOYMENTS, deployment(f"w{number}", 2))
 
     await asyncio.gather(*map(create, range(500)))

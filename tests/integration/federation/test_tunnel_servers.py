@@ -66,6 +66,6 @@ def test_every_server_reaches_the_member_and_survives_the_loss_of_other_servers(
             # Heartbeats continue too. If the member became Suspect while it switched servers, it recovers quickly.
             before = last_heartbeat(world)
             eventually(lambda: last_heartbeat(world) != before, "it is heard")
-            eventually(lambda: world.cluster("edge")["phase"] == "Ready", "nobody is in doubt about it")
+            eventually(lambda: world.cluster("edge")["phase"] == "Ready", "the member is Ready again")
         log = (tmp_path / "agent.log").read_text()
         assert "Traceback" not in log, log

@@ -110,8 +110,8 @@ async def test_names_stay_in_the_zone_from_init_until_their_service_is_deleted(p
             assert "belongs to an unknown owner (no owner record)" in faults[f"foreign.{ZONE}"][0]
             assert [(one["name"], one["action"]) for one in steps(home)] == [(f"foreign.{ZONE}", "refused")]
             await add_manually(port, name, "192.0.2.66")
-            [mended, _] = sorted(steps(home), key=lambda step: step["action"])
-            assert (mended["action"], mended["why"]) == ("change", "A +192.0.2.1, -192.0.2.66")
+            [repair, _] = sorted(steps(home), key=lambda step: step["action"])
+            assert (repair["action"], repair["why"]) == ("change", "A +192.0.2.1, -192.0.2.66")
             await add_manually(port, name, "192.0.2.1")
             # Deleted names leave the zone before the federation removes its own record of them.
             assert host.did("get", "dnsrecordsets", "-n", "shop", "-o", "jsonpath={..finalizers}") == f'["{FINALIZER}"]'
