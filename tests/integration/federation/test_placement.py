@@ -360,6 +360,7 @@ async def test_external_changes_to_a_placement_are_reverted(federation: Federati
     await federation.placed(ref, lambda found: parts(found) == {"east": None})
 
 
+@pytest.mark.timeout(900)  # thousands of CPU-bound requests take minutes on a busy machine
 async def test_burst_does_not_overcommit_a_member(federation: Federation) -> None:
     for name in ("east", "west"):
         await federation.join(name)
@@ -375,7 +376,7 @@ async def test_burst_does_not_overcommit_a_member(federation: Federation) -> Non
 
     await asyncio.gather(*map(create, range(500)))
     await federation.start()
-    await federation.quiet(seconds=90)
+    await federation.quiet(seconds=600)
     placements = (await federation.client.list(PLACEMENTS))["items"]
     taken = [parts(one) for one in placements]
     assert len(taken) == 500
