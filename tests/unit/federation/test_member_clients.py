@@ -54,7 +54,7 @@ def test_kubeconfig_is_preferred_over_a_token_with_the_clusters_address() -> Non
         (cluster(secretRef={}), None, "no spec.secretRef"),
         (cluster(), None, "not found"),
         (cluster(), secret(), "neither `kubeconfig` nor `token`"),
-        (cluster(), secret(kubeconfig="[]"), "expected a mapping"),
+        (cluster(), secret(kubeconfig="[]"), "not a mapping"),
         (cluster(), secret(kubeconfig=kubeconfig(tokenFile="/etc/shadow")), "references files"),
         (cluster(), secret(kubeconfig=kubeconfig(exec=PLUGIN)), "exec plugins are not allowed"),
         (cluster(), {"metadata": {}, "data": {"token": "!"}}, "not valid base64"),
