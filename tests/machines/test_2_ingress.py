@@ -101,5 +101,5 @@ def test_tls_host_is_served_by_an_ingress_and_a_gateway(
     places = "/var/lib/hanse/ingress /run/hanse-ingress /etc/kubernetes/cluster-ingress.conf"
     assert on_host(cluster, 1, f"ls -d {places}; pidof haproxy; true") == ""
     if LONG:  # clearing the addresses takes ten seconds
-        eventually(lambda: addresses() == [], "nobody says any more that it is served", timeout=60)
+        eventually(lambda: addresses() == [], "the addresses are cleared", timeout=60)
     assert cluster.get("ingress", "theirs", "-n", SPACE)["status"] == theirs

@@ -112,14 +112,14 @@ def test_top_shows_what_a_metrics_server_measures(cluster: Operator, tmp_path: p
         try:
             expected = sorted(node["metadata"]["name"] for node in nodes)
 
-            def is_told_everywhere() -> bool:
+            def all_apiservers_report_them() -> bool:
                 """Return whether every apiserver reports these metrics."""
                 return all(
                     [row[:2] for row in sorted(top(cluster, "nodes"))] == [[name, "250m"] for name in expected]
                     for _ in range(3)
                 )
 
-            eventually(is_told_everywhere, "the server's figures", timeout=60)
+            eventually(all_apiservers_report_them, "the server's figures", timeout=60)
             shown = cluster.kubectl("top", "pods", "-n", namespace).splitlines()
             assert shown[1].split() == ["busy", "250m", "64Mi"]
             users = {headers.get("X-Remote-User") for _, _, headers in server.asked}

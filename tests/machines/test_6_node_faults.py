@@ -230,7 +230,7 @@ def test_full_disk_evicts_the_offending_pod(cluster: Operator) -> None:
     )
 
     assert "low on resource: ephemeral-storage" in greedy["status"]["message"]
-    eventually(lambda: condition(cluster, NODE, "DiskPressure") == "False", "there is room again", timeout=60)
+    eventually(lambda: condition(cluster, NODE, "DiskPressure") == "False", "DiskPressure clears", timeout=60)
     eventually(lambda: not taints(cluster, NODE), "the node takes Pods again")
     print(f"usable after {time.monotonic() - began:.1f} s")
     modest = cluster.get("pod", "modest", "-n", "faults")

@@ -56,7 +56,7 @@ def test_members_are_killed(cluster: Operator, who: str) -> None:
     with writing(cluster.kubeconfig) as writes:
         time.sleep(2)
         end_etcd(cluster, victims)
-        eventually(lambda: writes.since(3), "writes go on", timeout=60)
+        eventually(lambda: writes.since(3), "writes continue", timeout=60)
         time.sleep(3)
 
     assert_no_writes_lost(f"{who} killed", writes)
@@ -95,10 +95,10 @@ def test_member_is_partitioned_from_the_others(cluster: Operator) -> None:
         time.sleep(2)
         with peers_cut(cluster, (leads,)):
             eventually(lambda: not ready(cluster, leads, where), "its apiserver says that it is not ready")
-            eventually(lambda: writes.since(3), "writes go on through the others", timeout=60)
+            eventually(lambda: writes.since(3), "writes continue through the others", timeout=60)
             eventually(
                 lambda: where not in cluster.kubectl("get", "endpoints", "kubernetes", "-n", "default", "-o", "yaml"),
-                "it is no endpoint any more",
+                "it is removed from the endpoints",
                 timeout=60,
             )
             cluster.kubectl("create", "configmap", "after-the-cut", "--from-literal=a=b")
@@ -127,7 +127,7 @@ def test_temporary_loss_of_quorum(cluster: Operator) -> None:
                 )  # fmt: skip
                 assert done.code != 0, "a write succeeded without quorum"
                 print(f"{one}: refused after {time.monotonic() - began:.1f} s: {done.err.strip()[-160:]}")
-        eventually(lambda: writes.since(3), "writes go on by themselves", timeout=60)
+        eventually(lambda: writes.since(3), "writes continue by themselves", timeout=60)
 
     assert_no_writes_lost("no quorum for a while", writes)
     cluster.kubectl("delete", "configmap", "no-quorum", "--ignore-not-found")

@@ -243,7 +243,7 @@ def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(pers
             hosts.cut(lost)
             eventually(lambda: dark.isdisjoint(hosts.have_power()), "the zone has no power", timeout=60)
             since = time.monotonic()
-            eventually(lambda: writes.since(5) and time.monotonic() - since > 15, "writes go on", timeout=60)
+            eventually(lambda: writes.since(5) and time.monotonic() - since > 15, "writes continue", timeout=60)
 
             ec2.terminate_instances(InstanceIds=sorted(lost))
             eventually(lambda: dark.isdisjoint(found()), "their Nodes are gone", timeout=120)
@@ -311,7 +311,7 @@ def test_three_location_hetzner_cluster_survives_a_location_outage(person: Opera
             hosts.cut(lost)
             eventually(lambda: dark.isdisjoint(hosts.have_power()), "the location has no power", timeout=60)
             since = time.monotonic()
-            eventually(lambda: writes.since(5) and time.monotonic() - since > 15, "writes go on", timeout=60)
+            eventually(lambda: writes.since(5) and time.monotonic() - since > 15, "writes continue", timeout=60)
             must("nodes", "replace", NAME, *sorted(dark), "--dead")
         print(writes)
         assert (writes.lost, writes.since(30)) == ([], True)
