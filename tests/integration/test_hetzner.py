@@ -20,9 +20,9 @@ from provisioner.actions.describe import (
     machine_provider,
 )
 from provisioner.actions.etcd.restore_on_new_hosts import (
-    ensure_endpoints as moved_ways_in,
     leave_old_hosts,
     planned_move,
+    with_endpoints,
 )
 from provisioner.cli.frame import ConnectionOptions, new_run
 from provisioner.errors import InventoryError
@@ -175,7 +175,7 @@ def test_lost_hosts_are_recreated_behind_the_same_load_balancer(project: Project
             home, DescribedCluster(describe_record(home, move.before), move.before), progress, ConnectionOptions()
         )
         asyncio.run(leave_old_hosts(old, move, None))
-        after = asyncio.run(moved_ways_in(home, move, progress)).after
+        after = asyncio.run(with_endpoints(home, move, progress)).after
         spec = describe_record(home, after)
         asyncio.run(machine_provider(home, after).create(spec.hosts, progress.line))
         move = planned_move(home, after, None, pathlib.Path("newest"))
