@@ -19,7 +19,7 @@ from cluster.apiserver.app import Apiserver
 from cluster.apiserver.fast_path import connection
 from cluster.apiserver.fast_path.reads import FastReads
 from cluster.pki.service_account_key import make_service_account_key
-from cluster.store.cacher import Cacher, Told
+from cluster.store.cacher import Cacher, CatchUpCallback
 from tests.integration.conftest import TOKEN, Api, server_options
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT
@@ -181,7 +181,7 @@ async def test_fragmented_and_pipelined_requests_are_served_in_order(
     path = await fill(api, "pieces", 4)
     when_current = Cacher.when_current
 
-    def late(cache: Cacher, told: Told) -> None:
+    def late(cache: Cacher, told: CatchUpCallback) -> None:
         asyncio.get_running_loop().call_later(0.2, when_current, cache, told)
 
     async with wire(api.server) as client:
