@@ -227,7 +227,7 @@ def cluster(operator: Operator) -> Iterator[Operator]:
 
 @pytest.fixture(scope="session")
 def equipped(cluster: Operator) -> None:
-    """With an ingress, and a Prometheus that sees what is tried until test_3_boards.py looks at what it has seen."""
+    """With an ingress, and a Prometheus that sees what is tried until test_3_dashboards.py looks at what it has seen."""
     done = cluster.provision("cluster", NAME, "--ingress", "--monitoring")
     assert done.code == 0, done.err + done.out
 
