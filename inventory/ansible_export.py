@@ -141,8 +141,8 @@ def _receiver(url: str) -> dict[str, str]:
     found = _WITH_LOGIN.fullmatch(url)
     if not found:
         return {"url": url}
-    scheme, username, password, place = found.groups(default="")
-    return {"url": scheme + place, "username": unquote(username), "password": unquote(password)}
+    scheme, username, password, location = found.groups(default="")
+    return {"url": scheme + location, "username": unquote(username), "password": unquote(password)}
 
 
 def _snapshot_times(spec: ClusterSpec, host: HostSpec) -> list[str]:

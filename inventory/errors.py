@@ -20,9 +20,9 @@ class FieldError:
     column: int = 0
 
     def __str__(self) -> str:
-        place = f"{self.line}:{self.column}: " if self.line else ""
+        location = f"{self.line}:{self.column}: " if self.line else ""
         where = dotted(self.path)
-        return f"{place}{where}: {self.message}" if where else f"{place}{self.message}"
+        return f"{location}{where}: {self.message}" if where else f"{location}{self.message}"
 
 
 class InvalidInventoryError(Exception):
@@ -32,13 +32,13 @@ class InvalidInventoryError(Exception):
     `source` is the file name, or "command line".
     """
 
-    def __init__(self, source: str, faults: Iterable[FieldError]) -> None:
+    def __init__(self, source: str, errors: Iterable[FieldError]) -> None:
         self.source = source
-        self.faults = tuple(faults)
+        self.faults = tuple(errors)
         super().__init__(source, self.faults)
 
     def __str__(self) -> str:
-        lines = [f"{self.source}:{fault}" if fault.line else f"{self.source}: {fault}" for fault in self.faults]
+        lines = [f"{self.source}:{error}" if error.line else f"{self.source}: {error}" for error in self.faults]
         return "\n".join(lines)
 
 

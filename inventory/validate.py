@@ -207,10 +207,10 @@ def _family_mismatch(host: HostSpec, families: Sequence[int]) -> str:
     has = [ipaddress.ip_address(address).version for address in host.addresses]
     if has[: len(families)] == list(families):
         return ""
-    told = ",".join(host.addresses)
+    reported = ",".join(host.addresses)
     if len(families) == 1:
-        return f"{told} is not IPv4, which the Pod and Service networks use; specify the host's IPv4 address"
-    return f"{told} is not dual-stack, but the cluster is; specify IPv4 and IPv6, e.g. 192.0.2.11,2001:db8::11"
+        return f"{reported} is not IPv4, which the Pod and Service networks use; specify the host's IPv4 address"
+    return f"{reported} is not dual-stack, but the cluster is; specify IPv4 and IPv6, e.g. 192.0.2.11,2001:db8::11"
 
 
 def _load_balancer_addresses(spec: ClusterSpec, inside: tuple[Network, ...]) -> list[FieldError]:

@@ -63,7 +63,7 @@ def _unsafe(text: str) -> FieldError | None:
     try:
         for event in yaml.parse(text, Loader=yaml.CSafeLoader):
             mark = event.start_mark
-            place = (mark.line + 1, mark.column + 1) if mark is not None else (1, 1)
+            location = (mark.line + 1, mark.column + 1) if mark is not None else (1, 1)
             if isinstance(event, yaml.CollectionStartEvent):
                 depth += 1
             elif isinstance(event, yaml.CollectionEndEvent):
@@ -73,11 +73,11 @@ def _unsafe(text: str) -> FieldError | None:
             elif isinstance(event, yaml.DocumentStartEvent):
                 documents += 1
             if depth > MAX_DEPTH:
-                return FieldError((), f"values are nested more than {MAX_DEPTH} deep", *place)
+                return FieldError((), f"values are nested more than {MAX_DEPTH} deep", *location)
             if aliases > MAX_ALIASES:
-                return FieldError((), f"there are more than {MAX_ALIASES} aliases", *place)
+                return FieldError((), f"there are more than {MAX_ALIASES} aliases", *location)
             if documents > 1:
-                return FieldError((), "the file has more than one YAML document", *place)
+                return FieldError((), "the file has more than one YAML document", *location)
     except (yaml.YAMLError, ValueError) as error:
         return _syntax_error(error)
     return None
@@ -85,8 +85,8 @@ def _unsafe(text: str) -> FieldError | None:
 
 def _syntax_error(error: Exception) -> FieldError:
     if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
-        said = " ".join(part for part in (error.context, error.problem) if part)
-        return FieldError((), f"invalid YAML: {said}", error.problem_mark.line + 1, error.problem_mark.column + 1)
+        message = " ".join(part for part in (error.context, error.problem) if part)
+        return FieldError((), f"invalid YAML: {message}", error.problem_mark.line + 1, error.problem_mark.column + 1)
     return FieldError((), f"invalid YAML: {error}", 1, 1)
 
 

@@ -41,9 +41,9 @@ class Journal:
             return []
         found: dict[tuple[str, str], JournalEntry] = {}
         with known_format():
-            for told in migrate_lines(JOURNAL, self._path.read_text(), str(self._path)):
+            for reported in migrate_lines(JOURNAL, self._path.read_text(), str(self._path)):
                 try:
-                    made = JournalEntry(**told)
+                    made = JournalEntry(**reported)
                 except TypeError:
                     continue
                 # The first entry has the value from before Hanse's first run.

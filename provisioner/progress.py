@@ -112,11 +112,11 @@ class LiveProgress:
         self._live.stop()
 
     def line(self, text: str, host: str = "") -> None:
-        told = f"{host}: {text}" if host else text
+        reported = f"{host}: {text}" if host else text
         if any(state == "running" for state, _, _ in self._phases.values()):
-            self._last = told
+            self._last = reported
         else:  # outside a phase, a message is a result and stays on screen
-            self._console.print(Text(told), soft_wrap=True)
+            self._console.print(Text(reported), soft_wrap=True)
 
     @contextlib.contextmanager
     def phase(self, title: str) -> Iterator[None]:

@@ -191,7 +191,7 @@ class ClusterHome:
 
     def has_snapshots(self) -> bool:
         """Return whether snapshots exist, including ones set aside by an interrupted removal."""
-        return any(any((place / self.snapshots.name).glob("*")) for place in (self.path, self._put_aside))
+        return any(any((location / self.snapshots.name).glob("*")) for location in (self.path, self._put_aside))
 
     def remove_remains(self) -> bool:
         """Clean up after an interrupted removal, and return whether there was one."""
@@ -248,25 +248,25 @@ def _verb() -> str:
     return f" ({context.command_path})" if context else ""
 
 
-def record_of(told: Any) -> ClusterRecord:
+def record_of(reported: Any) -> ClusterRecord:
     """Build a record from JSON. Raises TypeError or AttributeError if it is malformed."""
-    roles = {host: tuple(has) for host, has in (told.get("roles") or {}).items()}
+    roles = {host: tuple(has) for host, has in (reported.get("roles") or {}).items()}
     served: dict[str, Any] = {
-        key: tuple(one) if isinstance(one, list) else one for key, one in (told.get("served") or {}).items()
+        key: tuple(one) if isinstance(one, list) else one for key, one in (reported.get("served") or {}).items()
     }
     cloud: dict[str, Any] = {
-        key: tuple(one) if isinstance(one, list) else one for key, one in (told.get("cloud") or {}).items()
+        key: tuple(one) if isinstance(one, list) else one for key, one in (reported.get("cloud") or {}).items()
     }
     given = cloud.get("given")
     read = {
-        "absent": tuple(told.get("absent") or ()),
-        "addons": tuple(told.get("addons") or ()),
-        "logs": LogSettings(**(told.get("logs") or {})),
+        "absent": tuple(reported.get("absent") or ()),
+        "addons": tuple(reported.get("addons") or ()),
+        "logs": LogSettings(**(reported.get("logs") or {})),
         "roles": roles,
         "served": ZoneSettings(**served),
         "cloud": CloudSettings(**{**cloud, "given": ExistingNetwork(**given) if given else None}) if cloud else None,
     }
-    return ClusterRecord(**{**told, **read})
+    return ClusterRecord(**{**reported, **read})
 
 
 def hanse_home() -> Path:

@@ -151,7 +151,7 @@ def _reject_aws_only_options(provider: Provider, options: CloudOptions) -> None:
         "--spot-workers": options.spot_workers,
         "--control-role": options.control_role not in ("", NONE),
     }
-    if provider is not Provider.AWS and (unsupported := [option for option, said in given.items() if said]):
+    if provider is not Provider.AWS and (unsupported := [option for option, message in given.items() if message]):
         raise InventoryError(
             f"{' and '.join(unsupported)} cannot be used with {provider}",
             why="only AWS supports this",
@@ -173,7 +173,7 @@ def _role(provider: Provider, options: CloudOptions) -> str:
 
 
 def _reject_immutable_changes(home: ClusterHome, have: CloudSettings, options: CloudOptions) -> None:
-    asked = {
+    requested = {
         "--region": (options.region, have.region),
         "--zones": (options.zones, have.zones),
         "--instance-type": (options.instance_types, (have.instance_type, *have.substitutes)),
@@ -187,7 +187,7 @@ def _reject_immutable_changes(home: ClusterHome, have: CloudSettings, options: C
         "--ssh-via": (options.ssh_via, "public" if have.is_public else "private"),
         "--control-role": (options.control_role if have.control_role else "", have.control_role),
     }
-    for option, (wanted, now) in asked.items():
+    for option, (wanted, now) in requested.items():
         if wanted and wanted != now:
             shown = now if isinstance(now, str) else ",".join(now)
             raise InventoryError(

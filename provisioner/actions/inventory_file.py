@@ -89,8 +89,8 @@ def home_for(home: Path, typed: str, inventory: InventoryFile | None, kind: str)
     """Return the state directory under $HANSE_HOME for the name from `choose_name`, and the notice."""
     default = ClusterHome(home, DEFAULT_NAME, kind=kind)
     in_file = inventory.name if inventory else ""
-    name, said = choose_name(typed, in_file, default.read_record() if in_file and not typed else None)
-    return ClusterHome(home, name, kind=kind), f"{inventory.shown}: {said}" if inventory and said else ""
+    name, message = choose_name(typed, in_file, default.read_record() if in_file and not typed else None)
+    return ClusterHome(home, name, kind=kind), f"{inventory.shown}: {message}" if inventory and message else ""
 
 
 def with_absolute_paths(spec: ClusterSpec, source: str) -> ClusterSpec:

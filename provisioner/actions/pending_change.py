@@ -36,9 +36,13 @@ def read_pending(home: ClusterHome) -> PendingChange | None:
     )
 
 
-def _pending_of(told: Content) -> PendingChange:
+def _pending_of(reported: Content) -> PendingChange:
     return PendingChange(
-        told["command"], tuple(told["coming"]), tuple(told["going"]), tuple(told["dead"]), record_of(told["after"])
+        reported["command"],
+        tuple(reported["coming"]),
+        tuple(reported["going"]),
+        tuple(reported["dead"]),
+        record_of(reported["after"]),
     )
 
 

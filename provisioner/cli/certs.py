@@ -56,8 +56,8 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
         rotation = read_progress(pki)
         if rotation != Progress():
             click.echo(describe_rotation(rotation, work.home), err=True)
-        if said := advice(found, work.home):
-            click.echo(said, err=True)
+        if message := advice(found, work.home):
+            click.echo(message, err=True)
         if any(one.has_expired for one in found):
             raise click.exceptions.Exit(1)
         if any(one.expires_soon for one in found):
@@ -109,10 +109,10 @@ def schedule(name: str, remove: bool, as_json: bool) -> None:
     with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
         if remove:
             gone = unschedule(work.home)
-            said = "Removed the timer." if gone else "No timer is installed."
+            message = "Removed the timer." if gone else "No timer is installed."
         else:
-            said = f"Installed {schedule_renewals(name)}."
-        work.print_result(said, scheduled=not remove)
+            message = f"Installed {schedule_renewals(name)}."
+        work.print_result(message, scheduled=not remove)
 
 
 @certs.command("rotate-ca")

@@ -58,8 +58,8 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
         members = work.finish(run, read_members(run))
         work.progress.end()
         if as_json:
-            for told in status_as_json(members, run.spec.etcd.quota_bytes):
-                print_json(told)
+            for reported in status_as_json(members, run.spec.etcd.quota_bytes):
+                print_json(reported)
         else:
             kept = snapshots_of(members, run.spec.etcd.snapshot_interval, dt.datetime.now(dt.UTC))
             for line in (*lines(members, run.spec.etcd.quota_bytes), kept.said, *kept.warnings):
@@ -139,10 +139,10 @@ def restore(
         if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
             return
         work.finish(run, restore_etcd(run, file, begun, bundle))
-        said = f"{work.home.kind.capitalize()} {name} was restored from {file.name}."
+        message = f"{work.home.kind.capitalize()} {name} was restored from {file.name}."
         if without:
-            said += f" Replace the lost hosts with `provision nodes replace {name} {' '.join(without)} --dead`."
-        work.print_result(said, snapshot=str(file), without=list(without))
+            message += f" Replace the lost hosts with `provision nodes replace {name} {' '.join(without)} --dead`."
+        work.print_result(message, snapshot=str(file), without=list(without))
 
 
 def _salvaged(work: CommandContext, run: Run, survivor: str, without: tuple[str, ...], *, dry_run: bool) -> Path:
@@ -212,8 +212,8 @@ def restore_elsewhere(
         move = work.finish(old, moving.with_endpoints(work.home, move, work.progress))
         run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
         gone = work.finish(run, moving.restore_on_new_hosts(run, move, file))
-        said = f"Cluster {name} was restored from {file.name} on {len(run.spec.hosts)} new hosts."
-        work.print_result(said, snapshot=str(file), deleted_nodes=list(gone))
+        message = f"Cluster {name} was restored from {file.name} on {len(run.spec.hosts)} new hosts."
+        work.print_result(message, snapshot=str(file), deleted_nodes=list(gone))
 
 
 @etcd.command()

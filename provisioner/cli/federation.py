@@ -82,7 +82,9 @@ def init(
     If any DNS provider option is given, the options replace all previous DNS provider settings.
     """
     addresses = tuple(word.strip() for word in hosts.split(",") if word.strip())
-    served, keys = _zone({key: said for key, said in given.items() if key.startswith("dns_") and key != "dns_name"})
+    served, keys = _zone(
+        {key: message for key, message in given.items() if key.startswith("dns_") and key != "dns_name"}
+    )
     how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
         home, file = resolve_home(name, inventory, progress)

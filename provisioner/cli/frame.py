@@ -112,9 +112,9 @@ def resolve_home(name: str, inventory: Path | None, progress: Progress) -> tuple
     file = read_inventory(inventory) if inventory is not None else None
     is_typed = click.get_current_context().get_parameter_source("name") is not ParameterSource.DEFAULT
     typed = name if is_typed else ""
-    home, said = home_for(hanse_home(), typed, file, current_kind())
-    if said:
-        progress.line(said)
+    home, message = home_for(hanse_home(), typed, file, current_kind())
+    if message:
+        progress.line(message)
     return home, file
 
 
@@ -221,9 +221,9 @@ def reported(as_json: bool) -> Iterator[Progress]:
         refusals = [describe_local_error(error) for error in _leaves(found) if isinstance(error, OSError)]
         if not closed and None in refusals:
             raise
-        for refused in dict.fromkeys(refusals) if not closed else ():
-            assert refused is not None  # noqa: S101 - checked above
-            _print_failure(ProvisionError(refused.what, why=refused.why, next_step=refused.next_step), as_json)
+        for rejected in dict.fromkeys(refusals) if not closed else ():
+            assert rejected is not None  # noqa: S101 - checked above
+            _print_failure(ProvisionError(rejected.what, why=rejected.why, next_step=rejected.next_step), as_json)
         code = 1
     except* (KeyboardInterrupt, asyncio.CancelledError):
         if not is_output_closed():
@@ -308,13 +308,13 @@ def _print_failure(error: Exception, as_json: bool) -> None:
     if not as_json:
         click.echo(f"Error: {error}", err=True)
     elif isinstance(error, InvalidInventoryError):
-        faults = [
+        errors = [
             {"path": list(f.path), "message": f.message, "line": f.line, "column": f.column} for f in error.faults
         ]
-        print_json({"event": "error", "exit_code": 2, "source": error.source, "faults": faults})
+        print_json({"event": "error", "exit_code": 2, "source": error.source, "faults": errors})
     elif isinstance(error, ProvisionError):
-        said = {"what": error.what, "why": error.why, "next_step": error.next_step, "host": error.host}
-        print_json({"event": "error", "exit_code": error.exit_code, **said})
+        message = {"what": error.what, "why": error.why, "next_step": error.next_step, "host": error.host}
+        print_json({"event": "error", "exit_code": error.exit_code, **message})
 
 
 def print_json(value: Any) -> None:

@@ -28,10 +28,10 @@ def accept_key(name: str, host: str, fingerprint: str, as_json: bool) -> None:
         before = pins.read_bytes() if pins.exists() else b""
         work.finish(run, _log_in(run, host))
         changed = pins.read_bytes() != before
-        said = (
+        message = (
             f"Pinned the host key of {host}." if changed else f"The host key of {host} already matches the pinned key."
         )
-        work.print_result(said, cluster=name, host=host, pinned=changed)
+        work.print_result(message, cluster=name, host=host, pinned=changed)
 
 
 async def _log_in(run: Run, name: str) -> None:

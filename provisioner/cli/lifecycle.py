@@ -57,8 +57,8 @@ def show_plan(
     cost = expected_cost(run)
     progress.end()
     if as_json:
-        told = [{"phase": c.phase, "host": c.host, "what": c.what} for c in changes]
-        print_json({"event": "plan", "changes": told, **({"cost": cost} if cost else {})})
+        reported = [{"phase": c.phase, "host": c.host, "what": c.what} for c in changes]
+        print_json({"event": "plan", "changes": reported, **({"cost": cost} if cost else {})})
         return
     phase = ""
     for change in changes:
@@ -170,9 +170,9 @@ def destroy(
     sure: bool = False,
 ) -> None:
     """Destroy a cluster. On a terminal, the user must confirm by typing its name unless `sure` is set."""
-    asked = not sure and not as_json and sys.stdin.isatty() and sys.stdout.isatty()
+    requested = not sure and not as_json and sys.stdin.isatty() and sys.stdout.isatty()
     exists = home.read_record() is not None
-    if asked and exists:
+    if requested and exists:
         _require_name(home, read_cluster(home).spec, purge=purge)
     done_before = home.remove_remains()  # left by a run that was killed while deleting local files
     if exists:

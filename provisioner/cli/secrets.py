@@ -33,8 +33,8 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
         keys = [key.name for key in read_keys(work.home.pki)]
         found = work.finish(run, _count_secrets(run, keys[0]))
         counted = [f"{key}: {count} Secrets" for key, count in sorted(found.counts.items())]
-        said = "\n".join([f"Keys: {', '.join(keys)}; the first one encrypts new data.", *counted])
-        work.print_result(said, cluster=name, keys=keys, sealed=dict(found.counts))
+        message = "\n".join([f"Keys: {', '.join(keys)}; the first one encrypts new data.", *counted])
+        work.print_result(message, cluster=name, keys=keys, sealed=dict(found.counts))
         if found.under_others(keys[0]):
             raise click.exceptions.Exit(1)
 

@@ -69,8 +69,8 @@ def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool,
             bucket.put(taken.path)
             for old in bucket.prune(name, keep):
                 work.progress.line(f"deleted {old} from {bucket}")
-        said = f"Snapshot of revision {taken.revision}: {taken.path}"
-        work.print_result(said, snapshot=str(taken.path), revision=taken.revision)
+        message = f"Snapshot of revision {taken.revision}: {taken.path}"
+        work.print_result(message, snapshot=str(taken.path), revision=taken.revision)
 
 
 @click.command()
@@ -100,8 +100,8 @@ def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: b
                 found = [dataclasses.replace(one, path=bucket.fetch(one.name, Path(scratch))) for one in found]
             verified = work.finish(run, verify_snapshots(run, found))
         bad = [one for one in verified if one.wrong]
-        told = [{"snapshot": one.name, "wrong": one.wrong} for one in verified]
-        work.print_result(f"{len(verified) - len(bad)} of {len(verified)} snapshots are valid.", snapshots=told)
+        reported = [{"snapshot": one.name, "wrong": one.wrong} for one in verified]
+        work.print_result(f"{len(verified) - len(bad)} of {len(verified)} snapshots are valid.", snapshots=reported)
         if bad:
             raise click.exceptions.Exit(1)
 
@@ -124,11 +124,11 @@ def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, 
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
         done = work.finish(run, collect_snapshots(run, keep=keep, bucket=bucket))
-        said = f"Collected {len(done.fetched)} snapshots" + (
+        message = f"Collected {len(done.fetched)} snapshots" + (
             f", uploaded {len(done.stored)} to {bucket}." if bucket else "."
         )
         names = [one.name for one in done.fetched]
-        work.print_result(said, fetched=names, stored=list(done.stored), wrong=dict(done.wrong))
+        work.print_result(message, fetched=names, stored=list(done.stored), wrong=dict(done.wrong))
         if done.wrong:
             raise click.exceptions.Exit(1)
 
@@ -169,13 +169,13 @@ def chosen_snapshot(work: CommandContext, wanted: str, s3_url: str, s3_endpoint:
     Raises InventoryError if no snapshot is found.
     """
     folder, cluster = work.home.snapshots, work.home.name
-    place, slash, name = wanted.rpartition("/")
-    in_s3 = place.startswith("s3://")
+    location, slash, name = wanted.rpartition("/")
+    in_s3 = location.startswith("s3://")
     for file in (folder / name if in_s3 or not slash else Path(wanted), Path(wanted)):
         if name and file.exists():
             return file  # a local snapshot, an earlier download, or any other file
     if in_s3:
-        bucket = bucket_at(place, s3_endpoint)
+        bucket = bucket_at(location, s3_endpoint)
     else:
         if run is not None:
             found = work.finish(run, newest_or_named(run, wanted))

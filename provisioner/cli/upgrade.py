@@ -109,8 +109,8 @@ def upgrade(
         if any(action.id == "pause" for action in plan):
             work.print_result(_describe_state(run), release=bundle.digest, paused_after=pause_after)
             return
-        said = f"{work.home.kind.capitalize()} {name} runs release {bundle.digest}."
-        work.print_result(said if len(plan) else f"Nothing to do: {said}", release=bundle.digest)
+        message = f"{work.home.kind.capitalize()} {name} runs release {bundle.digest}."
+        work.print_result(message if len(plan) else f"Nothing to do: {message}", release=bundle.digest)
 
 
 @contextlib.contextmanager
@@ -120,8 +120,8 @@ def _report_state_on_interrupt(run: Run) -> Iterator[None]:
         yield
     except (KeyboardInterrupt, asyncio.CancelledError):
         run.progress.end()
-        if said := _describe_state(run):
-            click.echo(said, err=True)
+        if message := _describe_state(run):
+            click.echo(message, err=True)
         raise
 
 

@@ -73,8 +73,8 @@ class ActionPlan:
     @property
     def digest(self) -> str:
         """A 12-digit hex hash of the entire plan."""
-        told = json.dumps([self.verb, self.cluster, [asdict(action) for action in self.actions]], sort_keys=True)
-        return hashlib.sha256(told.encode()).hexdigest()[:12]
+        reported = json.dumps([self.verb, self.cluster, [asdict(action) for action in self.actions]], sort_keys=True)
+        return hashlib.sha256(reported.encode()).hexdigest()[:12]
 
     def lines(self) -> list[str]:
         """Format each action for display, followed by its changes."""

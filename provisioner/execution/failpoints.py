@@ -32,12 +32,12 @@ class _Failpoints:
 
 
 def _from_environment() -> _Failpoints | None:
-    place, _, does = os.environ.get(VARIABLE, "").rpartition("=")
-    if not place:
+    location, _, does = os.environ.get(VARIABLE, "").rpartition("=")
+    if not location:
         return None
-    if place != "trace" and does not in _SIGNALS:
-        raise ValueError(f"{VARIABLE}={place}={does}: a failpoint can {' or '.join(_SIGNALS)}")
-    return _Failpoints(place, does)
+    if location != "trace" and does not in _SIGNALS:
+        raise ValueError(f"{VARIABLE}={location}={does}: a failpoint can {' or '.join(_SIGNALS)}")
+    return _Failpoints(location, does)
 
 
 _FAILPOINTS = _from_environment()

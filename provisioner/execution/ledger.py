@@ -91,6 +91,6 @@ def read_entries(path: Path) -> Iterator[Entry]:
     for file in (path.with_name(f"{path.name}.1"), path):
         if file.exists():
             with known_format():
-                for told in migrate_lines(LEDGER, file.read_text(errors="replace"), str(file)):
+                for reported in migrate_lines(LEDGER, file.read_text(errors="replace"), str(file)):
                     with contextlib.suppress(TypeError):
-                        yield Entry(**told)
+                        yield Entry(**reported)

@@ -70,8 +70,8 @@ def _reservations(path: Path) -> Iterator[dict[str, tuple[int, float]]]:
         fcntl.flock(file, fcntl.LOCK_EX)
         file.seek(0)
         try:
-            told = json.loads(file.read() or "{}")
-            known = {str(subnet): (int(pid), float(began)) for subnet, (pid, began) in told.items()}
+            reported = json.loads(file.read() or "{}")
+            known = {str(subnet): (int(pid), float(began)) for subnet, (pid, began) in reported.items()}
         except (ValueError, TypeError, AttributeError):
             known = {}  # truncated by a crash, so its processes have exited
         alive = {subnet: process for subnet, process in known.items() if _is_running(*process)}

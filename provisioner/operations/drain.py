@@ -78,14 +78,14 @@ async def drain(client: ApiClient, node: str, max_wait: float) -> None:
         ProvisionError: Pods remain after the timeout. The error lists them and what blocks them.
     """
     end = time.monotonic() + max_wait
-    refused: dict[str, str] = {}
+    rejected: dict[str, str] = {}
     while left := await pods_to_evict(client, node):
-        refused = {}
+        rejected = {}
         for pod in left:
             if not pod["metadata"].get("deletionTimestamp") and (why := await _evict(client, pod)):
-                refused[str(key_of(pod))] = why
+                rejected[str(key_of(pod))] = why
         if time.monotonic() > end:
-            raise _not_empty(node, left, refused, max_wait)
+            raise _not_empty(node, left, rejected, max_wait)
         await asyncio.sleep(_POLL_INTERVAL)
 
 
@@ -97,18 +97,18 @@ async def _evict(client: ApiClient, pod: Object) -> str:
         await client.create(resources.PODS, body, name=name, subresource="eviction")
     except NotFound:
         return ""
-    except TooManyRequests as refusal:
-        return str(refusal)
+    except TooManyRequests as rejection:
+        return str(rejection)
     return ""
 
 
-def _not_empty(node: str, left: Sequence[Object], refused: dict[str, str], max_wait: float) -> ProvisionError:
+def _not_empty(node: str, left: Sequence[Object], rejected: dict[str, str], max_wait: float) -> ProvisionError:
     names = [str(key_of(pod)) for pod in left]
-    told = "; ".join(f"{name}: {refused.get(name, 'still terminating')}" for name in names[:5])
+    reported = "; ".join(f"{name}: {rejected.get(name, 'still terminating')}" for name in names[:5])
     more = f" and {len(names) - 5} more" if len(names) > 5 else ""
     return ProvisionError(
         f"node {node} still has {len(names)} Pods after {max_wait:g} s",
-        why=told + more,
+        why=reported + more,
         next_step="Add capacity on other nodes or change their disruption budgets, then run again. Use "
         "--drain-timeout to wait longer.",
     )

@@ -42,8 +42,8 @@ async def wait_healthy(transport: Transport) -> None:
 
     async def health_error() -> str:
         result = await etcdctl(transport, "endpoint", "health")
-        said = (result.stderr or result.stdout).strip()[-300:]
-        return "" if result.exit_code == 0 else said or f"exit code {result.exit_code}"
+        message = (result.stderr or result.stdout).strip()[-300:]
+        return "" if result.exit_code == 0 else message or f"exit code {result.exit_code}"
 
     if why := await still_pending(health_error, HEALTH_TIMEOUT):
         raise ProvisionError(

@@ -65,7 +65,7 @@ def client_url(host: HostSpec) -> str:
 
 
 async def find_quorum(
-    asked: Sequence[Transport], hosts: Sequence[HostSpec], *, health: bool = True
+    requested: Sequence[Transport], hosts: Sequence[HostSpec], *, health: bool = True
 ) -> tuple[Quorum, Transport]:
     """
     Return the members with their health, and the connection that reported them.
@@ -78,12 +78,12 @@ async def find_quorum(
     Raises:
         ProvisionError: There is no quorum.
     """
-    for transport in asked:
+    for transport in requested:
         if listed := await etcd.members(transport):
             return await _quorum(transport, listed, hosts, health=health), transport
     raise ProvisionError(
         "etcd has no quorum",
-        why=f"no member list was returned by {', '.join(one.host for one in asked) or 'any host'}",
+        why=f"no member list was returned by {', '.join(one.host for one in requested) or 'any host'}",
         next_step="Start the stopped members with `provision cluster`. If most members are permanently lost, use "
         "`provision etcd restore` to recover from a snapshot.",
     )
@@ -117,10 +117,10 @@ async def _healthy(transport: Transport, urls: Collection[str]) -> set[str]:
     """Return the URLs that serve a quorum read. All are checked concurrently."""
     result = await etcd.etcdctl(transport, f"--endpoints={','.join(urls)}", "endpoint", "health", "-w", "json")
     try:
-        told = json.loads(result.stdout)
+        reported = json.loads(result.stdout)
     except ValueError:
         return set()  # etcdctl prints nothing if no member responds
-    return {one["endpoint"] for one in told if one.get("health")}
+    return {one["endpoint"] for one in reported if one.get("health")}
 
 
 async def _leader(transport: Transport) -> str:
@@ -128,8 +128,8 @@ async def _leader(transport: Transport) -> str:
     result = await etcd.etcdctl(transport, "endpoint", "status", "-w", "json")
     if result.exit_code != 0:
         return ""
-    [told] = json.loads(result.stdout)
-    return f"{told['Status'].get('leader') or 0:x}"
+    [reported] = json.loads(result.stdout)
+    return f"{reported['Status'].get('leader') or 0:x}"
 
 
 async def cluster_version(transport: Transport) -> str:
@@ -174,9 +174,9 @@ async def _etcdctl_with_retry(
     deadline = asyncio.get_running_loop().time() + max_wait
     while True:
         result = await etcd.etcdctl(transport, "--command-timeout=10s", *argv)
-        said = result.stderr + result.stdout
-        not_yet = any(mark in said for mark in _NOT_YET)
-        if result.exit_code == 0 or (done in said and not not_yet):
+        message = result.stderr + result.stdout
+        not_yet = any(mark in message for mark in _NOT_YET)
+        if result.exit_code == 0 or (done in message and not not_yet):
             return
         if not not_yet or asyncio.get_running_loop().time() > deadline:
             raise _failed(transport, what, result)
@@ -184,10 +184,12 @@ async def _etcdctl_with_retry(
 
 
 def _failed(transport: Transport, what: str, result: CommandResult) -> ProvisionError:
-    said = [line for line in (result.stderr + result.stdout).splitlines() if line.strip() and not line.startswith("{")]
+    message = [
+        line for line in (result.stderr + result.stdout).splitlines() if line.strip() and not line.startswith("{")
+    ]
     return ProvisionError(
         f"etcd failed to {what}",
-        why=" ".join(said)[-300:] or f"exit code {result.exit_code}",
+        why=" ".join(message)[-300:] or f"exit code {result.exit_code}",
         next_step="Check `provision etcd status`, correct the cause, then run the same command again.",
         host=transport.host,
     )

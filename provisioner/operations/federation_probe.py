@@ -30,9 +30,9 @@ async def controller_manager_error(transport: Transport) -> str:
 async def name_server_error(address: str, zone: str) -> str:
     """Query the zone's name server from the operator's machine, and return the error, if any."""
     try:
-        answer = await dns.asyncquery.udp(dns.message.make_query(zone, "SOA"), address, timeout=_QUERY_TIMEOUT)
+        response = await dns.asyncquery.udp(dns.message.make_query(zone, "SOA"), address, timeout=_QUERY_TIMEOUT)
     except (dns.exception.DNSException, OSError) as error:
         return f"its name server does not respond: {str(error) or type(error).__name__}"
-    if answer.rcode() != dns.rcode.NOERROR or not answer.answer:
-        return f"its name server does not serve {zone}: {dns.rcode.to_text(answer.rcode())}"
+    if response.rcode() != dns.rcode.NOERROR or not response.answer:
+        return f"its name server does not serve {zone}: {dns.rcode.to_text(response.rcode())}"
     return ""

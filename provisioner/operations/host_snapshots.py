@@ -43,9 +43,9 @@ async def read_host_snapshots(transport: Transport, cluster: str) -> HostSnapsho
     return parse_host_snapshots(result.stdout, cluster)
 
 
-def parse_host_snapshots(said: str, cluster: str) -> HostSnapshots:
+def parse_host_snapshots(message: str, cluster: str) -> HostSnapshots:
     """Parse the script's output. Pure."""
-    state, installed, *files = said.splitlines() or ["", "0"]
+    state, installed, *files = message.splitlines() or ["", "0"]
     sizes = {}
     for line in files:
         size, _, name = line.partition(" ")
@@ -102,5 +102,5 @@ def freshness(found: Mapping[str, HostSnapshots], interval: int, now: dt.datetim
         if age_minutes == 1
         else f"{age_minutes} minutes"
     )
-    said = f"The newest automatic snapshot is {age} old: revision {newest.revision}, on {host}."
-    return Freshness(said, tuple(warnings), newest.taken.isoformat(), host)
+    message = f"The newest automatic snapshot is {age} old: revision {newest.revision}, on {host}."
+    return Freshness(message, tuple(warnings), newest.taken.isoformat(), host)

@@ -110,10 +110,10 @@ async def claims_to_delete(kubeconfig: Path, going: Collection[str], *, wanted: 
             ) from error
     names = {host: [str(one) for one in kept] for host, kept in found.items()}
     if names and not wanted:
-        told = "; ".join(f"{host} has {', '.join(sorted(those))}" for host, those in sorted(names.items()))
+        reported = "; ".join(f"{host} has {', '.join(sorted(those))}" for host, those in sorted(names.items()))
         raise ProvisionError(
             "data would be lost with the hosts",
-            why=f"the data of these claims exists only on these hosts: {told}",
+            why=f"the data of these claims exists only on these hosts: {reported}",
             next_step="Copy the data you need, then run this again with --delete-volumes. Nothing has been changed.",
         )
     return names

@@ -42,7 +42,7 @@ async def read_pod_credentials(transport: Transport) -> list[PodCredentials]:
     """Read the credentials of every Pod with a token volume, including finished Pods. Raises HostUnfitError."""
     result = await transport.run(["python3", "-I", "-"], stdin=_SCRIPT.encode())
     try:
-        told = json.loads(result.stdout)
+        reported = json.loads(result.stdout)
     except ValueError:
         raise HostUnfitError(
             "cannot read the Pods' ServiceAccount credentials",
@@ -50,7 +50,7 @@ async def read_pod_credentials(transport: Transport) -> list[PodCredentials]:
             next_step="Check Python on the host (`python3 --version`), then run again.",
             host=transport.host,
         ) from None
-    return [PodCredentials(one["pod"], one["ca"], one["kid"]) for one in told]
+    return [PodCredentials(one["pod"], one["ca"], one["kid"]) for one in reported]
 
 
 def with_outdated_bundle(found: Collection[PodCredentials], running: Collection[str], authorities: str) -> list[str]:

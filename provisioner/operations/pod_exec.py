@@ -48,8 +48,8 @@ def exit_code_of(status: bytes) -> int:
     """Return the exit code in a Status object: 0 for Success, the command's code, or 1 if there is none."""
     if not status:
         return 1
-    told = json.loads(status)
-    if told.get("status") == "Success":
+    reported = json.loads(status)
+    if reported.get("status") == "Success":
         return 0
-    causes = told.get("details", {}).get("causes", [])
+    causes = reported.get("details", {}).get("causes", [])
     return next((int(cause["message"]) for cause in causes if cause.get("reason") == "ExitCode"), 1)

@@ -69,7 +69,7 @@ async def scan_secrets(transport: Transport, wanted: str) -> KeyUsage:
         ProvisionError: The member does not respond.
     """
     pki = settings.ETCD_PKI_DIR
-    question = {
+    query = {
         "etcdctl": [
             str(settings.CURRENT_RELEASE / "bin" / "etcdctl"),
             f"--endpoints=https://127.0.0.1:{settings.ETCD_CLIENT_PORT}",
@@ -82,7 +82,7 @@ async def scan_secrets(transport: Transport, wanted: str) -> KeyUsage:
         "wanted": wanted,
         "most": _MAX_NAMES,
     }
-    result = await transport.run(["python3", "-I", "-", json.dumps(question)], stdin=_SCRIPT.encode())
+    result = await transport.run(["python3", "-I", "-", json.dumps(query)], stdin=_SCRIPT.encode())
     if result.exit_code != 0:
         raise ProvisionError(
             "cannot read Secrets from etcd",
@@ -90,6 +90,6 @@ async def scan_secrets(transport: Transport, wanted: str) -> KeyUsage:
             next_step="Check `provision etcd status`, then run again.",
             host=transport.host,
         )
-    told = json.loads(result.stdout)
-    names = (other.partition("/") for other in told["others"])
-    return KeyUsage(told["counts"], tuple((namespace, name) for namespace, _, name in names))
+    reported = json.loads(result.stdout)
+    names = (other.partition("/") for other in reported["others"])
+    return KeyUsage(reported["counts"], tuple((namespace, name) for namespace, _, name in names))

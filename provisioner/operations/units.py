@@ -40,8 +40,8 @@ async def require_working(transport: Transport, unit: str) -> None:
 async def stop_units(transport: Transport, units: Sequence[str]) -> None:
     """Stop units. Units that do not exist are ignored."""
     if _ETCD in units:
-        asked = await transport.run(["timeout", _ETCD_SECONDS, "systemctl", "stop", *_services(units)])
-        if asked.exit_code == _TIMED_OUT:  # systemd continues the stop job
+        requested = await transport.run(["timeout", _ETCD_SECONDS, "systemctl", "stop", *_services(units)])
+        if requested.exit_code == _TIMED_OUT:  # systemd continues the stop job
             await transport.run(["systemctl", "kill", "--signal=KILL", *_services([_ETCD])])
     await _stop(transport, units)
 

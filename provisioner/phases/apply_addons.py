@@ -66,7 +66,7 @@ def _cluster_addons(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]
         },
     ]
     requests = {"apiGroups": ["certificates.k8s.io"], "resources": ["certificatesigningrequests"]}
-    ask = [{**requests, "verbs": ["create", "get"]}]
+    query = [{**requests, "verbs": ["create", "get"]}]
     # See cluster/controller_manager/certificates/renewals.py for which requests are approved automatically.
     signers = ["kubernetes.io/kube-apiserver-client", "kubernetes.io/kubelet-serving"]
     approve = [
@@ -76,8 +76,8 @@ def _cluster_addons(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]
         (resources.SERVICES, _dns_service(spec)),
         (resources.CONFIG_MAPS, _address_pool(spec)),
         *_granted("hanse:pod-network", "system:kube-proxy", proxy_rules),
-        *_granted("hanse:renewal-kube-proxy", "system:kube-proxy", ask),
-        *_granted("hanse:renewal-cluster-dns", "system:cluster-dns", ask),
+        *_granted("hanse:renewal-kube-proxy", "system:kube-proxy", query),
+        *_granted("hanse:renewal-cluster-dns", "system:cluster-dns", query),
         *_granted("hanse:renewal-approval", "system:serviceaccount:kube-system:certificate-controller", approve),
         *(_monitoring() if spec.monitoring else ()),
     ]

@@ -59,7 +59,7 @@ def read_progress(pki: Path) -> Progress:
     known = read_stored(
         pki / FOLDER / "stage.json",
         CHANGE,
-        lambda told: Progress(Stage(told["stage"]), bool(told["whole"]), bool(told["back"])),
+        lambda reported: Progress(Stage(reported["stage"]), bool(reported["whole"]), bool(reported["back"])),
         next_step="Restore it from a backup of the cluster's directory; the CA files are intact.",
     )
     return known or Progress()

@@ -44,8 +44,8 @@ async def _wait_federation(run: Run, host: HostSpec) -> None:
     zone = run.spec.federation.zone if run.spec.federation else ""
 
     async def pending_reason() -> str:
-        said = await federation_probe.controller_manager_error(run.transport(host))
-        return said or await federation_probe.name_server_error(host.address, zone)
+        message = await federation_probe.controller_manager_error(run.transport(host))
+        return message or await federation_probe.name_server_error(host.address, zone)
 
     if why := await still_pending(pending_reason, READY_TIMEOUT):
         raise ProvisionError(

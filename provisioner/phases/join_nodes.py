@@ -96,8 +96,8 @@ async def delete_replaced_nodes(client: ApiClient, provider_ids: Mapping[str, st
         return []
     gone = []
     for node in (await client.list(resources.NODES))["items"]:
-        name, said = node["metadata"]["name"], node["spec"].get("providerID")
-        if said and said != provider_ids.get(name, said):
+        name, message = node["metadata"]["name"], node["spec"].get("providerID")
+        if message and message != provider_ids.get(name, message):
             with contextlib.suppress(NotFound):
                 await client.delete(resources.NODES, name)
             gone.append(name)

@@ -39,15 +39,15 @@ async def require_dead(
         InventoryError: A host responds in any way, or its kubelet still reports to the API.
         HostUnreachableError: A key or bastion problem prevents contacting a host.
     """
-    said = await login_responses(run, hosts)
-    unresponsive = [name for name in said if not said[name]]
-    said |= dict.fromkeys(
+    message = await login_responses(run, hosts)
+    unresponsive = [name for name in message if not message[name]]
+    message |= dict.fromkeys(
         await _reporting(run, unresponsive), "it does not respond to SSH, but its kubelet reports to the API"
     )
-    if alive := [name for name in said if said[name]]:
+    if alive := [name for name in message if message[name]]:
         raise InventoryError(
             f"{' and '.join(alive)} {'is' if len(alive) == 1 else 'are'} still up, so {option} is not allowed",
-            why="; ".join(said[name] for name in alive),
+            why="; ".join(message[name] for name in alive),
             next_step=next_step,
         )
 
@@ -83,8 +83,8 @@ async def _login_response(run: Run, host: HostSpec) -> str:
     except HostUnreachableError as error:
         if not error.was_contacted:
             raise
-        answers = isinstance(error, (AuthenticationFailedError, HostKeyError, NoLoginError))
-        return f"{error.what} ({error.why})" if answers else ""
+        responses = isinstance(error, (AuthenticationFailedError, HostKeyError, NoLoginError))
+        return f"{error.what} ({error.why})" if responses else ""
     except ProvisionError as error:  # e.g. missing Python, which only a running host can report
         return f"{error.what} ({error.why})"
     return "SSH login succeeds"

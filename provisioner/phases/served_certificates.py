@@ -14,7 +14,7 @@ from cluster.stored_formats import SHOWN_CERTIFICATES, migrate_to_current
 from provisioner.state_files import known_format, write_stored
 
 
-def record_served_certificates(pki: Path, host: str, told: Mapping[str, str]) -> None:
+def record_served_certificates(pki: Path, host: str, reported: Mapping[str, str]) -> None:
     """
     Replace the record of a host's certificates.
 
@@ -25,7 +25,7 @@ def record_served_certificates(pki: Path, host: str, told: Mapping[str, str]) ->
     """
     folder = pki / "hosts" / host
     found = {}
-    for path, pem in told.items():
+    for path, pem in reported.items():
         name = str(Path(path).relative_to(PKI_DIR))
         sent = folder / name
         if sent.exists() and sent.read_bytes() != pem.encode():

@@ -70,8 +70,10 @@ def _bar(run: RecordedRun, step: Step) -> str:
     duration = (run.ended - run.began).total_seconds() or 1.0
     left = max(0.0, min(100.0, (step.began - run.began).total_seconds() / duration * 100))
     width = max(_MIN_BAR_WIDTH, min(100.0 - left, _seconds(step) / duration * 100))
-    said = f"{step.what}: {_label(step.outcome)}, {_seconds(step):.1f} s"
-    return f'<i class="{_class(step.outcome)}" style="left:{left:.2f}%;width:{width:.2f}%" title="{_text(said)}"></i>'
+    message = f"{step.what}: {_label(step.outcome)}, {_seconds(step):.1f} s"
+    return (
+        f'<i class="{_class(step.outcome)}" style="left:{left:.2f}%;width:{width:.2f}%" title="{_text(message)}"></i>'
+    )
 
 
 def _table(run: RecordedRun) -> str:

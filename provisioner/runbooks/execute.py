@@ -75,10 +75,10 @@ async def execute_runbook(
 
 def _environment(runbook: Runbook, variables: Mapping[str, str]) -> dict[str, str]:
     if missing := [name for name in runbook.needs if not variables.get(name)]:
-        told = "; ".join(f"{name}: {runbook.needs[name]}" for name in missing if runbook.needs[name])
+        reported = "; ".join(f"{name}: {runbook.needs[name]}" for name in missing if runbook.needs[name])
         raise InventoryError(
             f"runbook {runbook.name} needs {', '.join(missing)}",
-            why=told or "its commands use them",
+            why=reported or "its commands use them",
             next_step=f"Set them, e.g. --set {missing[0]}=VALUE.",
         )
     if unknown := [name for name in variables if name not in runbook.needs]:
@@ -120,8 +120,8 @@ async def _probe(runbook: Runbook, block: Block, environment: Mapping[str, str])
 
 async def _perform(runbook: Runbook, block: Block, environment: Mapping[str, str], progress: Progress) -> None:
     def on_line(line: str) -> None:
-        if said := _SECONDS.sub("", line).strip():
-            progress.line(said)
+        if message := _SECONDS.sub("", line).strip():
+            progress.line(message)
 
     end = time.monotonic() + block.timeout
     # A gate's output matters only if it finally fails.

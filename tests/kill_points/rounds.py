@@ -108,7 +108,7 @@ def _trace(world: World, verb: Verb, report: Report) -> None:
 def _strike(world: World, verb: Verb, rng: random.Random, most: int, report: Report) -> str:
     """Terminate a command repeatedly and return a summary."""
     edges, seconds = report.edges[verb.name]
-    arguments, said = verb.arguments(world), []
+    arguments, message = verb.arguments(world), []
     if edges and not most:
         planned = one_by_one(rng, edges)
     else:
@@ -120,10 +120,10 @@ def _strike(world: World, verb: Verb, rng: random.Random, most: int, report: Rep
             break
         done = world.site.provision(*arguments, blow=blow)
         report.points += done.struck
-        said.append(f"{blow}{'' if done.struck else ': too late'}")
+        message.append(f"{blow}{'' if done.struck else ': too late'}")
         if not done.struck or done.code == 0:
             break
-    return ", ".join(said)
+    return ", ".join(message)
 
 
 def _converge(world: World, verb: Verb) -> list[str]:
@@ -131,8 +131,8 @@ def _converge(world: World, verb: Verb) -> list[str]:
     site = world.site
     if verb.gone:
         site.provision(*verb.arguments(world))
-        there = [str(path) for path in (site.state.path,) if path.exists()]
-        return [f"{one} still exists" for one in there] + site.left_here()
+        existing = [str(path) for path in (site.state.path,) if path.exists()]
+        return [f"{one} still exists" for one in existing] + site.left_here()
     if not _is_done(world, verb):
         done = site.provision(*verb.arguments(world))
         if done.code != 0:
@@ -143,7 +143,7 @@ def _converge(world: World, verb: Verb) -> list[str]:
 
 def _is_done(world: World, verb: Verb) -> bool:
     """Return whether `nodes add` or `nodes remove` has finished. These two cannot be repeated once they have."""
-    there = len(world.site.status().get("hosts") or ())
+    existing = len(world.site.status().get("hosts") or ())
     if verb.name == "add":
-        return there == world.masters + 2 and not (world.site.state.path / "joining.json").exists()
-    return verb.name == "remove" and there == world.masters + 1
+        return existing == world.masters + 2 and not (world.site.state.path / "joining.json").exists()
+    return verb.name == "remove" and existing == world.masters + 1

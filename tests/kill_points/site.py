@@ -127,12 +127,12 @@ class Site:
         """Return each etcd member's name and whether it is a learner."""
         host = next(host for host in self.status()["hosts"] if "etcd" in host["roles"])
         pki = "/etc/kubernetes/pki/etcd"
-        said = self.on_host(
+        message = self.on_host(
             host["address"],
             f"/opt/hanse/current/bin/etcdctl --endpoints=https://127.0.0.1:2379 --cacert={pki}/ca.crt "
             f"--cert={pki}/healthcheck-client.crt --key={pki}/healthcheck-client.key member list -w json",
         )
-        return sorted((one.get("name", ""), one.get("isLearner", False)) for one in json.loads(said)["members"])
+        return sorted((one.get("name", ""), one.get("isLearner", False)) for one in json.loads(message)["members"])
 
 
 def _below(folder: Path, skipped: tuple[str, ...]) -> list[Path]:

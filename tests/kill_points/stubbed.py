@@ -115,18 +115,18 @@ class StubbedSite:
 
     def run(self, command: str, failpoint: str = "") -> Ran:
         """Run a command in a forked process, which avoids importing everything again."""
-        said = self._folder.parent / "said"
+        message = self._folder.parent / "said"
         process = os.fork()
         if not process:
-            sys.stdout = sys.stderr = said.open("w", buffering=1)
+            sys.stdout = sys.stderr = message.open("w", buffering=1)
             _end_with(command, failpoint)
         _, ended = os.waitpid(process, 0)
-        return Ran(os.waitstatus_to_exitcode(ended), said.read_text())
+        return Ran(os.waitstatus_to_exitcode(ended), message.read_text())
 
     def unfinished(self) -> list[dict[str, str]]:
         """Return the unfinished operations from `provision status`, each with `said`, `command` and `since`."""
-        told = self.run(f"provision status {NAME} --json").out.splitlines()
-        return list(json.loads(told[-1])["unfinished"])
+        reported = self.run(f"provision status {NAME} --json").out.splitlines()
+        return list(json.loads(reported[-1])["unfinished"])
 
     def edges(self, command: str) -> int:
         """Count the failpoints in an uninterrupted run."""
@@ -184,8 +184,8 @@ def _end_with(command: str, failpoint: str) -> None:
     """Run the command and exit the process."""
     code = 99
     try:
-        place, _, does = failpoint.rpartition("=")
-        failpoints._FAILPOINTS = failpoints._Failpoints(place, does) if place else None
+        location, _, does = failpoint.rpartition("=")
+        failpoints._FAILPOINTS = failpoints._Failpoints(location, does) if location else None
         provision.main(command.split()[1:], prog_name="provision")
     except SystemExit as end:
         code = int(end.code or 0)
@@ -230,14 +230,14 @@ def _facts(_: Sequence[str], given: bytes) -> CommandResult:
     if given != facts_script.SOURCE:
         return CommandResult(127, "", "")
     unit = {"active": "active", "started": "1", "running_inputs": "", "wanted_inputs": ""}
-    told: dict[str, Any] = {
+    reported: dict[str, Any] = {
         "os": {"ID": "debian"}, "architecture": "x86_64", "cgroup_version": 2,
         "systemd": True, "memory": 1 << 32, "swap": False, "free": {}, "time": time.time(), "listening": {},
         "addresses": {}, "mtu": {}, "missing_programs": [], "release": "2" * 16, "etcd_release": "", "laid_down": "x",
         "releases": {digit * 16: [{}, {}] for digit in "123"}, "records_format": 1, "certificates": {},
         "units": dict.fromkeys(ALL_UNITS, unit),
     }  # fmt: skip
-    return CommandResult(0, json.dumps(told), "")
+    return CommandResult(0, json.dumps(reported), "")
 
 
 def _apt(argv: Sequence[str], _: bytes) -> CommandResult:

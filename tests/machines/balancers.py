@@ -27,8 +27,8 @@ Listening = Callable[[], Mapping[int, Sequence[Target]]]
 
 def of_aws() -> Mapping[int, Sequence[Target]]:
     elb, ec2 = boto3.client("elbv2"), boto3.client("ec2")
-    told = [one for group in ec2.describe_instances()["Reservations"] for one in group["Instances"]]
-    addresses = {one["InstanceId"]: one.get("PrivateIpAddress", "") for one in told}
+    reported = [one for group in ec2.describe_instances()["Reservations"] for one in group["Instances"]]
+    addresses = {one["InstanceId"]: one.get("PrivateIpAddress", "") for one in reported}
     found = {}
     for balancer in elb.describe_load_balancers()["LoadBalancers"]:
         for one in elb.describe_listeners(LoadBalancerArn=balancer["LoadBalancerArn"])["Listeners"]:
@@ -84,8 +84,8 @@ class _Balancers:
             server.close()
 
     async def _check(self, target: Target) -> None:
-        if there := await _connect(target):
-            there[1].close()
+        if existing := await _connect(target):
+            existing[1].close()
             self._silent.pop(target, None)
             return
         self._silent[target] += 1
@@ -96,10 +96,10 @@ class _Balancers:
     async def _take(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         targets = self._behind.get(writer.get_extra_info("sockname")[1], ())
         for target in sorted(random.sample(targets, len(targets)), key=self._silent.__getitem__):
-            if there := await _connect(target):
-                both = {writer, there[1]}
+            if existing := await _connect(target):
+                both = {writer, existing[1]}
                 self._open[target] |= both
-                await asyncio.gather(_pass(reader, there[1]), _pass(there[0], writer))
+                await asyncio.gather(_pass(reader, existing[1]), _pass(existing[0], writer))
                 self._open[target] -= both
                 return
         writer.close()

@@ -62,24 +62,24 @@ Look = Callable[[], Mapping[str, Instance]]
 
 
 def at_aws(region: str = "") -> Look:
-    ec2, told = boto3.client("ec2", region_name=region or None), dict[str, str]()
+    ec2, reported = boto3.client("ec2", region_name=region or None), dict[str, str]()
 
-    def look() -> Mapping[str, Instance]:
+    def check() -> Mapping[str, Instance]:
         found = {}
         for one in (one for group in ec2.describe_instances()["Reservations"] for one in group["Instances"]):
             state, name = one["State"]["Name"], one["InstanceId"]
             if state not in ("shutting-down", "terminated"):
-                if name not in told:
-                    answer = ec2.describe_instance_attribute(InstanceId=name, Attribute="userData")
-                    told[name] = base64.b64decode(answer["UserData"]["Value"]).decode()
-                found[name] = Instance(one["PrivateIpAddress"], told[name], state == "running")
+                if name not in reported:
+                    response = ec2.describe_instance_attribute(InstanceId=name, Attribute="userData")
+                    reported[name] = base64.b64decode(response["UserData"]["Value"]).decode()
+                found[name] = Instance(one["PrivateIpAddress"], reported[name], state == "running")
         return found
 
-    return look
+    return check
 
 
 def at_hetzner(project: Project) -> Look:
-    def look() -> Mapping[str, Instance]:
+    def check() -> Mapping[str, Instance]:
         with project.lock:
             return {
                 str(number): Instance(one["private_net"][0]["ip"], one["user_data"], one["status"] == "running")
@@ -87,14 +87,21 @@ def at_hetzner(project: Project) -> Look:
                 if one["private_net"]
             }
 
-    return look
+    return check
 
 
 class Instances:
     """Keeps the machines of one account in sync with the simulation."""
 
     def __init__(
-        self, folder: pathlib.Path, cache: pathlib.Path, network: str, key: pathlib.Path, look: Look, *, asked: str = ""
+        self,
+        folder: pathlib.Path,
+        cache: pathlib.Path,
+        network: str,
+        key: pathlib.Path,
+        check: Look,
+        *,
+        asked: str = "",
     ) -> None:
         """
         Args:
@@ -112,7 +119,7 @@ class Instances:
         ensure_base_image(self._home.cache, lambda _: None)
         self._machines = NspawnMachines(self._home, network, share_releases=False)
         self.network = network
-        self._key, self._ask, self._asked = key, look, asked
+        self._key, self._ask, self._asked = key, check, asked
         self._sudo = unpack_sudo(folder)
         self._known: dict[str, HostSpec] = {}
         self._tunnels: dict[str, subprocess.Popen[bytes]] = {}
@@ -151,10 +158,10 @@ class Instances:
         asyncio.run(self._machines.destroy(lambda _: None))
 
     def _look(self) -> None:
-        there = self._ask()
-        for name in self._known.keys() - there.keys():
+        existing = self._ask()
+        for name in self._known.keys() - existing.keys():
             asyncio.run(self._machines.remove([self._known.pop(name)], lambda _: None))
-        powered = {name for name, one in there.items() if one.has_power} - self._dark
+        powered = {name for name, one in existing.items() if one.has_power} - self._dark
         states = self._machines.observe([*self._known.values()])
         for name, host in self._known.items():
             if states[host.name] is MachineState.RUNNING and name not in powered:
@@ -162,7 +169,7 @@ class Instances:
             # A real instance restarts by itself after a reboot; a local machine must be started.
             if states[host.name] is MachineState.STOPPED and name in powered:
                 asyncio.run(self._machines.create([host], lambda _: None))
-        if new := {name: there[name] for name in powered - self._known.keys()}:
+        if new := {name: existing[name] for name in powered - self._known.keys()}:
             self._boot(new)
         if self._asked:
             for name in powered:
@@ -175,9 +182,9 @@ class Instances:
             hosts[name] = HostSpec(name=config["hostname"], address=one.address)
             self._give_identity(config["hostname"], config["ssh_keys"]["ed25519_private"])
             if self._asked:
-                told = self._home.machines / config["hostname"] / "upper" / UNIT / "simulation.conf"
-                told.parent.mkdir(parents=True, exist_ok=True)
-                told.write_text(ASKING.format(url=self._asked))
+                reported = self._home.machines / config["hostname"] / "upper" / UNIT / "simulation.conf"
+                reported.parent.mkdir(parents=True, exist_ok=True)
+                reported.write_text(ASKING.format(url=self._asked))
         self._home.ssh_key.parent.mkdir(parents=True, exist_ok=True)
         for ending in ("", ".pub"):
             shutil.copy(f"{self._key}{ending}", f"{self._home.ssh_key}{ending}")

@@ -20,8 +20,8 @@ def seen(person: Operator, queries: Iterable[str], minutes: int = 10) -> list[in
 
             async def one(query: str) -> int:
                 page = "/prometheus/api/v1/query_range"
-                answer = json.loads(await client.request("GET", page, params={"query": query, **when}))
-                return len(answer["data"]["result"])
+                response = json.loads(await client.request("GET", page, params={"query": query, **when}))
+                return len(response["data"]["result"])
 
             return list(await asyncio.gather(*(one(query) for query in queries)))
 

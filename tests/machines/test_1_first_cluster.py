@@ -49,11 +49,11 @@ def test_status_reads_and_reports_every_part(cluster: Operator) -> None:
 def test_preflight_passes_on_provisioned_hosts(cluster: Operator) -> None:
     done = cluster.provision("preflight", NAME, "--json")
 
-    told = [json.loads(line) for line in done.out.splitlines()]
-    errors = [one for one in told if one["event"] == "finding" and one["severity"] == "error"]
+    reported = [json.loads(line) for line in done.out.splitlines()]
+    errors = [one for one in reported if one["event"] == "finding" and one["severity"] == "error"]
     assert (done.code, errors) == (0, [])
-    assert told[-1]["event"] == "checked"
-    assert told[-1]["checks"] >= 60
+    assert reported[-1]["event"] == "checked"
+    assert reported[-1]["checks"] >= 60
 
 
 def test_skipping_an_unknown_check_is_rejected(cluster: Operator) -> None:

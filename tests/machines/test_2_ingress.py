@@ -84,16 +84,16 @@ def test_tls_host_is_served_by_an_ingress_and_a_gateway(
 
     eventually(lambda: len(set(addresses())) == 2, "both have an address")
     for host, address in zip(HOSTS.values(), addresses(), strict=True):
-        place = ("--resolve", f"{host}:443:{address}", f"https://{host}/")
-        argv = ["curl", "-sf", "-o", "/dev/null", "--max-time", "3", "--cacert", str(authority), *place]
+        location = ("--resolve", f"{host}:443:{address}", f"https://{host}/")
+        argv = ["curl", "-sf", "-o", "/dev/null", "--max-time", "3", "--cacert", str(authority), *location]
         eventually(lambda argv=argv: run(argv).code == 0, f"{host} answers at {address}")
 
     # An Ingress of another controller, with the address that it published.
     others = yaml.safe_load(OBJECTS.split("---")[1])
     others = others | {"metadata": {"name": "theirs"}, "spec": {**others["spec"], "ingressClassName": "theirs"}}
     cluster.kubectl("apply", "-n", SPACE, "-f", "-", stdin=json.dumps(others))
-    theirs = {"loadBalancer": {"ingress": [{"ip": "192.0.2.80"}]}}
-    patch = ("--type=merge", "-p", json.dumps({"status": theirs}))
+    foreign = {"loadBalancer": {"ingress": [{"ip": "192.0.2.80"}]}}
+    patch = ("--type=merge", "-p", json.dumps({"status": foreign}))
     cluster.kubectl("patch", "ingress", "theirs", "-n", SPACE, "--subresource=status", *patch)
 
     ended = cluster.provision("cluster", NAME, "--no-ingress")
@@ -102,4 +102,4 @@ def test_tls_host_is_served_by_an_ingress_and_a_gateway(
     assert on_host(cluster, 1, f"ls -d {places}; pidof haproxy; true") == ""
     if LONG:  # clearing the addresses takes ten seconds
         eventually(lambda: addresses() == [], "the addresses are cleared", timeout=60)
-    assert cluster.get("ingress", "theirs", "-n", SPACE)["status"] == theirs
+    assert cluster.get("ingress", "theirs", "-n", SPACE)["status"] == foreign

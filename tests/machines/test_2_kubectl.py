@@ -113,14 +113,14 @@ def test_service_is_reachable_by_name_from_a_pod(person: Operator, namespace: st
     person.kubectl("expose", "deployment", "web", "--port=80", "-n", namespace)
     pods = pod_names(person, namespace)
 
-    def answer() -> str:
+    def response() -> str:
         done = person.try_kubectl("exec", pods[0], "-n", namespace, "--", "curl", "-sSm3", "http://web")
         return done.out if done.code == 0 else ""
 
-    eventually(answer, "the service answers")
-    answers = {answer().splitlines()[0] for _ in range(12)}
-    assert answers <= {f"hello from {pod}" for pod in pods}
-    assert len(answers) >= 2, "requests are spread over Pods"
+    eventually(response, "the service answers")
+    responses = {response().splitlines()[0] for _ in range(12)}
+    assert responses <= {f"hello from {pod}" for pod in pods}
+    assert len(responses) >= 2, "requests are spread over Pods"
 
 
 def test_scale_up_and_down(person: Operator, namespace: str, web: str) -> None:

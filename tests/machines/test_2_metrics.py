@@ -86,8 +86,8 @@ def test_an_autoscaler_follows_the_load_of_real_containers(cluster: Operator, au
     eventually(
         lambda: cluster.get("deployment", "web", "-n", autoscaled)["spec"]["replicas"] > 1, "more Pods", timeout=180
     )
-    said = cluster.kubectl("describe", "hpa", "web", "-n", autoscaled)
-    assert "reason: cpu resource utilization (percentage of request) above target" in said
+    message = cluster.kubectl("describe", "hpa", "web", "-n", autoscaled)
+    assert "reason: cpu resource utilization (percentage of request) above target" in message
 
 
 def test_top_shows_what_a_metrics_server_measures(cluster: Operator, tmp_path: pathlib.Path) -> None:

@@ -65,8 +65,8 @@ def in_the_background(person: Operator, env: dict[str, str], telling: str, *args
 
 
 def page(url: str) -> str:
-    with urllib.request.urlopen(url, timeout=10) as answer:
-        return str(answer.read().decode())
+    with urllib.request.urlopen(url, timeout=10) as response:
+        return str(response.read().decode())
 
 
 @TRANSPORTS
@@ -95,8 +95,8 @@ def test_exec_and_attach_forward_stdin(cluster: Operator, namespace: str, pod: s
 
 @TRANSPORTS
 def test_a_port_is_forwarded(cluster: Operator, namespace: str, pod: str, env: dict[str, str]) -> None:
-    told = r"Forwarding from 127\.0\.0\.1:(\d+) -> 80"
-    with in_the_background(cluster, env, told, "port-forward", f"pod/{pod}", ":80", "-n", namespace) as port:
+    reported = r"Forwarding from 127\.0\.0\.1:(\d+) -> 80"
+    with in_the_background(cluster, env, reported, "port-forward", f"pod/{pod}", ":80", "-n", namespace) as port:
         for _ in range(3):
             assert page(f"http://127.0.0.1:{port}/").startswith(f"hello from {pod}")
 
@@ -105,12 +105,12 @@ def test_kubectl_proxy_reaches_pods_services_and_nodes(cluster: Operator, namesp
     with in_the_background(cluster, {}, r"serve on 127\.0\.0\.1:(\d+)", "proxy", "--port=0") as port:
         base = f"http://127.0.0.1:{port}/api/v1/namespaces/{namespace}"
 
-        def answer() -> str:
+        def response() -> str:
             with contextlib.suppress(OSError):
                 return page(f"{base}/services/web:80/proxy/")
             return ""
 
-        assert eventually(answer, "the service's page").startswith(f"hello from {pod}")
+        assert eventually(response, "the service's page").startswith(f"hello from {pod}")
         assert page(f"{base}/pods/{pod}:80/proxy").startswith(f"hello from {pod}"), "the slash is added"
         node = cluster.get("pod", pod, "-n", namespace)["spec"]["nodeName"]
         assert page(f"http://127.0.0.1:{port}/api/v1/nodes/{node}/proxy/healthz") == "ok"

@@ -51,8 +51,8 @@ def test_a_debug_container_joins_a_running_pod(person: Operator, namespace: str,
         return "terminated" in status[0].get("state", {})
 
     eventually(ended, "the debug container ends")
-    told = person.kubectl("logs", pod, "-c", "looker", "-n", namespace)
-    assert int(told.partition("processes: ")[2].split()[0]) >= 2, "it sees the processes of its target"
+    reported = person.kubectl("logs", pod, "-c", "looker", "-n", namespace)
+    assert int(reported.partition("processes: ")[2].split()[0]) >= 2, "it sees the processes of its target"
     assert "looker" in person.kubectl("describe", "pod", pod, "-n", namespace)
 
 
@@ -85,9 +85,9 @@ def test_node_serves_its_logs_config_and_running_pods(person: Operator, namespac
         return person.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/{path}")
 
     assert '<a href="pods/">' in page("logs/")
-    said = page("logs/?query=kubelet&boot=0&tailLines=1").splitlines()
-    assert len(said) == 1
-    assert f" {node} " in said[0]
+    message = page("logs/?query=kubelet&boot=0&tailLines=1").splitlines()
+    assert len(message) == 1
+    assert f" {node} " in message[0]
     assert "Started kubelet.service" in page("logs/?query=kubelet&pattern=^Started")
     assert json.loads(page("configz"))["kubeletconfig"]["authorization"] == {"mode": "Webhook"}
     running = [one["metadata"] for one in json.loads(page("runningpods/"))["items"]]
@@ -158,8 +158,8 @@ def test_objects_are_edited_patched_and_replaced(person: Operator, namespace: st
 
 
 def test_events_are_filtered_by_object_and_type(person: Operator, namespace: str, pod: str) -> None:
-    told = person.kubectl("events", "--for", f"pod/{pod}", "-n", namespace)
-    assert {"Scheduled", "Started"} <= {line.split()[2] for line in told.splitlines()[1:]}
+    reported = person.kubectl("events", "--for", f"pod/{pod}", "-n", namespace)
+    assert {"Scheduled", "Started"} <= {line.split()[2] for line in reported.splitlines()[1:]}
     assert "Warning" not in person.kubectl("events", "--types=Normal", "-n", namespace)
 
 
@@ -183,8 +183,8 @@ def test_a_token_is_bound_to_its_pod(person: Operator, namespace: str, pod: str)
 def test_a_certificate_is_approved_and_another_denied(person: Operator, namespace: str) -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "visitor")])
-    asked = x509.CertificateSigningRequestBuilder().subject_name(name).sign(key, hashes.SHA256())
-    pem = base64.b64encode(asked.public_bytes(serialization.Encoding.PEM)).decode()
+    requested = x509.CertificateSigningRequestBuilder().subject_name(name).sign(key, hashes.SHA256())
+    pem = base64.b64encode(requested.public_bytes(serialization.Encoding.PEM)).decode()
     for verb in ("approve", "deny"):
         spec = {"request": pem, "signerName": "kubernetes.io/kube-apiserver-client", "usages": ["client auth"]}
         body = {"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest",

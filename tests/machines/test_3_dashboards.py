@@ -11,7 +11,7 @@ from tests.machines.prometheus import seen, wait_for_all_pages
 def test_every_dashboard_panel_has_data(cluster: Operator, equipped: None, autoscaled: str) -> None:
     """Ingress is disabled by now; tests/integration/ingress/test_haproxy.py covers its series."""
     wait_for_all_pages(cluster)
-    asked = [
+    requested = [
         (f"{name}: {panel['title']}", re.sub(r"\$(cluster|namespace|node)\b", ".+", target["expr"]))
         for name in render.CLUSTER_DASHBOARDS
         if name != "ingress"
@@ -20,9 +20,9 @@ def test_every_dashboard_panel_has_data(cluster: Operator, equipped: None, autos
     ]
 
     def empty() -> list[str]:
-        found = seen(cluster, [query.replace("$__rate_interval", "2m") for _, query in asked], minutes=30)
-        full = {panel for (panel, _), series in zip(asked, found, strict=True) if series}
-        return sorted({panel for panel, _ in asked} - full)
+        found = seen(cluster, [query.replace("$__rate_interval", "2m") for _, query in requested], minutes=30)
+        full = {panel for (panel, _), series in zip(requested, found, strict=True) if series}
+        return sorted({panel for panel, _ in requested} - full)
 
     deadline = time.monotonic() + 180  # when run alone, rates need a second scrape of every target
     while empty() and time.monotonic() < deadline:

@@ -138,9 +138,9 @@ def static(person: Operator, inventory: str, *more: str) -> Done:
     return person.provision("cluster", OTHER, "--provider", "static", "--inventory", inventory, *more)
 
 
-def assert_error(done: Done, code: int, *said: str) -> None:
+def assert_error(done: Done, code: int, *message: str) -> None:
     assert done.code == code, f"exit code {done.code}: {done.err}{done.out}"
-    for words in said:
+    for words in message:
         assert words in done.err, done.err
     assert "Traceback" not in done.err
 
@@ -193,8 +193,8 @@ def test_all_preflight_errors_are_reported_before_any_change(person: Operator, h
         hosts.sh(0, "umount /opt/hanse/releases && rm -r /opt/hanse")
         hosts.sh(1, "kill $(cat /run/stranger); rm /run/stranger")
 
-    for told in (done, planned):
-        assert_error(told, 3, "plain-1: the host failed preflight checks: /opt/hanse/releases has 8 MB free",
+    for reported in (done, planned):
+        assert_error(reported, 3, "plain-1: the host failed preflight checks: /opt/hanse/releases has 8 MB free",
                     "Make 1024 MB free",
                     "plain-2: the host failed preflight checks: "
                     "port 10250 of kubelet is in use by python3")  # fmt: skip
@@ -287,23 +287,23 @@ def test_existing_hosts_become_a_cluster_despite_lost_connections(
 ) -> None:
     """A single run succeeds although all connections to a host, including Ansible's, are cut midway."""
     argv = [str(BIN / "provision"), "cluster", OTHER, "--inventory", roundabout, "--accept-new-host-keys"]
-    said = []
+    message = []
     with (
         Listeners() as listeners,
         subprocess.Popen(argv, env={**os.environ, **person.env}, stderr=subprocess.PIPE, text=True) as making,
     ):
         assert making.stderr is not None
         for line in making.stderr:
-            said.append(line)
+            message.append(line)
             if "Push the bundle (" in line:
                 cut_connections(hosts, 0)
-    assert making.returncode == 0, "".join(said)
-    assert "plain-1: the host is back" in "".join(said)
+    assert making.returncode == 0, "".join(message)
+    assert "plain-1: the host is back" in "".join(message)
 
-    heard = b"\n".join(listeners.heard)
-    assert b"start_ansible.py" in heard, "the run's command lines were captured"
-    assert password.text.encode() not in heard
-    assert password.text not in "".join(said)
+    received = b"\n".join(listeners.heard)
+    assert b"start_ansible.py" in received, "the run's command lines were captured"
+    assert password.text.encode() not in received
+    assert password.text not in "".join(message)
     written = run(["grep", "-rlF", password.text, str(person.home / "clusters" / OTHER), "/dev/shm"])
     assert (written.out, written.code) == ("", 1), written.err
     for number in range(2):
@@ -391,8 +391,8 @@ def test_cleaned_host_is_identical_to_its_original_state(hosts: Hosts, manifests
 
 
 def test_unreachable_host_is_cleaned_when_it_returns(person: Operator, hosts: Hosts, bare: list[list[str]]) -> None:
-    refused = person.provision("cluster", OTHER, "--provider", "static")
-    assert_error(refused, 1, f"cluster {OTHER} is partially destroyed", f"provision destroy {OTHER}")
+    rejected = person.provision("cluster", OTHER, "--provider", "static")
+    assert_error(rejected, 1, f"cluster {OTHER} is partially destroyed", f"provision destroy {OTHER}")
     hosts.machines.start("plain-1")
     hosts.await_boot(0)
 

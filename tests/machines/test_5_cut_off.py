@@ -94,13 +94,13 @@ def test_ctrl_c_ends_a_run_with_a_message(story: Story, phase: str, seconds: flo
     story.wait_for_phase(process, phase)
     time.sleep(seconds)
 
-    asked = time.monotonic()
+    requested = time.monotonic()
     process.send_signal(signal.SIGINT)
     code = story.end(process)
 
     assert code == 130, "".join(story.said[-10:])
     assert story.said[-1] == "Interrupted. Run the same command to resume.\n"
-    assert time.monotonic() - asked < 15
+    assert time.monotonic() - requested < 15
 
 
 def test_cluster_can_be_destroyed_after_ctrl_c(story: Story) -> None:
@@ -216,11 +216,11 @@ def test_no_key_is_in_any_file_output_or_argument(story: Story, listeners: Liste
     )  # fmt: skip
 
     assert (found.out, found.code) == ("", 1), found.err
-    said = "".join(story.said)
-    assert [secret for secret in secrets if secret in said] == []
-    heard = b"\n".join(listeners.heard)
-    assert b"start_ansible.py" in heard, "the runs' command lines were captured"
-    assert [secret for secret in secrets if secret.encode() in heard] == []
+    message = "".join(story.said)
+    assert [secret for secret in secrets if secret in message] == []
+    received = b"\n".join(listeners.heard)
+    assert b"start_ansible.py" in received, "the runs' command lines were captured"
+    assert [secret for secret in secrets if secret.encode() in received] == []
 
 
 def test_runs_leave_no_processes_behind(story: Story) -> None:

@@ -107,10 +107,10 @@ def test_an_application_that_is_created_once_runs_in_both_regions(trial: Trial) 
     assert all(count > 0 for count in trial.replicas().values()), trial.replicas()
     assert sum(trial.replicas().values()) == REPLICAS
     for server in servers(trial):
-        answers = Answers(trial, server)
-        assert answers.now() == {EAST.name, WEST.name}
-        assert answers.records().rrset.ttl <= 5
-    for record in answers.records():
+        responses = Answers(trial, server)
+        assert responses.now() == {EAST.name, WEST.name}
+        assert responses.records().rrset.ttl <= 5
+    for record in responses.records():
         with urllib.request.urlopen(f"http://{record}:{NODE_PORT}/cgi-bin/index.cgi", timeout=5) as page:
             assert b"hello from web-" in page.read()
     nodes = json.loads(trial.kubectl("get", "nodes", "-o", "json"))["items"]
@@ -142,14 +142,14 @@ def test_kubectl_and_helm_see_one_application(trial: Trial) -> None:
 def test_unready_cluster_leaves_dns_and_returns_without_flapping(trial: Trial) -> None:
     pods = trial.kubectl("get", "pods", "-l", f"app=web,federation.hanse.io/cluster={EAST.name}", "-o", "name")
     names = [name.removeprefix("pod/") for name in pods.split()]
-    with Answers(trial, servers(trial)[0]) as answers:
+    with Answers(trial, servers(trial)[0]) as responses:
         for name in names:
             trial.kubectl("exec", f"{EAST.name}:{name}", "--", "touch", "/tmp/unwell")
-        eventually(lambda: answers.seen[-1] == {WEST.name}, "east leaves the answers")
+        eventually(lambda: responses.seen[-1] == {WEST.name}, "east leaves the answers")
         for name in names:
             trial.kubectl("exec", f"{EAST.name}:{name}", "--", "rm", "/tmp/unwell")
-        eventually(lambda: answers.seen[-1] == {EAST.name, WEST.name}, "east returns")
-    assert len(answers.seen) == 3, f"flapping: {answers.seen}"
+        eventually(lambda: responses.seen[-1] == {EAST.name, WEST.name}, "east returns")
+    assert len(responses.seen) == 3, f"flapping: {responses.seen}"
 
 
 @contextlib.contextmanager
@@ -173,15 +173,15 @@ def test_partitioned_cluster_fails_over_and_returns_without_flapping(trial: Tria
     api = json.loads(trial.kubectl("get", "cluster", WEST.name, "-o", "json"))["spec"]["serverAddressByClientCIDRs"]
     served = api[0]["serverAddress"].removeprefix("https://").partition(":")[0]
     lost = sorted({*addresses(trial, WEST.name), served})
-    with Answers(trial, servers(trial)[0]) as answers:
+    with Answers(trial, servers(trial)[0]) as responses:
         with cut_off(lost):
-            eventually(lambda: answers.seen[-1] == {EAST.name}, "west leaves the answers")
+            eventually(lambda: responses.seen[-1] == {EAST.name}, "west leaves the answers")
             eventually(lambda: trial.replicas()[EAST.name] == REPLICAS, "its replicas run in east")
-        eventually(lambda: answers.seen[-1] == {EAST.name, WEST.name}, "west returns", timeout=60)
+        eventually(lambda: responses.seen[-1] == {EAST.name, WEST.name}, "west returns", timeout=60)
         eventually(lambda: trial.replicas()[WEST.name] > 0, "replicas return")
         eventually(lambda: sum(trial.replicas().values()) == REPLICAS, "no more than wanted")
         time.sleep(3)  # leave time to detect flapping
-    assert len(answers.seen) == 3, f"flapping: {answers.seen}"
+    assert len(responses.seen) == 3, f"flapping: {responses.seen}"
 
 
 def test_api_dns_and_controllers_survive_a_federation_host_failure(trial: Trial) -> None:
@@ -216,8 +216,8 @@ def api_writes(trial: Trial) -> bool:
 
 
 def test_cluster_with_stopped_nodes_is_removed_from_dns(trial: Trial) -> None:
-    with Answers(trial, servers(trial)[0]) as answers:
+    with Answers(trial, servers(trial)[0]) as responses:
         for number in range(1, WEST.nodes + 1):
             trial.provision("machines", "kill", trial.cluster(WEST), f"{trial.cluster(WEST)}-{number}")
-        eventually(lambda: answers.seen[-1] == {EAST.name}, "west leaves the answers")
+        eventually(lambda: responses.seen[-1] == {EAST.name}, "west leaves the answers")
         eventually(lambda: trial.replicas()[EAST.name] == 6, "its replicas run in east")

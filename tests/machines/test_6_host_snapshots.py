@@ -15,15 +15,15 @@ def listed(cluster: Operator) -> list[dict[str, Any]]:
 
 
 def test_members_take_turns(cluster: Operator) -> None:
-    ask = "systemctl is-active {0}; systemctl show --value --property=NextElapseUSecRealtime {0}"
-    said = [on_host(cluster, number, ask.format("etcd-snapshot.timer")).splitlines() for number in MEMBERS]
-    assert {active for active, _ in said} == {"active"}
-    assert len({turn for _, turn in said}) == len(MEMBERS), said
+    query = "systemctl is-active {0}; systemctl show --value --property=NextElapseUSecRealtime {0}"
+    message = [on_host(cluster, number, query.format("etcd-snapshot.timer")).splitlines() for number in MEMBERS]
+    assert {active for active, _ in message} == {"active"}
+    assert len({turn for _, turn in message}) == len(MEMBERS), message
 
 
 def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> None:
-    said = on_host(cluster, 2, "systemctl start etcd-snapshot && journalctl -o cat -u etcd-snapshot")
-    assert "MB encrypted" in said
+    message = on_host(cluster, 2, "systemctl start etcd-snapshot && journalctl -o cat -u etcd-snapshot")
+    assert "MB encrypted" in message
     # The host's snapshots can be decrypted only on the operator's machine.
     assert on_host(cluster, 2, "ls -A /var/lib/hanse/etcd-snapshots").split()[0].endswith(".snapshot")
     newest = listed(cluster)[-1]

@@ -48,8 +48,10 @@ class Masters:
 
     def names(self, label: str = "node-role.kubernetes.io/control-plane") -> list[str]:
         """Return the masters' names in numeric order."""
-        told = json.loads(self.kubectl("get", "nodes", "-l", label, "-o", "json"))
-        return sorted((item["metadata"]["name"] for item in told["items"]), key=lambda one: int(one.rpartition("-")[2]))
+        reported = json.loads(self.kubectl("get", "nodes", "-l", label, "-o", "json"))
+        return sorted(
+            (item["metadata"]["name"] for item in reported["items"]), key=lambda one: int(one.rpartition("-")[2])
+        )
 
     def on(self, name: str, script: str) -> str:
         """Run a script on a machine and return its output."""
@@ -62,8 +64,8 @@ class Masters:
         return done.out
 
     def leader(self) -> str:
-        told = self.provision("etcd", "status", NAME).out.splitlines()
-        return next(line.split()[0] for line in told if "leader, healthy" in line)
+        reported = self.provision("etcd", "status", NAME).out.splitlines()
+        return next(line.split()[0] for line in reported if "leader, healthy" in line)
 
     def die(self, name: str) -> None:
         """Power off a machine and wait until the cluster has noticed."""
@@ -77,8 +79,8 @@ class Masters:
         settings = [f"--set=CLUSTER={NAME}", f"--set=NODE={node}"]
         return run([str(BIN / "provision"), "runbook", "run", page, *settings], env=env, timeout=500)
 
-    def killed_at(self, place: str, *args: str) -> int:
-        env = {**os.environ, **self.person.env, "PROVISION_FAILPOINT": f"{place}=kill"}
+    def killed_at(self, location: str, *args: str) -> int:
+        env = {**os.environ, **self.person.env, "PROVISION_FAILPOINT": f"{location}=kill"}
         argv = [str(BIN / "provision"), *args]
         return subprocess.run(argv, env=env, capture_output=True, timeout=600, check=False).returncode
 
@@ -101,8 +103,8 @@ def masters(operator: Operator) -> Iterator[Masters]:
 def test_dead_first_master_is_replaced(masters: Masters) -> None:
     first = masters.names()[0]
     masters.die(first)
-    refused = masters.runbook("replace_master", f"{NAME}-4")
-    assert f"Node {NAME}-4 is not a master" in refused.err
+    rejected = masters.runbook("replace_master", f"{NAME}-4")
+    assert f"Node {NAME}-4 is not a master" in rejected.err
 
     with writing(masters.kubeconfig) as writes:
         done = masters.runbook("replace_first_master", first)
@@ -132,12 +134,12 @@ def test_live_master_is_replaced_despite_repeated_kills(masters: Masters) -> Non
     command = ("nodes", "replace", NAME, leader)
 
     with writing(masters.kubeconfig) as writes:
-        for place in (
+        for location in (
             f"did {new}/machine", f"begun {new}/files", f"did etcd/add {new}", f"begun {new}/etcd",
             f"did etcd/promote {new}", f"did {leader}/stop", f"did {leader}/lead", f"did etcd/remove {leader}",
             f"did {leader}/revoke", "begun clients", f"begun {leader}/clean", f"did {leader}/clean",
         ):  # fmt: skip
-            assert masters.killed_at(place, *command) == -9, place
+            assert masters.killed_at(location, *command) == -9, location
             other = masters.provision("nodes", "add", NAME)
             assert "Run `provision nodes replace" in other.err
         done = masters.provision(*command)

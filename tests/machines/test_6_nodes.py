@@ -47,10 +47,10 @@ def test_plan_is_printed_and_a_different_digest_is_rejected(cluster: Operator) -
     plan = json.loads(done.out.splitlines()[-1])
     assert [action["id"].split("/")[1] for action in plan["actions"]][:2] == ["machine", "fit"]
 
-    refused = cluster.provision("nodes", "add", NAME, "--count", "2", "--plan", plan["digest"])
+    rejected = cluster.provision("nodes", "add", NAME, "--count", "2", "--plan", plan["digest"])
 
-    assert refused.code == 2
-    assert "is out of date" in refused.err
+    assert rejected.code == 2
+    assert "is out of date" in rejected.err
     assert len(cluster.get("nodes")["items"]) == 5
 
 

@@ -19,8 +19,8 @@ MASTERS = (1, 2, 3)
 
 
 def leader(cluster: Operator) -> int:
-    told = cluster.provision("etcd", "status", NAME).out.splitlines()
-    return next(int(line.split()[0].rpartition("-")[2]) for line in told if "leader, healthy" in line)
+    reported = cluster.provision("etcd", "status", NAME).out.splitlines()
+    return next(int(line.split()[0].rpartition("-")[2]) for line in reported if "leader, healthy" in line)
 
 
 def end_etcd(cluster: Operator, numbers: tuple[int, ...]) -> None:

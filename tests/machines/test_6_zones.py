@@ -84,10 +84,10 @@ async def test_the_zone_moves_to_bind_and_back(host: Host, tmp_path: pathlib.Pat
     assert host.federate("dns", "plan", f"--federation={FEDERATION}") == {"steps": []}
     [tsig] = read_key_file(pathlib.Path(secondary["dnsTransferKeyFile"]))
     ring = {dns.name.from_text(tsig.name): dns.tsig.Key(tsig.name, tsig.secret, "hmac-sha256")}
-    answers = dns.query.xfr(
+    responses = dns.query.xfr(
         host.address, ZONE, keyring=ring, keyname=tsig.name, keyalgorithm="hmac-sha256", lifetime=10
     )
-    assert dns.zone.from_xfr(answers).get_rdataset(WEB.removesuffix(f".{ZONE}"), "A") is not None
+    assert dns.zone.from_xfr(responses).get_rdataset(WEB.removesuffix(f".{ZONE}"), "A") is not None
 
 
 def _names_are_published(host: Host, port: int, folder: pathlib.Path) -> None:
@@ -97,9 +97,9 @@ def _names_are_published(host: Host, port: int, folder: pathlib.Path) -> None:
         invited = host.federate("join", "edge", "--pull", f"--federation={FEDERATION}")
         argv = (sys.executable, "-m", "federation.agent", f"--kubeconfig={plane.kubeconfig}", *invited["arguments"])
         with process(folder / "agent.log", *argv):
-            there = Endpoint(folder, f"https://{host.address}:6443", config)
-            world = World(there, port, {"edge": Endpoint(folder, plane.url, plane.kubeconfig)})
-            eventually(lambda: "Ready" in there.kubectl("get", "clusters").stdout, "the member is ready", timeout=60)
+            existing = Endpoint(folder, f"https://{host.address}:6443", config)
+            world = World(existing, port, {"edge": Endpoint(folder, plane.url, plane.kubeconfig)})
+            eventually(lambda: "Ready" in existing.kubectl("get", "clusters").stdout, "the member is ready", timeout=60)
             template(world, "web", "LoadBalancer")
             balance(world, "edge", "web", "192.0.2.1")
             serve(world, "edge", "web")

@@ -79,18 +79,18 @@ def test_short_lived_certificates_are_renewed_under_load_without_restarts(cluste
             self_renewed = {path: pem for path, pem in files.items() if not path.startswith(LEFT_TO_OPERATORS)}
             on_host(cluster, number, put(self_renewed), address=hosts[number])
         before = {number: started(cluster, number, address) for number, address in hosts.items()}
-        begun, asked, refused = time.monotonic(), 0, []
+        begun, requested, rejected = time.monotonic(), 0, []
         with writing(cluster.kubeconfig, rate=5) as writes:
             while time.monotonic() - begun < LIFE * (0.66 * RENEWALS + 0.4):
                 for number in hosts:  # through an apiserver to each kubelet
                     done = cluster.try_kubectl("get", "--raw", f"/api/v1/nodes/{NAME}-{number}/proxy/healthz")
-                    asked += 1
-                    refused += [done.err] if done.code else []
+                    requested += 1
+                    rejected += [done.err] if done.code else []
                 time.sleep(3)
 
-        assert refused == []
+        assert rejected == []
         assert (writes.why, writes.lost) == ([], [])
-        assert asked > 50
+        assert requested > 50
         assert {number: started(cluster, number, address) for number, address in hosts.items()} == before
         left = shown(cluster)
         assert len(left) >= 4 * len(hosts) + 6

@@ -103,9 +103,9 @@ def test_every_certificate_has_expired(cluster: Operator) -> None:
     for number, script in scripts.items():
         _at(cluster, addresses[number], script)
     eventually(lambda: answers(cluster).code != 0, "the API refuses", timeout=90)
-    told = cluster.provision("certs", "status", NAME)
-    assert told.code == 1
-    assert "certs rotate --due" in told.err
+    reported = cluster.provision("certs", "status", NAME)
+    assert reported.code == 1
+    assert "certs rotate --due" in reported.err
 
     done = carry_out(cluster, "certificate_expired")
 
@@ -123,9 +123,9 @@ def test_a_ca_has_expired(cluster: Operator) -> None:
         _at(cluster, address, put({"ca.crt": ending}))
     eventually(lambda: answers(cluster).code != 0, "the API refuses", timeout=90)
     assert "rotate-ca" in cluster.provision("certs", "status", NAME).err
-    refused = cluster.provision("certs", "rotate", NAME)
-    assert refused.code == 1
-    assert re.search(r"CA ca has expired.*rotate-ca", refused.err)
+    rejected = cluster.provision("certs", "rotate", NAME)
+    assert rejected.code == 1
+    assert re.search(r"CA ca has expired.*rotate-ca", rejected.err)
 
     done = carry_out(cluster, "certificate_expired")
 

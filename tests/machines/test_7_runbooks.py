@@ -49,8 +49,8 @@ def addresses_of(cluster: Operator) -> dict[int, str]:
 
 
 def config_map(name: str, content: str) -> str:
-    told = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"content": content}}
-    return json.dumps(told)
+    reported = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"content": content}}
+    return json.dumps(reported)
 
 
 def test_etcd_loses_its_quorum(cluster: Operator) -> None:
@@ -84,15 +84,15 @@ def test_etcd_is_out_of_space(cluster: Operator) -> None:
         on_host(cluster, number, f"{quota.format(16 << 20)}; {restart}")
     cluster.kubectl("create", "configmap", "before-the-flood", "--from-literal=kept=yes")
     uid = cluster.get("configmap", "before-the-flood")["metadata"]["uid"]
-    refused = ""
+    rejected = ""
     for number in range(80):
         done = cluster.try_kubectl(
             "replace", "--force", "-f", "-", stdin=config_map("flood", str(number) + "x" * 700_000)
         )
         if done.code:
-            refused = done.err
+            rejected = done.err
             break
-    assert "space exceeded" in refused
+    assert "space exceeded" in rejected
 
     done = carry_out(cluster, "etcd_out_of_space")
 

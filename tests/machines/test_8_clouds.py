@@ -109,16 +109,16 @@ def hetzner(monkeypatch: pytest.MonkeyPatch) -> Iterator[Hetzner]:
 
 @pytest.fixture(params=["aws", "hetzner"])
 def cloud(request: pytest.FixtureRequest) -> Aws | Hetzner:
-    there = request.getfixturevalue(request.param)
-    return there if isinstance(there, Hetzner) else Aws()
+    existing = request.getfixturevalue(request.param)
+    return existing if isinstance(existing, Hetzner) else Aws()
 
 
-def instances_of(person: Operator, name: str, look: Look, *, folder: str = "clusters", asked: str = "") -> Instances:
+def instances_of(person: Operator, name: str, check: Look, *, folder: str = "clusters", asked: str = "") -> Instances:
     """Return the machines of one cluster or federation."""
     network = choose_subnet(("10.96.0.0/16", "10.244.0.0/16"))
     key = person.home / folder / name / "ssh" / "id_ed25519"
     cache = person.home.resolve() / "cache"
-    return Instances(person.home / f"instances-{os.getpid()}-{name}", cache, network, key, look, asked=asked)
+    return Instances(person.home / f"instances-{os.getpid()}-{name}", cache, network, key, check, asked=asked)
 
 
 def options(hosts: Instances) -> list[str]:
@@ -159,8 +159,8 @@ def test_cloud_cluster_lifecycle(person: Operator, cloud: Aws | Hetzner, tmp_pat
 
         digest = other_release(person, tmp_path, "clouded", OTHER)
         must("upgrade", NAME, "--to", digest)
-        told = json.loads(must("status", NAME, "--json").out.splitlines()[-1])
-        assert {host["release"] for host in told["hosts"]} == {digest}
+        reported = json.loads(must("status", NAME, "--json").out.splitlines()[-1])
+        assert {host["release"] for host in reported["hosts"]} == {digest}
 
         for node in nodes(person):
             newer = ARCHIVE if node["metadata"]["name"] == f"{NAME}-2" else ""
@@ -186,8 +186,8 @@ def test_cloud_cluster_lifecycle(person: Operator, cloud: Aws | Hetzner, tmp_pat
 @long_run
 def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(person: Operator, aws: str) -> None:
     """The masters call the simulation, and its load balancers forward to the hosts."""
-    ec2, look = boto3.client("ec2"), at_aws()
-    hosts = instances_of(person, NAME, look, asked=aws)
+    ec2, check = boto3.client("ec2"), at_aws()
+    hosts = instances_of(person, NAME, check, asked=aws)
     router = str(ipaddress.ip_network(hosts.network)[1])
     must = doing(person, hosts)
 
@@ -204,8 +204,8 @@ def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(pers
 
     def rules() -> list[Any]:
         """Return the rules that controllers opened to the Internet."""
-        asked = [{"Name": f"tag:kubernetes.io/cluster/{NAME}", "Values": ["owned"]}]
-        return [rule for one in ec2.describe_security_groups(Filters=asked)["SecurityGroups"]
+        requested = [{"Name": f"tag:kubernetes.io/cluster/{NAME}", "Values": ["owned"]}]
+        return [rule for one in ec2.describe_security_groups(Filters=requested)["SecurityGroups"]
                 for rule in one["IpPermissions"]]  # fmt: skip
 
     def web_runs_on() -> set[str]:
@@ -214,9 +214,9 @@ def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(pers
 
     with booted(hosts), balanced(router):
         wanted = ["--nodes=5", "--spot-workers", *Aws.options, *options(hosts)]
-        told = must("cluster", NAME, *wanted, "--dry-run").out
-        assert "USD per month" in told
-        assert not look()
+        reported = must("cluster", NAME, *wanted, "--dry-run").out
+        assert "USD per month" in reported
+        assert not check()
         must("cluster", NAME, *wanted)
         must("verify", NAME)
 
@@ -294,8 +294,8 @@ def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(pers
 def test_three_location_hetzner_cluster_survives_a_location_outage(person: Operator, hetzner: Hetzner) -> None:
     """An unrelated cluster in the same project is left unchanged."""
     project = hetzner.project
-    theirs = {"name": "hanse-theirs-network", "ip_range": "10.1.0.0/16", "labels": {"hanse/cluster-id": "theirs"}}
-    project.create("networks", theirs)
+    foreign = {"name": "hanse-theirs-network", "ip_range": "10.1.0.0/16", "labels": {"hanse/cluster-id": "theirs"}}
+    project.create("networks", foreign)
     before = copy.deepcopy(project.things)
     hosts = instances_of(person, NAME, hetzner.look)
     must = doing(person, hosts)
@@ -303,9 +303,9 @@ def test_three_location_hetzner_cluster_survives_a_location_outage(person: Opera
         must("cluster", NAME, "--nodes=5", *hetzner.options, *options(hosts))
         must("verify", NAME)
         with project.lock:
-            there = {str(number): one for number, one in project.of("servers").items()}
-        lost = {number for number, one in there.items() if one["location"]["name"] == "a1"}
-        dark = {there[number]["name"] for number in lost}
+            existing = {str(number): one for number, one in project.of("servers").items()}
+        lost = {number for number, one in existing.items() if one["location"]["name"] == "a1"}
+        dark = {existing[number]["name"] for number in lost}
         assert dark == {f"{NAME}-1", f"{NAME}-4"}
         with writing(person.home / "clusters" / NAME / "kubeconfig", rate=5) as writes:
             hosts.cut(lost)
@@ -323,8 +323,8 @@ def test_three_location_hetzner_cluster_survives_a_location_outage(person: Opera
 
 def answers(url: str) -> bool:
     try:
-        with urllib.request.urlopen(url, timeout=5) as answer:
-            return bool(answer.status == 200)
+        with urllib.request.urlopen(url, timeout=5) as response:
+            return bool(response.status == 200)
     except OSError:
         return False
 
@@ -380,8 +380,8 @@ def left(region: str) -> tuple[list[str], list[str]]:
 
 def nodes(person: Operator) -> list[Any]:
     kubeconfig = person.home / "clusters" / NAME / "kubeconfig"
-    told = run([person.kubectl_binary, f"--kubeconfig={kubeconfig}", "get", "nodes", "-o", "json"])
-    return list(json.loads(told.out)["items"])
+    reported = run([person.kubectl_binary, f"--kubeconfig={kubeconfig}", "get", "nodes", "-o", "json"])
+    return list(json.loads(reported.out)["items"])
 
 
 def boots(person: Operator) -> dict[str, str]:

@@ -46,9 +46,9 @@ class Federation:
         return json.loads(done.out)
 
     def hosts(self) -> list[dict[str, Any]]:
-        told = json.loads(self.must("status", "NAME", "--json"))
-        assert told["healthy"], told
-        return list(told["hosts"])
+        reported = json.loads(self.must("status", "NAME", "--json"))
+        assert reported["healthy"], reported
+        return list(reported["hosts"])
 
 
 @contextlib.contextmanager
@@ -93,8 +93,8 @@ def test_single_host_is_upgraded_and_rolled_back(one: Federation, other: Callabl
 
     assert [host["release"] for host in one.hosts()] == [before["release"]]
     assert one.kubectl("get", "namespace", "kept")["metadata"]["name"] == "kept"
-    refused = one.operator.provision("federation", "etcd", "snapshot", one.name)
-    assert (refused.code, "its single host stores its data in a file" in refused.err) == (2, True)
+    rejected = one.operator.provision("federation", "etcd", "snapshot", one.name)
+    assert (rejected.code, "its single host stores its data in a file" in rejected.err) == (2, True)
 
 
 class DnsPoller:

@@ -79,8 +79,8 @@ def test_unreadable_repository_is_reported_and_nothing_changes(cluster: Operator
 
 def test_host_is_drained_updated_and_rebooted_and_a_killed_run_resumes(cluster: Operator) -> None:
     before, revision = boot_of(cluster), cluster.get("nodes")["items"]
-    asked = cluster.provision("os-update", NAME, "--dry-run", "--json")
-    plan = json.loads(asked.out.splitlines()[-1])
+    requested = cluster.provision("os-update", NAME, "--dry-run", "--json")
+    plan = json.loads(requested.out.splitlines()[-1])
     assert {action["host"] for action in plan["actions"]} == {"", LAST}
 
     assert cut_off(cluster, f"did {LAST}/cordon").code == -9

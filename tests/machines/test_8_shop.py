@@ -93,7 +93,7 @@ async def customers(addresses: Sequence[str], authority: pathlib.Path) -> AsyncI
     trusted = ssl.create_default_context(cafile=str(authority))
     began = time.monotonic()
 
-    async def ask(session: aiohttp.ClientSession, address: str) -> str:
+    async def query(session: aiohttp.ClientSession, address: str) -> str:
         try:
             async with session.get(f"https://{address}/cgi-bin/index.cgi", server_hostname=HOST) as response:
                 return f"{response.status} {(await response.text()).strip()}"
@@ -107,17 +107,17 @@ async def customers(addresses: Sequence[str], authority: pathlib.Path) -> AsyncI
             connector=connector, headers={"Host": HOST}, timeout=request_timeout
         ) as session:
             while True:
-                if not (said := await ask(session, address)).startswith("200"):
-                    results[f"first try: {said}"] += 1
+                if not (message := await query(session, address)).startswith("200"):
+                    results[f"first try: {message}"] += 1
                     await asyncio.sleep(1)
-                    said = await ask(session, address)
-                results[said] += 1
-                if not said.startswith("200"):
-                    print(f"{time.monotonic() - began:.1f} s: {address} says {said} to a client that keeps={keeps}")
+                    message = await query(session, address)
+                results[message] += 1
+                if not message.startswith("200"):
+                    print(f"{time.monotonic() - began:.1f} s: {address} says {message} to a client that keeps={keeps}")
                 await asyncio.sleep(0.1)
 
     places = [(addresses[number % len(addresses)], number % 4 < 2) for number in range(CLIENTS)]
-    tasks = [asyncio.create_task(shop(*place)) for place in places]
+    tasks = [asyncio.create_task(shop(*location)) for location in places]
     try:
         yield results
     finally:
@@ -125,7 +125,7 @@ async def customers(addresses: Sequence[str], authority: pathlib.Path) -> AsyncI
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
     print(dict(results))
-    assert {said for said in results if not said.startswith("first try")} == {"200 In stock: 42 teapots"}
+    assert {message for message in results if not message.startswith("first try")} == {"200 In stock: 42 teapots"}
 
 
 async def test_a_shop_of_three_tiers(nodes: Cluster) -> None:
@@ -134,9 +134,9 @@ async def test_a_shop_of_three_tiers(nodes: Cluster) -> None:
         assert nodes.kubectl("rollout", "status", what, "--timeout=100s").code == 0
     assert nodes.kubectl("uncordon", DIES).code == 0
     eventually(lambda: len(nodes.addresses()) == 2, "both ways have an address", timeout=60)
-    ask = ("curl", "-sf", "--max-time", "3", "http://database/stock.txt")
-    assert nodes.kubectl("exec", "deployment/api", "--", *ask).out == "42 teapots"
-    assert nodes.kubectl("exec", "deployment/page", "--", *ask).code != 0
+    query = ("curl", "-sf", "--max-time", "3", "http://database/stock.txt")
+    assert nodes.kubectl("exec", "deployment/api", "--", *query).out == "42 teapots"
+    assert nodes.kubectl("exec", "deployment/page", "--", *query).code != 0
     addresses = sorted(nodes.addresses())
 
     async with customers(addresses, nodes.authority):

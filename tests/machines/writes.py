@@ -56,20 +56,20 @@ class Writes:
 @contextlib.contextmanager
 def writing(kubeconfig: pathlib.Path, rate: float = RATE) -> Iterator[Writes]:
     """Write at this rate to kubectl's endpoint from a background thread, for the duration of the block."""
-    told = Writes(f"writes-{uuid.uuid4().hex[:6]}")
+    reported = Writes(f"writes-{uuid.uuid4().hex[:6]}")
     stop = threading.Event()
     failed: list[BaseException] = []
 
     def work() -> None:
         try:
-            asyncio.run(_write(kubeconfig, told, stop, rate))
+            asyncio.run(_write(kubeconfig, reported, stop, rate))
         except BaseException as error:
             failed.append(error)
 
     thread = threading.Thread(target=work)
     thread.start()
     try:
-        yield told
+        yield reported
     finally:
         stop.set()
         thread.join()
@@ -77,25 +77,25 @@ def writing(kubeconfig: pathlib.Path, rate: float = RATE) -> Iterator[Writes]:
         raise failed[0]  # the acknowledged writes could not be verified
 
 
-async def _write(kubeconfig: pathlib.Path, told: Writes, stop: threading.Event, rate: float) -> None:
+async def _write(kubeconfig: pathlib.Path, reported: Writes, stop: threading.Event, rate: float) -> None:
     config = load_kubeconfig(kubeconfig)
     only = dataclasses.replace(config, servers=config.servers[:1])
     async with ApiClient(only, user_agent="writes") as client:
-        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": told.namespace}}
+        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": reported.namespace}}
         await client.create(resources.NAMESPACES, namespace)
         running: set[asyncio.Task[None]] = set()
         number, begun = 0, time.monotonic()
         while not stop.is_set():
-            task = asyncio.create_task(_one(client, told, f"w{number}"))
+            task = asyncio.create_task(_one(client, reported, f"w{number}"))
             running.add(task)
             task.add_done_callback(running.discard)
             number += 1
             await asyncio.sleep(max(0.0, begun + number / rate - time.monotonic()))
         await asyncio.gather(*running)
-        there = await _listed(client, told.namespace)
-        names = {item["metadata"]["name"] for item in there["items"]}
-        told.lost = [name for _, name in told.acknowledged if name not in names]
-        await client.delete(resources.NAMESPACES, told.namespace)
+        existing = await _listed(client, reported.namespace)
+        names = {item["metadata"]["name"] for item in existing["items"]}
+        reported.lost = [name for _, name in reported.acknowledged if name not in names]
+        await client.delete(resources.NAMESPACES, reported.namespace)
 
 
 async def _listed(client: ApiClient, namespace: str) -> Object:
@@ -107,11 +107,11 @@ async def _listed(client: ApiClient, namespace: str) -> Object:
                 await asyncio.sleep(0.5)
 
 
-async def _one(client: ApiClient, told: Writes, name: str) -> None:
+async def _one(client: ApiClient, reported: Writes, name: str) -> None:
     body = {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": {"name": name, "namespace": told.namespace},
+        "metadata": {"name": name, "namespace": reported.namespace},
         "data": {"x": "y" * 100},
     }
     try:
@@ -120,7 +120,7 @@ async def _one(client: ApiClient, told: Writes, name: str) -> None:
     except AlreadyExists:
         pass
     except (ApiError, TimeoutError, OSError) as error:
-        told.failed += 1
-        told.why.append(f"{name}: {error!r}")
+        reported.failed += 1
+        reported.why.append(f"{name}: {error!r}")
         return
-    told.acknowledged.append((time.monotonic(), name))
+    reported.acknowledged.append((time.monotonic(), name))

@@ -72,10 +72,10 @@ async def _apiserver(run: Run, host: HostSpec, stage: Stage) -> str:
         context = _probe(run, which, shown)
         if context is None:
             continue
-        answer = await readiness(host.api_url, context)
-        if which in trusted(stage) and answer:
-            return f"{host.name}: the apiserver does not accept certificates from the {which} CA: {answer}"
-        if which not in trusted(stage) and not answer:
+        response = await readiness(host.api_url, context)
+        if which in trusted(stage) and response:
+            return f"{host.name}: the apiserver does not accept certificates from the {which} CA: {response}"
+        if which not in trusted(stage) and not response:
             return f"{host.name}: the apiserver still accepts certificates from the {which} CA"
     return ""
 

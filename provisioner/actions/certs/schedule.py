@@ -106,8 +106,8 @@ def crontab_with(table: str, name: str, argv: Sequence[str], variables: Mapping[
 
 def schedule(name: str) -> str:
     """Install or update the timer, run it once, and return a summary of what was installed."""
-    place = scheduler_here()
-    if place.folder is None:
+    location = scheduler_here()
+    if location.folder is None:
         if any("\n" in value for value in environment().values()):
             raise ProvisionError(
                 "cannot schedule certificate renewal on this machine",
@@ -117,34 +117,36 @@ def schedule(name: str) -> str:
         _write_crontab(crontab_with(_crontab(), name, command(name), environment()))
         return "a line in your crontab"
     for file, text in unit_files(name, command(name), environment()).items():
-        write_atomically(place.folder / file, text.encode(), mode=0o644)
+        write_atomically(location.folder / file, text.encode(), mode=0o644)
     unit = unit_name(name)
-    _run([*place.systemctl, "daemon-reload"])
-    _run([*place.systemctl, "enable", "--now", f"{unit}.timer"])
-    log = f"journalctl {'--user ' if '--user' in place.systemctl else ''}-u {unit}"
-    _run([*place.systemctl, "start", f"{unit}.service"], f"The timer is installed. Read `{log}`, and run this again.")
+    _run([*location.systemctl, "daemon-reload"])
+    _run([*location.systemctl, "enable", "--now", f"{unit}.timer"])
+    log = f"journalctl {'--user ' if '--user' in location.systemctl else ''}-u {unit}"
+    _run(
+        [*location.systemctl, "start", f"{unit}.service"], f"The timer is installed. Read `{log}`, and run this again."
+    )
     return f"{unit}.timer; see `{log}` for its output"
 
 
 def unschedule(home: ClusterHome) -> bool:
     """Remove the timer and return whether it existed. Keeps the timer of a same-named cluster in another HANSE_HOME."""
     try:
-        place = scheduler_here()
+        location = scheduler_here()
     except ProvisionError:
         return False
-    if place.folder is None:
+    if location.folder is None:
         table = _crontab()
         others = crontab_with(table, home.name, (), {})
         if others != table:
             _write_crontab(others)
         return others != table
-    files = [place.folder / file for file in unit_files(home.name, (), {})]
+    files = [location.folder / file for file in unit_files(home.name, (), {})]
     if not files[0].exists() or _quoted(f"HANSE_HOME={hanse_home()}") not in files[0].read_text():
         return False
-    _run([*place.systemctl, "disable", "--now", files[1].name])
+    _run([*location.systemctl, "disable", "--now", files[1].name])
     for file in files:
         file.unlink(missing_ok=True)
-    _run([*place.systemctl, "daemon-reload"])
+    _run([*location.systemctl, "daemon-reload"])
     return True
 
 

@@ -77,9 +77,11 @@ async def plan_cluster(run: Run) -> tuple[Change, ...]:
     # Hosts that already have files can be diffed, if all inputs of the files are known.
     complete = hosts_with_certificates(run.spec, run.home.pki, dt.datetime.now(dt.UTC))
     unready = needing_files(run.spec, observed)
-    if asked := [host for host in unready if observed.of(host).laid_down and host.name in complete]:
+    if requested := [host for host in unready if observed.of(host).laid_down and host.name in complete]:
         with run.progress.phase("Compare files"):
-            observed = dataclasses.replace(observed, file_changes=await expect_file_changes(run, bundle.digest, asked))
+            observed = dataclasses.replace(
+                observed, file_changes=await expect_file_changes(run, bundle.digest, requested)
+            )
     plan = make_plan(run.spec, observed)
     return (
         (Change("Build the bundle", "build the bundle of the installed release"), *plan) if bundle is UNBUILT else plan

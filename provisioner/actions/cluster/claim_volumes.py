@@ -61,12 +61,12 @@ async def find_claimed(run: Run) -> Mapping[str, Claimed] | None:
     return found
 
 
-def _noted(told: Content) -> dict[str, Claimed]:
-    return {name: Claimed(**one) for name, one in told["volumes"].items()}
+def _noted(reported: Content) -> dict[str, Claimed]:
+    return {name: Claimed(**one) for name, one in reported["volumes"].items()}
 
 
 async def clean_up_volumes(
-    run: Run, machines: CloudMachines, told: Mapping[str, Claimed] | None, *, delete: bool
+    run: Run, machines: CloudMachines, reported: Mapping[str, Claimed] | None, *, delete: bool
 ) -> None:
     """
     Delete or list the disks after the machines are deleted, printing the cost of each disk that is kept.
@@ -74,12 +74,12 @@ async def clean_up_volumes(
     Args:
         told: The result of `find_claimed`.
     """
-    known = told or {}
+    known = reported or {}
     volumes = await asyncio.to_thread(machines.volumes, known.keys())
-    if delete and told is None and volumes:
+    if delete and reported is None and volumes:
         run.progress.line("warning: cannot read the reclaim policies from the API, so no volume is deleted")
     for volume in volumes:
-        if delete and told is not None and is_deletable(volume, known):
+        if delete and reported is not None and is_deletable(volume, known):
             await asyncio.to_thread(machines.delete_volume, volume.id, run.progress.line)
             continue
         claim = known[volume.id].claim if volume.id in known else volume.claim

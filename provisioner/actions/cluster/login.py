@@ -74,7 +74,7 @@ async def page_login(home: ClusterHome, hours: int, *, view: bool) -> Login:
         async with ApiClient.from_kubeconfig(home.kubeconfig) as api:
             for resource, obj in _objects(account, view=view):
                 await api.apply(resource, obj, field_manager="provision")
-            answer = await api.create(
+            response = await api.create(
                 resources.SERVICE_ACCOUNTS, request, namespace=NAMESPACE, name=account, subresource="token"
             )
     except (ApiError, TimeoutError) as error:
@@ -85,7 +85,7 @@ async def page_login(home: ClusterHome, hours: int, *, view: bool) -> Login:
         ) from error
     server = load_kubeconfig(home.kubeconfig).servers[0]
     return Login(
-        f"{server}/ui/", answer["status"]["token"], answer["status"]["expirationTimestamp"], home.pki / "ca.crt"
+        f"{server}/ui/", response["status"]["token"], response["status"]["expirationTimestamp"], home.pki / "ca.crt"
     )
 
 

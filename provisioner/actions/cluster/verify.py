@@ -73,9 +73,9 @@ class _Checks:
         self._tls = operator_tls(run.home.pki)
         self.done: list[Check] = []
 
-    def note(self, name: str, ok: bool, said: str) -> None:
-        self.done.append(Check(name, ok, said))
-        self._report(f"{'ok    ' if ok else 'FAILED'}  {name}: {said}")
+    def note(self, name: str, ok: bool, message: str) -> None:
+        self.done.append(Check(name, ok, message))
+        self._report(f"{'ok    ' if ok else 'FAILED'}  {name}: {message}")
 
     async def run_all(self) -> None:
         nodes = await self._free_nodes()
@@ -87,8 +87,8 @@ class _Checks:
             return
         on = sorted({pod["spec"]["nodeName"] for pod in pods})
         self.note("two Pods run", nodes < 2 or len(on) == 2, f"on {' and '.join(on)}")
-        here, there = (pod["metadata"]["name"] for pod in pods)
-        await self._fetch("Pod to Pod", here, f"http://{pods[1]['status']['podIP']}{_PAGE}", there)
+        here, existing = (pod["metadata"]["name"] for pod in pods)
+        await self._fetch("Pod to Pod", here, f"http://{pods[1]['status']['podIP']}{_PAGE}", existing)
         await self._fetch("Service", here, f"http://{service['spec']['clusterIP']}{_PAGE}", "hello from")
         name = f"web.{self._namespace}.svc.{self._run.spec.network.domain}"
         await self._fetch("DNS", here, f"http://{name}{_PAGE}", "hello from")
@@ -134,10 +134,10 @@ class _Checks:
                         return ready[:2]
                     await asyncio.sleep(_POLL_INTERVAL)
         except TimeoutError:
-            said = (
+            message = (
                 "; ".join(f"{pod['metadata']['name']} is {_why_not_ready(pod)}" for pod in pods) or "no Pod was created"
             )
-            self.note("two Pods run", False, f"not within {RUN_TIMEOUT:g} s: {said}")
+            self.note("two Pods run", False, f"not within {RUN_TIMEOUT:g} s: {message}")
             return []
 
     async def _fetch(self, name: str, pod: str, url: str, expected: str) -> None:
@@ -145,7 +145,7 @@ class _Checks:
 
     async def _shell(self, name: str, pod: str, script: str, expected: str) -> None:
         """Run a script in a Pod, retrying because Service rules and DNS names take a moment to reach the nodes."""
-        said = "no response"
+        message = "no response"
         servers = itertools.cycle(self._run.spec.api_urls)
         server = next(servers)
         try:
@@ -154,17 +154,17 @@ class _Checks:
                     try:
                         result = await exec_in_pod(server, self._tls, self._namespace, pod, ["sh", "-c", script])
                     except (aiohttp.ClientError, OSError) as error:
-                        said, server = connection_errors.why(error), next(servers)
+                        message, server = connection_errors.why(error), next(servers)
                     else:
-                        said = (
+                        message = (
                             " ".join((result.stdout or result.stderr).split())[:200] or f"exit code {result.exit_code}"
                         )
                         if result.exit_code == 0 and expected in result.stdout:
-                            self.note(name, True, said[:80])
+                            self.note(name, True, message[:80])
                             return
                     await asyncio.sleep(_POLL_INTERVAL)
         except TimeoutError:
-            self.note(name, False, f"`{script.split(' --header')[0]}` in {pod}: {said}")
+            self.note(name, False, f"`{script.split(' --header')[0]}` in {pod}: {message}")
 
 
 def _is_ready(pod: Object) -> bool:

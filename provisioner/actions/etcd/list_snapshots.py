@@ -24,8 +24,8 @@ class Listed:
     def to_json(self) -> dict[str, object]:
         one = self.snapshot
         file = str(one.path) if HERE in self.places else one.name
-        told = {"snapshot": file, "taken": one.taken.isoformat(), "revision": one.revision}
-        return {**told, "places": list(self.places)}
+        reported = {"snapshot": file, "taken": one.taken.isoformat(), "revision": one.revision}
+        return {**reported, "places": list(self.places)}
 
     def __str__(self) -> str:
         one = self.snapshot
@@ -45,8 +45,8 @@ def merged(found: Mapping[str, Iterable[Snapshot]]) -> list[Listed]:
     """Merge the snapshots of each location into one entry per snapshot. Pure."""
     first: dict[str, Snapshot] = {}
     places: dict[str, list[str]] = {}
-    for place, snapshots in found.items():
+    for location, snapshots in found.items():
         for one in snapshots:
             first.setdefault(one.name, one)
-            places.setdefault(one.name, []).append(place)
+            places.setdefault(one.name, []).append(location)
     return [Listed(one, tuple(places[one.name])) for one in in_order(list(first.values()))]

@@ -84,11 +84,13 @@ def short_of_disk(member: MemberSpace) -> bool:
 
 def require_free_space(cluster: str, members: Sequence[MemberSpace]) -> None:
     """Raise ProvisionError if the databases are still so full after compaction that the alarm would return."""
-    told = ", ".join(f"{one.host} {one.db_bytes / 1e6:.1f} of {one.quota / 1e6:.1f} MB" for one in members if one.full)
-    if told:
+    reported = ", ".join(
+        f"{one.host} {one.db_bytes / 1e6:.1f} of {one.quota / 1e6:.1f} MB" for one in members if one.full
+    )
+    if reported:
         raise ProvisionError(
             "etcd is still full",
-            why=f"in use after compacting and defragmenting: {told}",
+            why=f"in use after compacting and defragmenting: {reported}",
             next_step=f"Deletes still work during the alarm. Delete unneeded objects and run this again, or raise "
             f"`etcd: {{quota_bytes: …}}` in the inventory, run `provision cluster {cluster}`, then run this again.",
         )

@@ -55,7 +55,7 @@ async def _member_space(run: Run, host: HostSpec) -> MemberSpace:
         run.progress.line(f"unreachable: {error}", host.name)
         return MemberSpace(host.name, answers=False)
     transport = run.transport(host)
-    answers, state, disk = await asyncio.gather(
+    responses, state, disk = await asyncio.gather(
         etcd.is_in_quorum(transport), etcd.state(transport), transport.run(["sh", "-c", _DISK_USAGE_SCRIPT])
     )
     free, left_over, quota = _sizes(disk.stdout)
@@ -63,13 +63,13 @@ async def _member_space(run: Run, host: HostSpec) -> MemberSpace:
     if state is None:
         return MemberSpace(host.name, answers=False, disk_free=free, left_over=left_over)
     return MemberSpace(
-        host.name, answers, state.is_leader, state.alarms, state.db_bytes, state.db_in_use, free, left_over, quota
+        host.name, responses, state.is_leader, state.alarms, state.db_bytes, state.db_in_use, free, left_over, quota
     )
 
 
-def _sizes(told: str) -> tuple[int, int, int]:
+def _sizes(reported: str) -> tuple[int, int, int]:
     """Parse (free, left over, quota). Missing values default to (-1, 0, 0)."""
-    words = [int(word) for word in told.split() if word.isdigit()]
+    words = [int(word) for word in reported.split() if word.isdigit()]
     free, left_over, quota = (*words, *(-1, 0, 0)[len(words) :]) if len(words) < 3 else words[:3]
     return free, left_over, quota
 
@@ -122,12 +122,12 @@ class _Repairing:
         """
         all_members = self._run.spec.with_role(Role.ETCD)
         others = [other for other in self._members if other is not host]
-        answers = await asyncio.gather(*(etcd.is_in_quorum(self._run.transport(other)) for other in others))
-        if not self._has_nospace_alarm and len(all_members) > 1 and sum(answers) <= len(all_members) // 2:
+        responses = await asyncio.gather(*(etcd.is_in_quorum(self._run.transport(other)) for other in others))
+        if not self._has_nospace_alarm and len(all_members) > 1 and sum(responses) <= len(all_members) // 2:
             raise ProvisionError(
                 "cannot defragment etcd",
                 host=host.name,
-                why=f"{sum(answers)} other members respond, but {len(all_members) // 2 + 1} are needed while this "
+                why=f"{sum(responses)} other members respond, but {len(all_members) // 2 + 1} are needed while this "
                 f"one is unavailable",
                 next_step="Restore the other members (see `provision etcd status`), then run this again.",
             )

@@ -93,7 +93,7 @@ def unfinished_restore(home: ClusterHome) -> Restore | None:
     return read_stored(
         home.path / "restoring.json",
         CHANGE,
-        lambda told: Restore(**{**told, "without": tuple(told.get("without", ()))}),
+        lambda reported: Restore(**{**reported, "without": tuple(reported.get("without", ()))}),
         next_step="Restore the file, or remove it and start the restore again.",
     )
 
@@ -237,8 +237,8 @@ class _Restoring:
     async def _has_snapshot(self, host: HostSpec) -> bool:
         if await self._is_restored(host):
             return True
-        there = await self._run.transport(host).run(["test", "-f", ON_HOST])
-        return there.exit_code == 0
+        existing = await self._run.transport(host).run(["test", "-f", ON_HOST])
+        return existing.exit_code == 0
 
     async def _stop_masters(self) -> None:
         await for_each(self._masters, lambda host: stop_units(self._run.transport(host), self._serving))

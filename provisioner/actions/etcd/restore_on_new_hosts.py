@@ -66,8 +66,11 @@ def planned_move(home: ClusterHome, record: ClusterRecord, inventory: Path | Non
             next_step="Remove --inventory." if made else "Specify it with --inventory FILE.",
         )
     wanted = hashlib.sha256(read_inventory(inventory).text.encode()).hexdigest() if inventory else ""
-    if (told := _read_note(home)) is not None and (told["snapshot"], told["inventory"]) == (snapshot.name, wanted):
-        return Move(record_of(told["before"]), record_of(told["after"]), snapshot.name, begun=True)
+    if (reported := _read_note(home)) is not None and (reported["snapshot"], reported["inventory"]) == (
+        snapshot.name,
+        wanted,
+    ):
+        return Move(record_of(reported["before"]), record_of(reported["after"]), snapshot.name, begun=True)
     if inventory is not None:
         after = dataclasses.replace(
             record,
@@ -111,7 +114,7 @@ async def require_old_hosts_down(old: Run) -> None:
     found: dict[str, str] = {}
     with contextlib.suppress(HostUnreachableError):  # the route to the hosts may be lost too
         found = await login_responses(old, old.spec.hosts)
-    if alive := [f"{name}: {said}" for name, said in found.items() if said]:
+    if alive := [f"{name}: {message}" for name, message in found.items() if message]:
         raise InventoryError(
             f"not every host of {old.spec.name} is lost", why="; ".join(alive),
             next_step=f"`provision etcd collect {old.spec.name}` copies their snapshots to this machine, and "
@@ -226,5 +229,5 @@ def _read_note(home: ClusterHome) -> Mapping[str, Any] | None:
     )
 
 
-def _parse_note(told: Content) -> Content:
-    return {key: told[key] for key in ("snapshot", "inventory", "before", "after")}
+def _parse_note(reported: Content) -> Content:
+    return {key: reported[key] for key in ("snapshot", "inventory", "before", "after")}

@@ -58,8 +58,8 @@ async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snaps
                 async with alone as endpoint:
                     facts = await etcd.save_snapshot(transport, _TAKEN, endpoint=endpoint)
                     objects = await etcd.count_objects(transport, facts.revision, endpoint=endpoint)
-                told = f"revision {facts.revision}, {objects} objects, {facts.bytes / 1e6:.1f} MB"
-                run.progress.line(f"salvaged {told}", host.name)
+                reported = f"revision {facts.revision}, {objects} objects, {facts.bytes / 1e6:.1f} MB"
+                run.progress.line(f"salvaged {reported}", host.name)
                 return await fetch_snapshot(run, transport, _TAKEN, facts, objects, dt.datetime.now(dt.UTC))
             finally:
                 await transport.run(["rm", "-rf", _FOLDER, _TAKEN])

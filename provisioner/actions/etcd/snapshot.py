@@ -27,8 +27,8 @@ async def take_snapshot(run: Run, *, keep: int) -> Snapshot:
     transport = await healthy_member(run)
     facts = await etcd.save_snapshot(transport, ON_HOST)
     objects = await etcd.count_objects(transport, facts.revision)
-    told = f"took revision {facts.revision}, {objects} objects, {facts.bytes / 1e6:.1f} MB"
-    run.progress.line(told, transport.host)
+    reported = f"took revision {facts.revision}, {objects} objects, {facts.bytes / 1e6:.1f} MB"
+    run.progress.line(reported, transport.host)
     try:
         taken = await fetch_snapshot(run, transport, ON_HOST, facts, objects, dt.datetime.now(dt.UTC))
     finally:

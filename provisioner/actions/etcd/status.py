@@ -80,15 +80,15 @@ def lines(members: list[MemberStatus], quota: int) -> list[str]:
         if one.state is None:
             found.append(f"{one.host:<16}{one.why}")
             continue
-        said = one.state
+        message = one.state
         parts = [
-            "leader" if said.is_leader else "learner" if said.is_learner else "follower",
+            "leader" if message.is_leader else "learner" if message.is_learner else "follower",
             "healthy" if one.healthy else "NOT healthy",
-            f"etcd {said.version}",
-            f"{said.db_bytes / 1e6:.1f} MB ({said.db_in_use / 1e6:.1f} in use, of {quota / 1e6:.0f})",
-            f"revision {said.revision}",
+            f"etcd {message.version}",
+            f"{message.db_bytes / 1e6:.1f} MB ({message.db_in_use / 1e6:.1f} in use, of {quota / 1e6:.0f})",
+            f"revision {message.revision}",
             f"{behind[one.host]} behind",
-            *(f"alarm {alarm}" for alarm in said.alarms),
+            *(f"alarm {alarm}" for alarm in message.alarms),
         ]
         found.append(f"{one.host:<16}{', '.join(parts)}")
     return found

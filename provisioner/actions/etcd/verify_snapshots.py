@@ -42,8 +42,8 @@ async def verify_snapshots(run: Run, snapshots: Sequence[Snapshot]) -> list[Veri
     with run.progress.phase("Verify snapshots"):
         for one in snapshots:
             verified = await _verify(run, transport, one, key)
-            told = verified.wrong or f"valid: {verified.label.objects if verified.label else 0} objects"
-            run.progress.line(f"{one.name}: {told}")
+            reported = verified.wrong or f"valid: {verified.label.objects if verified.label else 0} objects"
+            run.progress.line(f"{one.name}: {reported}")
             found.append(verified)
     return found
 

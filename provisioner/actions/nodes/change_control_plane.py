@@ -96,8 +96,8 @@ def _query_targets(run: Run, change: ControlPlaneChange) -> tuple[list[Transport
     all_hosts = {host.name: host for host in (*change.after.hosts, *run.spec.hosts)}
     staying = [host for host in change.staying if host.has(Role.ETCD)]
     others = [host for host in (*change.coming, *change.going) if host.has(Role.ETCD)]
-    asked = [run.transports[host.name] for host in (*staying, *others) if host.name in run.transports]
-    return asked, [host for host in all_hosts.values() if host.has(Role.ETCD)]
+    requested = [run.transports[host.name] for host in (*staying, *others) if host.name in run.transports]
+    return requested, [host for host in all_hosts.values() if host.has(Role.ETCD)]
 
 
 async def change_control_plane(run: Run, then: Run, plan: Plan, *, drain_timeout: float) -> None:
@@ -266,8 +266,8 @@ class _Changing:
         return self._run.facts_of(host).unit(ETCD_UNIT).active
 
     async def _take_snapshot(self) -> None:
-        asked = [host for host in self._run.spec.hosts if host.name in self._run.transports]
-        await take_snapshot(self._run.narrowed(asked), keep=KEPT_SNAPSHOTS)
+        requested = [host for host in self._run.spec.hosts if host.name in self._run.transports]
+        await take_snapshot(self._run.narrowed(requested), keep=KEPT_SNAPSHOTS)
         self._snapshot = True
 
     async def _has_snapshot(self) -> bool:

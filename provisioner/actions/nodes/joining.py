@@ -30,7 +30,7 @@ def unfinished_joining(home: ClusterHome) -> tuple[str, set[str]] | None:
     return read_stored(
         _path(home),
         CHANGE,
-        lambda told: (str(told["command"]), set(told["coming"])),
+        lambda reported: (str(reported["command"]), set(reported["coming"])),
         next_step=f"Run `provision cluster {home.name}`, which finishes adding the hosts.",
     )
 

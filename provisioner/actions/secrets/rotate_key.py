@@ -184,12 +184,12 @@ async def _wait_read(run: Run, host: HostSpec, wanted: str) -> None:
 
     async def pending_reason() -> str:
         try:
-            async with session.get(url, ssl=tls) as answer:
-                text = await answer.text()
+            async with session.get(url, ssl=tls) as response:
+                text = await response.text()
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             return connection_errors.why(error)
-        if answer.status != 200:
-            return f"HTTP {answer.status}"
+        if response.status != 200:
+            return f"HTTP {response.status}"
         read = any(_METRIC in line and wanted in line for line in text.splitlines())
         return "" if read else "it still uses another version of the file"
 

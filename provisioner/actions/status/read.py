@@ -116,11 +116,11 @@ async def read_status(run: Run) -> ClusterStatus:
     if run.spec.with_role(Role.ETCD):
         kept = freshness(taken, run.spec.etcd.snapshot_interval, dt.datetime.now(dt.UTC))
     upgrade = upgrade_state(run.home, read_kept(run.home), {status.name: status.release for status in hosts})
-    told = run.spec.name, run.spec.kind, run.spec.provider.value
+    reported = run.spec.name, run.spec.kind, run.spec.provider.value
     present = [status.name for status in hosts if status.node == "Ready" and not status.takes_no_pods]
     open_work = unfinished_work(run.home, upgrade=upgrade, present=present)
     return ClusterStatus(
-        *told, healthy, members, list(hosts), monitored, kept, upgrade, open_work, run.home.worked_on_by()
+        *reported, healthy, members, list(hosts), monitored, kept, upgrade, open_work, run.home.worked_on_by()
     )
 
 

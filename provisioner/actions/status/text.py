@@ -50,22 +50,20 @@ def status_lines(status: ClusterStatus) -> list[str]:
     ]
 
 
-def _monitored(told: Monitoring) -> str:
-    if told.fault:
-        return f"Prometheus does not respond: {told.fault}"
-    if not told.targets:
+def _monitored(reported: Monitoring) -> str:
+    if reported.fault:
+        return f"Prometheus does not respond: {reported.fault}"
+    if not reported.targets:
         return "Prometheus has just started and has not scraped its targets yet."
-    if not told.down:
-        return f"All {told.targets} Prometheus targets are up."
-    more = f"; and {len(told.down) - _SHOWN_TARGETS} more" if len(told.down) > _SHOWN_TARGETS else ""
-    return (
-        f"{len(told.down)} of {told.targets} Prometheus targets are down: {'; '.join(told.down[:_SHOWN_TARGETS])}{more}"
-    )
+    if not reported.down:
+        return f"All {reported.targets} Prometheus targets are up."
+    more = f"; and {len(reported.down) - _SHOWN_TARGETS} more" if len(reported.down) > _SHOWN_TARGETS else ""
+    return f"{len(reported.down)} of {reported.targets} Prometheus targets are down: {'; '.join(reported.down[:_SHOWN_TARGETS])}{more}"
 
 
-def _alerts(told: Monitoring) -> list[str]:
-    more = len(told.alerts) - _SHOWN_ALERTS
-    return [f"Alert {one}" for one in told.alerts[:_SHOWN_ALERTS]] + ([f"{more} more alerts."] if more > 0 else [])
+def _alerts(reported: Monitoring) -> list[str]:
+    more = len(reported.alerts) - _SHOWN_ALERTS
+    return [f"Alert {one}" for one in reported.alerts[:_SHOWN_ALERTS]] + ([f"{more} more alerts."] if more > 0 else [])
 
 
 def _components(hosts: list[HostStatus]) -> list[str]:

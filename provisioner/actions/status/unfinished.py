@@ -95,10 +95,10 @@ def _unfinished(what: str, command: str, run: RecordedRun | None) -> Unfinished:
     return Unfinished(f"{what}{since}: `{command}` resumes it.", command, run.began.isoformat() if run else "")
 
 
-def _unfinished_with_message(said: str, command: str, run: RecordedRun | None) -> Unfinished:
+def _unfinished_with_message(message: str, command: str, run: RecordedRun | None) -> Unfinished:
     """Wrap a message that already explains how to resume."""
     since = f" Started {_minute(run)}." if run else ""
-    return Unfinished(f"{said}{since}", command, run.began.isoformat() if run else "")
+    return Unfinished(f"{message}{since}", command, run.began.isoformat() if run else "")
 
 
 def _minute(run: RecordedRun) -> str:

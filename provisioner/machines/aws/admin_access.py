@@ -32,8 +32,8 @@ def admin_access_diffs(
     if not groups:
         return
     with translate_errors("read security group rules"):
-        told = session.ec2.describe_security_groups(GroupIds=[*groups.values()])["SecurityGroups"]
-    rules = {group["GroupId"]: group["IpPermissions"] for group in told}
+        reported = session.ec2.describe_security_groups(GroupIds=[*groups.values()])["SecurityGroups"]
+    rules = {group["GroupId"]: group["IpPermissions"] for group in reported}
     for which, port in _ADMIN_PORTS:
         if (group := groups.get(which)) is None:
             continue

@@ -24,8 +24,8 @@ def read_given(session: Session, subnets: Sequence[str]) -> ExistingNetwork:
                 next_step="Specify subnets of one VPC, one per zone.",
             )
         network = session.ec2.describe_vpcs(VpcIds=vpcs)["Vpcs"][0]["CidrBlock"]
-        asked = [{"Name": "subnet-id", "Values": list(subnets)}]
-        pages = session.ec2.get_paginator("describe_network_interfaces").paginate(Filters=asked)
+        requested = [{"Name": "subnet-id", "Values": list(subnets)}]
+        pages = session.ec2.get_paginator("describe_network_interfaces").paginate(Filters=requested)
         taken = {
             one["PrivateIpAddress"]
             for page in pages

@@ -105,8 +105,8 @@ def observe_given(session: Session, machines: Mapping[str, ExistingResource]) ->
     }
     if not names:
         return {}
-    asked = [{"Name": "instance-id", "Values": sorted(names)}]
-    pages = session.ec2.get_paginator("describe_iam_instance_profile_associations").paginate(Filters=asked)
+    requested = [{"Name": "instance-id", "Values": sorted(names)}]
+    pages = session.ec2.get_paginator("describe_iam_instance_profile_associations").paginate(Filters=requested)
     given = [one["InstanceId"] for page in pages for one in page["IamInstanceProfileAssociations"]]
     return {f"role-of/{names[one]}": ExistingResource(one) for one in given if one in names}
 

@@ -66,8 +66,8 @@ def leftovers(session: Session, vpc: str, cluster: str, cluster_id: str) -> list
         arns = [one["LoadBalancerArn"] for one in balancers if one["LoadBalancerName"] != own]
         arns += [one["TargetGroupArn"] for one in targets if one["TargetGroupName"] != own]
         tags = _tags(elb, arns)
-        theirs = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": "tag:elbv2.k8s.aws/cluster", "Values": [cluster]}]
-        groups = session.ec2.describe_security_groups(Filters=theirs)["SecurityGroups"] if cluster else []
+        foreign = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": "tag:elbv2.k8s.aws/cluster", "Values": [cluster]}]
+        groups = session.ec2.describe_security_groups(Filters=foreign)["SecurityGroups"] if cluster else []
     owned = [arn for arn in arns if _is_of(tags.get(arn, {}), cluster, cluster_id)]
     found = [Leftover("targets" if ":targetgroup/" in arn else "load-balancer", arn) for arn in owned]
     return [*found, *(Leftover("group", one["GroupId"]) for one in groups)]

@@ -110,8 +110,8 @@ def _machines(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
 
 
 def _state(instance: Mapping[str, Any]) -> str:
-    said: str = instance["State"]["Name"]
-    return _STATES.get(said, said)
+    message: str = instance["State"]["Name"]
+    return _STATES.get(message, message)
 
 
 def _load_balancer(session: Session, cluster_id: str) -> dict[str, ExistingResource]:

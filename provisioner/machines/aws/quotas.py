@@ -46,8 +46,8 @@ def find_shortages(session: Session, cloud_resources: Sequence[CloudResource]) -
         return []
     with translate_errors("read quota usage"):
         if types:
-            told = session.ec2.describe_instance_types(InstanceTypes=sorted(set(types)))["InstanceTypes"]
-            size = {one["InstanceType"]: one["VCpuInfo"]["DefaultVCpus"] for one in told}
+            reported = session.ec2.describe_instance_types(InstanceTypes=sorted(set(types)))["InstanceTypes"]
+            size = {one["InstanceType"]: one["VCpuInfo"]["DefaultVCpus"] for one in reported}
             needed[CPUS] = sum(size[one] for one in types)
         used = {
             VPCS: len(session.ec2.describe_vpcs()["Vpcs"]),
@@ -62,10 +62,10 @@ def _limit(session: Session, quota: Quota) -> int | None:
     from botocore.exceptions import ClientError
 
     try:
-        told = session.quotas.get_service_quota(ServiceCode=quota.service, QuotaCode=quota.code)
+        reported = session.quotas.get_service_quota(ServiceCode=quota.service, QuotaCode=quota.code)
     except ClientError:
         return None
-    return int(told["Quota"]["Value"])
+    return int(reported["Quota"]["Value"])
 
 
 def _cpus_in_use(session: Session) -> int:

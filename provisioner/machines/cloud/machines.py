@@ -128,8 +128,8 @@ class CloudMachines:
         running = [
             host for host in hosts if self._state(existing.get(f"{MACHINE}/{host.name}")) is MachineState.RUNNING
         ]
-        theirs = [resource for host in running for resource in self._machine(host, "") if resource.kind != MACHINE]
-        return await self._make([*self._network, *theirs], report)
+        foreign = [resource for host in running for resource in self._machine(host, "") if resource.kind != MACHINE]
+        return await self._make([*self._network, *foreign], report)
 
     def admits(self, networks: Collection[str]) -> bool:
         """Return whether exactly these networks may reach SSH and the API. Raises CloudError."""
@@ -267,10 +267,10 @@ class CloudMachines:
     async def _observe_until_visible(self, names: Set[str]) -> dict[str, ExistingResource]:
         """Return the existing resources, waiting for any of `names` that a killed run requested to become visible."""
         deadline = time.monotonic() + self._visibility_timeout
-        asked = self._entries().keys() & names
+        requested = self._entries().keys() & names
         while True:
             existing = await asyncio.to_thread(self._driver.observe)
-            if not asked - existing.keys() or time.monotonic() > deadline:
+            if not requested - existing.keys() or time.monotonic() > deadline:
                 return existing
             await asyncio.sleep(self._poll_interval)
 

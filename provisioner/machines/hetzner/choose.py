@@ -49,10 +49,10 @@ def choose(options: CloudOptions) -> Choices:
 def _offers(types: Sequence[Any], name: str, zone: str) -> bool:
     """Return whether the type is available in the zone and not deprecated."""
     return any(
-        place.location.name == zone and place.deprecation is None and place.available is not False
+        location.location.name == zone and location.deprecation is None and location.available is not False
         for one in types
         if one.name == name
-        for place in one.locations or ()
+        for location in one.locations or ()
     )
 
 

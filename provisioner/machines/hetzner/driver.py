@@ -125,9 +125,9 @@ class HetznerDriver:
     def _address(self, resource: CloudResource, _there: Existing, name: str) -> Any:
         from hcloud.locations import Location
 
-        place = Location(name=resource.settings["zone"])
+        location = Location(name=resource.settings["zone"])
         return self._client.primary_ips.create(
-            type="ipv4", name=name, location=place, auto_delete=False, labels=self._labels(resource)
+            type="ipv4", name=name, location=location, auto_delete=False, labels=self._labels(resource)
         ).primary_ip
 
     def _load_balancer(self, resource: CloudResource, existing: Existing, name: str) -> Any:

@@ -43,9 +43,9 @@ def test_a_bastion_is_passed_with_the_same_key_and_pinned_keys() -> None:
     spec = ClusterSpec(name="far", hosts=(HostSpec(name="a", address="192.0.2.1", ssh=ssh),))
     context = ExportContext(release="abc", known_hosts="/known", pki={}, interfaces={})
 
-    said = ansible_inventory(spec, context)["all"]["hosts"]["a"]["ansible_ssh_common_args"]
+    message = ansible_inventory(spec, context)["all"]["hosts"]["a"]["ansible_ssh_common_args"]
 
-    [through] = [word for word in shlex.split(said) if word.startswith("-oProxyCommand=")]
+    [through] = [word for word in shlex.split(message) if word.startswith("-oProxyCommand=")]
     words = through.partition("=")[2].split()
     assert words[0] == "ssh"
     assert words[-5:] == ["-p", "2222", "-W", "[%h]:%p", "jump@192.0.2.9"]

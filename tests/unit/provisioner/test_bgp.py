@@ -41,8 +41,8 @@ def test_release_without_bird_is_rejected_for_upgrade_and_rollback(
     access = SshAccess(known_hosts=home.known_hosts, accept_new_host_keys=False)
     spec = with_node_services(load_cluster(TEXT, "f"))
     run = Run(spec=spec, home=home, provider=ExistingMachines(), access=access, progress=JsonProgress())
-    told = {"kubernetes": "1.36.2"}
-    releases = {"old": versions_in(told, {}), "new": versions_in(told, {"bird2": "2.0.12-7"})}
+    reported = {"kubernetes": "1.36.2"}
+    releases = {"old": versions_in(reported, {}), "new": versions_in(reported, {"bird2": "2.0.12-7"})}
     run.facts.update({host.name: HostFacts(release="new", releases=releases) for host in spec.hosts})
 
     require_bird(run, "new")

@@ -149,14 +149,14 @@ def test_destroy_on_a_terminal_requires_typing_the_name(home: pathlib.Path, type
     operator, terminal = pty.openpty()
     with subprocess.Popen(command, stdin=terminal, stdout=terminal, stderr=subprocess.PIPE, text=True) as process:
         os.write(operator, f"{typed}\n".encode())
-        _, said = process.communicate(timeout=50)
+        _, message = process.communicate(timeout=50)
     os.close(terminal)
     os.close(operator)
 
-    assert (process.returncode, found.read_record() is not None) == (1, True), said
-    assert "all workloads and data on dev-1" in said
-    assert "There is no snapshot on this machine, so this cannot be undone." in said
-    assert "nothing was destroyed: the name typed is not dev. Run the command again, or use --yes" in said
+    assert (process.returncode, found.read_record() is not None) == (1, True), message
+    assert "all workloads and data on dev-1" in message
+    assert "There is no snapshot on this machine, so this cannot be undone." in message
+    assert "nothing was destroyed: the name typed is not dev. Run the command again, or use --yes" in message
 
 
 def test_destroy_does_not_prompt_in_scripts(home: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -39,9 +39,9 @@ def test_etcd_is_closed_to_workers_and_node_ports_to_the_world() -> None:
 def test_terminating_machines_are_recreated() -> None:
     wanted = [CloudResource("machine/a"), CloudResource("machine/b"), CloudResource("machine/c")]
 
-    there = {"machine/a": ExistingResource("1"), "machine/b": ExistingResource("2", "leaving")}
+    existing = {"machine/a": ExistingResource("1"), "machine/b": ExistingResource("2", "leaving")}
 
-    assert [thing.name for thing in missing(wanted, there)] == ["machine/b", "machine/c"]
+    assert [thing.name for thing in missing(wanted, existing)] == ["machine/b", "machine/c"]
 
 
 def test_resources_are_deleted_before_their_dependencies() -> None:

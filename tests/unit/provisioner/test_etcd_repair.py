@@ -77,8 +77,8 @@ def test_alarm_stays_if_live_data_fills_the_quota() -> None:
 
 async def test_alarms_are_filtered_by_member() -> None:
     transport = FakeTransport()
-    told = "memberID:13803658152347727308 alarm:NOSPACE \nmemberID:17 alarm:CORRUPT \n"
-    transport.answers["/opt/hanse/current/bin/etcdctl"] = lambda argv, given: CommandResult(0, told, "")
+    reported = "memberID:13803658152347727308 alarm:NOSPACE \nmemberID:17 alarm:CORRUPT \n"
+    transport.answers["/opt/hanse/current/bin/etcdctl"] = lambda argv, given: CommandResult(0, reported, "")
     assert await etcd.alarms(transport) == ("CORRUPT", "NOSPACE")
     assert await etcd.alarms(transport, 17) == ("CORRUPT",)
     assert await etcd.alarms(transport, 18) == ()
@@ -96,10 +96,10 @@ def test_status_shows_the_leader_and_each_members_lag() -> None:
     assert [(one["leader"], one["behind"], one["quota_bytes"]) for one in as_json(found, 7)] == [
         (True, 0, 7), (False, 10, 7), (False, None, 7),
     ]  # fmt: skip
-    said = lines(found, 100 * MB)
-    assert "leader, healthy" in said[0]
-    assert "10 behind, alarm NOSPACE" in said[1]
-    assert said[2].endswith("does not respond")
+    message = lines(found, 100 * MB)
+    assert "leader, healthy" in message[0]
+    assert "10 behind, alarm NOSPACE" in message[1]
+    assert message[2].endswith("does not respond")
 
 
 SPEC = local_cluster("dev", 5, "10.89.0.0/24", "/key")

@@ -32,9 +32,9 @@ def has(*minutes_ago: int, failed: bool = False, since: int = 600) -> HostSnapsh
 
 def test_host_output_is_parsed_and_unrelated_files_are_ignored() -> None:
     newer, older = taken(3).name, taken(50).name
-    said = f"failed\n1772000000\n77 ./{newer}\n5 ./{older}\n5 ./other-20260301T110000Z-5.snapshot\n5 ./x.snapshot\n"
+    message = f"failed\n1772000000\n77 ./{newer}\n5 ./{older}\n5 ./other-20260301T110000Z-5.snapshot\n5 ./x.snapshot\n"
 
-    found = parse_host_snapshots(said, "dev")
+    found = parse_host_snapshots(message, "dev")
 
     assert [(one.name, size) for one, size in found.sizes.items()] == [(older, 5), (newer, 77)]
     assert (found.newest, found.failed) == (newer, True)
@@ -58,16 +58,16 @@ def test_host_output_is_parsed_and_unrelated_files_are_ignored() -> None:
 def test_age_of_the_newest_snapshot_is_reported(
     found: dict[str, HostSnapshots], said: str, warnings: list[str]
 ) -> None:
-    told = freshness(found, 15, NOW)
-    assert said in told.said
-    assert len(told.warnings) == len(warnings)
-    assert all(part in warning for part, warning in zip(warnings, told.warnings, strict=True))
+    reported = freshness(found, 15, NOW)
+    assert said in reported.said
+    assert len(reported.warnings) == len(warnings)
+    assert all(part in warning for part, warning in zip(warnings, reported.warnings, strict=True))
 
 
 def test_no_warning_if_snapshots_are_disabled() -> None:
-    told = freshness({"a": has(5000)}, 0, NOW)
-    assert "snapshot_interval" in told.said
-    assert told.warnings == ()
+    reported = freshness({"a": has(5000)}, 0, NOW)
+    assert "snapshot_interval" in reported.said
+    assert reported.warnings == ()
 
 
 def test_local_and_expired_snapshots_are_not_fetched() -> None:

@@ -21,9 +21,9 @@ def home(tmp_path: Path) -> ClusterHome:
     return ClusterHome(tmp_path, "prod")
 
 
-def members(home: ClusterHome, text: str, **said: int) -> list[str]:
+def members(home: ClusterHome, text: str, **message: int) -> list[str]:
     """Run `provision cluster` and return the etcd members."""
-    described = describe_options(home, ClusterOptions(inventory=InventoryFile(text, "f") if text else None, **said))
+    described = describe_options(home, ClusterOptions(inventory=InventoryFile(text, "f") if text else None, **message))
     home.write_record(described.record)
     return [host.name for host in described.spec.with_role(Role.ETCD)]
 

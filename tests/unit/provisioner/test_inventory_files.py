@@ -141,7 +141,7 @@ def test_https_proxy_causes_a_warning_with_the_fix(
 
     result = call("preflight", "--offline", "--inventory", written(tmp_path))
 
-    said = "warning: kubectl will connect to 192.0.2.11 through the proxy proxy.example [operator.proxy]."
+    message = "warning: kubectl will connect to 192.0.2.11 through the proxy proxy.example [operator.proxy]."
     fix = f"If that is not intended, run `export NO_PROXY={f'{spared},' if spared else ''}192.0.2.11`."
-    assert (result.exit_code, f"{said} {fix}" in result.stdout) == (0, warned)
+    assert (result.exit_code, f"{message} {fix}" in result.stdout) == (0, warned)
     assert "secret" not in result.stdout

@@ -28,9 +28,9 @@ def test_same_command_resumes_and_another_is_rejected(tmp_path: pathlib.Path) ->
     begin_joining(home, ADD, ["dev-3"])
 
     assert [host.name for host in joining(home, spec, ADD)] == ["dev-3"]
-    with pytest.raises(ProvisionError, match="dev-3 did not finish joining dev") as told:
+    with pytest.raises(ProvisionError, match="dev-3 did not finish joining dev") as reported:
         joining(home, spec, [*ADD, "--count=2"])
-    assert "`provision nodes add dev` again" in told.value.next_step
+    assert "`provision nodes add dev` again" in reported.value.next_step
 
     end_joining(home)
     end_joining(home)

@@ -94,9 +94,9 @@ def test_provisioner_and_apiserver_parse_the_same_keys(tmp_path: pathlib.Path) -
 )
 def test_manually_managed_file_is_rejected(old: bytes, new: bytes) -> None:
     content = encryption_config.render([(key.name, key.secret) for key in KEYS]).replace(old, new, 1)
-    with pytest.raises(ProvisionError, match="by hand") as told:
+    with pytest.raises(ProvisionError, match="by hand") as reported:
         parse_keys(content, "file")
-    assert all(key.secret not in str(told.value) for key in KEYS)
+    assert all(key.secret not in str(reported.value) for key in KEYS)
 
 
 def test_key_numbers_continue_after_retired_keys(tmp_path: pathlib.Path) -> None:

@@ -36,12 +36,12 @@ class MemoryCloud:
     def observe(self) -> dict[str, ExistingResource]:
         return dict(self.things)
 
-    def make(self, thing: CloudResource, there: Mapping[str, ExistingResource], token: str) -> ExistingResource:
+    def make(self, thing: CloudResource, existing: Mapping[str, ExistingResource], token: str) -> ExistingResource:
         if thing.kind == "machine" and token in self._tokens:
             return self._tokens[token]
         made = ExistingResource(str(next(self._ids)))
         if thing.kind == "role-of":  # the association has the machine's ID
-            made = there[f"machine/{thing.name.partition('/')[2]}"]
+            made = existing[f"machine/{thing.name.partition('/')[2]}"]
         self._tokens[token] = made
         self.things.append((thing.name, made))
         return made

@@ -89,10 +89,10 @@ async def test_kubeconfig_points_to_a_reachable_master_and_keeps_it(
 async def test_verify_fails_over_to_another_master_for_exec(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run, asked = made_run(tmp_path, "192.0.2.1", "192.0.2.2"), list[str]()
+    run, requested = made_run(tmp_path, "192.0.2.1", "192.0.2.2"), list[str]()
 
     async def run_there(server: str, *_: object) -> CommandResult:
-        asked.append(server)
+        requested.append(server)
         if "192.0.2.1" in server:
             raise ConnectionRefusedError
         return CommandResult(0, "hello", "")
@@ -103,4 +103,4 @@ async def test_verify_fails_over_to_another_master_for_exec(
         checks = verify._Checks(run, client, "default", lambda _: None)
         await checks._shell("Service", "web", "curl", "hello")
     assert [one.ok for one in checks.done] == [True]
-    assert asked == ["https://192.0.2.1:6443", "https://192.0.2.2:6443"]
+    assert requested == ["https://192.0.2.1:6443", "https://192.0.2.2:6443"]

@@ -12,21 +12,21 @@ from provisioner.transports import host_agent, ssh
 
 
 def test_commands_on_a_hardened_host_use_a_standard_umask() -> None:
-    question = json.dumps({"id": 1, "op": "run", "argv": ["sh", "-c", "umask"], "stdin": ""}).encode()
+    query = json.dumps({"id": 1, "op": "run", "argv": ["sh", "-c", "umask"], "stdin": ""}).encode()
     argv = [sys.executable, "-I", host_agent.__file__]
 
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, umask=0o077) as helper:
         assert helper.stdin is not None
         assert helper.stdout is not None
         _answer(helper.stdout)  # its greeting
-        helper.stdin.write(struct.pack(">I", len(question)) + question)
+        helper.stdin.write(struct.pack(">I", len(query)) + query)
         helper.stdin.flush()
-        said = _answer(helper.stdout)
+        message = _answer(helper.stdout)
         helper.stdin.close()
 
     streamed = shlex.join(ssh.remote_command(["sh", "-c", "umask; cat"], None))
     done = subprocess.run(["sh", "-c", streamed], input=b"whole", capture_output=True, umask=0o077, check=True)
-    assert (said["out"], done.stdout) == ("0022\n", b"0022\nwhole")
+    assert (message["out"], done.stdout) == ("0022\n", b"0022\nwhole")
 
 
 def _answer(stream: object) -> dict[str, str]:

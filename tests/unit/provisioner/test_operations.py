@@ -41,8 +41,8 @@ async def test_units_are_started_with_one_command() -> None:
 async def test_etcd_members_are_read_and_a_dead_etcd_has_none() -> None:
     transport = FakeTransport()
     assert await etcd.members(transport) == []
-    answer = '{"members": [{"ID": 255, "name": "a", "peerURLs": ["https://x:2380"], "isLearner": true}]}'
-    transport.answers["/opt/hanse/current/bin/etcdctl"] = lambda argv, given: CommandResult(0, answer, "")
+    response = '{"members": [{"ID": 255, "name": "a", "peerURLs": ["https://x:2380"], "isLearner": true}]}'
+    transport.answers["/opt/hanse/current/bin/etcdctl"] = lambda argv, given: CommandResult(0, response, "")
 
     assert await etcd.members(transport) == [etcd.EtcdMember("a", "ff", ("https://x:2380",), True)]
 

@@ -44,8 +44,8 @@ def test_pipe_gets_a_line_per_message_and_finished_phase() -> None:
     out = io.StringIO()
     report_sample_run(PlainProgress(out))
 
-    said = [line.split(" s  ", 1)[1] for line in out.getvalue().splitlines()]
-    assert said == ["dev-1: has release abc", "Push the bundle (0.0 s)", "Install files: failed", "all is said"]
+    message = [line.split(" s  ", 1)[1] for line in out.getvalue().splitlines()]
+    assert message == ["dev-1: has release abc", "Push the bundle (0.0 s)", "Install files: failed", "all is said"]
 
 
 def test_json_output_has_one_object_per_line() -> None:

@@ -121,13 +121,13 @@ async def test_missing_program_is_not_mistaken_for_a_failed_probe(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     needs = {"PLACE": str(tmp_path), "NAME": "file"}
-    for program, said in (
+    for program, message in (
         ("kubectl get", "cannot run runbook gone: kubectl not found"),
         ("no-such-program", "its probe cannot run"),
     ):
         asking = page(PAGE.replace("test ! -e $PLACE/$NAME", f"{program} $NAME").replace("exit 3", "exit 127"))
         monkeypatch.setenv("PATH", "/nowhere" if "kubectl" in program else os.environ["PATH"])
-        with pytest.raises(ProvisionError, match=said) as caught:
+        with pytest.raises(ProvisionError, match=message) as caught:
             await execute_runbook(asking, needs, PlainProgress(io.StringIO()))
         assert "does not apply" not in str(caught.value)
         monkeypatch.undo()
@@ -151,14 +151,14 @@ def test_runbooks_call_the_provision_that_runs_them(tmp_path: pathlib.Path) -> N
 
 
 async def test_commands_use_the_given_directory_and_their_output_is_shown(tmp_path: pathlib.Path) -> None:
-    own, place, out = tmp_path / "a place", tmp_path / "there", io.StringIO()
+    own, location, out = tmp_path / "a place", tmp_path / "there", io.StringIO()
     own.mkdir()
-    place.mkdir()
+    location.mkdir()
     (own / "provision").write_text("#!/bin/sh\necho '  12.3 s  it is made'; echo new > $PLACE/$NAME\n")
     (own / "provision").chmod(0o755)
     asking = page(PAGE.replace("echo new > $PLACE/$NAME", "provision it"))
 
-    await execute_runbook(asking, {"PLACE": str(place), "NAME": "file"}, PlainProgress(out), programs=str(own))
+    await execute_runbook(asking, {"PLACE": str(location), "NAME": "file"}, PlainProgress(out), programs=str(own))
 
     assert " s  it is made\n" in out.getvalue()
     assert "12.3" not in out.getvalue()

@@ -54,8 +54,8 @@ def test_stopped_clusters_keep_their_subnets(tmp_path: pathlib.Path) -> None:
 
 @pytest.mark.parametrize(("subnet", "free"), [("10.89.0.0/24", False), ("10.89.0.0/16", False), ("10.89.1.0/24", True)])
 def test_subnet_now_used_by_another_bridge_is_rejected(subnet: str, free: bool) -> None:
-    refused = contextlib.nullcontext() if free else pytest.raises(ProvisionError, match=f"{subnet} .* is in use")
-    with refused:
+    rejected = contextlib.nullcontext() if free else pytest.raises(ProvisionError, match=f"{subnet} .* is in use")
+    with rejected:
         require_unused(ipaddress.ip_network(subnet))
 
 

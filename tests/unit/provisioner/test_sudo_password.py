@@ -33,10 +33,10 @@ def test_unusable_file_is_reported_without_its_content(
         file.chmod(mode)
     monkeypatch.setenv(PASSWORD_FILE, str(file))
 
-    with pytest.raises(InventoryError, match=told) as refused:
+    with pytest.raises(InventoryError, match=told) as rejected:
         password_in_file()
 
-    assert "sesame" not in str(refused.value)
+    assert "sesame" not in str(rejected.value)
 
 
 def test_password_is_empty_without_a_file(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -85,10 +85,10 @@ def test_corrupt_file_is_reported_and_does_not_block_the_others(
         monkeypatch.setenv("KUBECONFIG", str(path))
         user_kubeconfigs.merge_login(home)
     files[0].write_text("[")
-    said = io.StringIO()
+    message = io.StringIO()
 
-    user_kubeconfigs.remove_login(home, PlainProgress(said))
+    user_kubeconfigs.remove_login(home, PlainProgress(message))
 
-    assert str(files[0]) in said.getvalue()
+    assert str(files[0]) in message.getvalue()
     assert files[0].read_text() == "["
     assert contexts(files[1]) == []
