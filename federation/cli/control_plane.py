@@ -200,7 +200,7 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @click.option("--yes", "sure", is_flag=True, help="Skip the confirmation prompt.")
 @JSON
 def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable: bool, sure: bool) -> None:
-    """Delete a federation and its data, locally and on its hosts. Member clusters keep their objects."""
+    """Delete a federation and its data. This includes the data on its hosts. Member clusters keep their objects."""
 
     flags = {"--ask-become-pass": ask_become_pass, "--forget-unreachable": forget_unreachable}
     with report_errors(as_json):
