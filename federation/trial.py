@@ -163,9 +163,9 @@ class Trial:
         """Delete the parts that exist."""
         if (self.home / "federations" / self.name).exists():
             self.federate("destroy", self.name)
-        there = [one for one in map(self.cluster, self.regions) if (self.home / "clusters" / one).exists()]
+        existing = [one for one in map(self.cluster, self.regions) if (self.home / "clusters" / one).exists()]
         with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda cluster: self.provision("destroy", cluster, "--purge"), there))
+            list(pool.map(lambda cluster: self.provision("destroy", cluster, "--purge"), existing))
 
     # Inspection.
 

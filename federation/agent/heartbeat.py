@@ -17,21 +17,21 @@ from federation.membership.probe import probe
 log = logging.getLogger(__name__)
 
 
-async def send_heartbeats(federation: ApiClient, member: ApiClient, cluster: str, refused: Callable[[], None]) -> None:
-    """Send heartbeats until cancelled. Calls `refused` when the federation rejects the credentials."""
+async def send_heartbeats(federation: ApiClient, member: ApiClient, cluster: str, rejected: Callable[[], None]) -> None:
+    """Send heartbeats until cancelled. Calls `rejected` when the federation rejects the credentials."""
     failing = ""
     while True:
         began = asyncio.get_running_loop().time()
         why = await probe(member)
         if not why:
-            why = await _renew_lease(federation, cluster, refused)
+            why = await _renew_lease(federation, cluster, rejected)
         if why != failing:
             log.log(logging.WARNING if why else logging.INFO, "heartbeat: %s", why or "recovered")
             failing = why
         await asyncio.sleep(max(0.0, PROBE_INTERVAL - (asyncio.get_running_loop().time() - began)))
 
 
-async def _renew_lease(federation: ApiClient, cluster: str, refused: Callable[[], None]) -> str:
+async def _renew_lease(federation: ApiClient, cluster: str, rejected: Callable[[], None]) -> str:
     """Renew the Lease. Return an error message, or an empty string on success."""
     lease = lease_of(cluster, format_micro_time(dt.datetime.now(dt.UTC)))
     change = {"metadata": {"labels": lease["metadata"]["labels"]}, "spec": lease["spec"]}
@@ -44,7 +44,7 @@ async def _renew_lease(federation: ApiClient, cluster: str, refused: Callable[[]
     except TimeoutError:
         return f"the federation did not respond within {PROBE_INTERVAL:g} s"
     except (Unauthorized, Forbidden) as error:
-        refused()
+        rejected()
         return str(error)
     except ApiError as error:
         return str(error)

@@ -205,5 +205,5 @@ class Login:
         return True
 
 
-def _error_message(fault: Exception) -> str:
-    return str(fault) or type(fault).__name__
+def _error_message(error: Exception) -> str:
+    return str(error) or type(error).__name__

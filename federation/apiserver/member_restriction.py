@@ -47,9 +47,9 @@ class MemberRestriction(Plugin):
         given, old = request.obj.get("status"), _status(request.old)
         if not isinstance(given, dict):
             return
-        asked = {**request.obj, "status": {**given, "conditions": old.get("conditions") or []}}
+        requested = {**request.obj, "status": {**given, "conditions": old.get("conditions") or []}}
         try:
-            computed = status_with(asked, {}, format_time(dt.datetime.now(dt.UTC)))
+            computed = status_with(requested, {}, format_time(dt.datetime.now(dt.UTC)))
             kept = {one["name"] for one in computed["clusters"]}
             before = {one["name"] for one in old.get("clusters") or ()}
             # Drop entries of clusters that are no longer referenced. New entries are checked by `validate`.

@@ -32,15 +32,15 @@ def report_errors(as_json: bool) -> Iterator[None]:
     except FederateError as error:
         code = error.exit_code
         if as_json:
-            said = {"what": error.what, "why": error.why, "next_step": error.next_step}
-            print_json({"event": "error", "exit_code": code, **said})
+            message = {"what": error.what, "why": error.why, "next_step": error.next_step}
+            print_json({"event": "error", "exit_code": code, **message})
         else:
             click.echo(f"Error: {error}", err=True)
     except OSError as error:
-        refused = None if is_output_closed() else describe_local_error(error)
-        if refused is None:
+        rejected = None if is_output_closed() else describe_local_error(error)
+        if rejected is None:
             raise  # click exits silently when the output pipe is closed
-        click.echo(f"Error: {FederateError(refused.what, why=refused.why, next_step=refused.next_step)}", err=True)
+        click.echo(f"Error: {FederateError(rejected.what, why=rejected.why, next_step=rejected.next_step)}", err=True)
         code = 1
     except (KeyboardInterrupt, asyncio.CancelledError):
         click.echo("Interrupted. Run the same command again to resume.", err=True)

@@ -161,9 +161,9 @@ class AgentCertificateController:
         authority = load_authority(self._signer.certificate.read_bytes(), self._signer.key.read_bytes())
         groups = (agents.GROUP, agents.uid_group(cluster["metadata"]["uid"]))
         content = dataclasses.replace(request.content, organizations=groups, usages=(Usage.CLIENT,))
-        asked = csr["spec"].get("expirationSeconds")
+        requested = csr["spec"].get("expirationSeconds")
         longest = self._signer.lifetime
-        lifetime = min(longest, max(MIN_LIFETIME, dt.timedelta(seconds=float(asked)))) if asked else longest
+        lifetime = min(longest, max(MIN_LIFETIME, dt.timedelta(seconds=float(requested)))) if requested else longest
         pem = issue_certificate(authority, content, request.public_key, now=self._now(), lifetime=lifetime)
         changed = copy_object(csr)
         changed["status"]["certificate"] = base64.b64encode(pem).decode()

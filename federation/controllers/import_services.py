@@ -151,13 +151,13 @@ class ServiceImportController:
         exports, unknown = self._exports(key)
         merged = merge(exports)
         reachable = [each.view for each in self._watched.values() if self._is_healthy(each.view.name)]
-        told = [
+        reported = [
             self._update_export_status(view, key, merged.conditions[view.name])
             for view in reachable
             if view.name in merged.conditions
         ]
         work = [self._sync_import(view, key, exports, unknown) for view in reachable if view.synced.is_set()]
-        done = await asyncio.gather(*told, *work)
+        done = await asyncio.gather(*reported, *work)
         waits = [each for each in done if each is not None]
         return Requeue(min(waits)) if waits else None
 

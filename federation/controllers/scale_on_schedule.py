@@ -74,10 +74,10 @@ class ScalingScheduleController:
             await self._client.patch(resource, ref.name, {"spec": spec}, namespace=ref.namespace, patch_type="merge")
         except ValueError as error:
             return [str(error)]
-        except ApiError as refused:
-            if refused.http_code >= 500 or refused.http_code == 429:
+        except ApiError as rejected:
+            if rejected.http_code >= 500 or rejected.http_code == 429:
                 raise
-            return [f"rule {rule['name']}: {refused}"]
+            return [f"rule {rule['name']}: {rejected}"]
         log.info("%s is scaled by rule %s of ScalingSchedule %s: %s", ref, rule["name"], key, spec)
         return []
 

@@ -179,7 +179,7 @@ class ClusterStatusController:
         return self.secrets.get(Key(SYSTEM_NAMESPACE, secret_name(cluster)))
 
     async def _probe(self, name: str, cluster: Object) -> None:
-        asked = self._clock()
+        requested = self._clock()
         try:
             why = await probe(self._member(cluster).client)
         except MemberError as error:
@@ -187,21 +187,21 @@ class ClusterStatusController:
         if why:
             self._missed(name, why)
         else:
-            self._set_health(name, health.after_answer(self._health.get(name, Health()), asked), "")
+            self._set_health(name, health.after_answer(self._health.get(name, Health()), requested), "")
 
     def _missed(self, name: str, why: str) -> None:
         """Record a missed probe, taking other agents' probe results into account."""
         others = peer_votes(name, self.clusters.list(), self._health)
-        said = f"{why}; {others}" if str(others) else why
+        message = f"{why}; {others}" if str(others) else why
         before = self._health.get(name, Health())
-        self._set_health(name, health.after_miss(before, self._clock(), said, vouched=others.vouched), said)
+        self._set_health(name, health.after_miss(before, self._clock(), message, vouched=others.vouched), message)
 
     def _check_heartbeat(self, name: str, *, arriving: bool) -> None:
         before, now = self._health.get(name, Health()), self._clock()
         lease = self.leases.get(Key(SYSTEM_NAMESPACE, lease_name(name)))
-        heard = self._heartbeats.observe(name, lease, now, dt.datetime.now(dt.UTC))
-        if heard is not None and not is_late(heard, now):
-            self._set_health(name, health.after_answer(before, heard), "")
+        received = self._heartbeats.observe(name, lease, now, dt.datetime.now(dt.UTC))
+        if received is not None and not is_late(received, now):
+            self._set_health(name, health.after_answer(before, received), "")
             return
         why = "its agent has never sent a heartbeat" if lease is None else "its agent stopped sending heartbeats"
         if arriving or (lease is None and before.phase == health.PENDING):

@@ -63,7 +63,7 @@ def _text(target: Target) -> str:
 
 
 def _difference(before: Group, after: Group) -> str:
-    said = []
+    message = []
     for rtype in sorted({*before, *after}):
         old, new = before.get(rtype), after.get(rtype)
         gone, come = set(_values(old)) if old else set(), set(_values(new)) if new else set()
@@ -73,5 +73,5 @@ def _difference(before: Group, after: Group) -> str:
         if old and new and old.check != new.check:
             values.append("health check changed")
         if values:
-            said.append(f"{rtype} {', '.join(values)}")
-    return "; ".join(said)
+            message.append(f"{rtype} {', '.join(values)}")
+    return "; ".join(message)

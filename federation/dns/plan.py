@@ -72,20 +72,20 @@ def plan_changes(
     refused: dict[str, str] = {}
     owned = 0
     for name in sorted({*desired, *observed}):
-        there, wanted = observed.get(name), desired.get(name)
-        if there is not None and there.owner is not None and there.owner.federation == federation:
+        existing, wanted = observed.get(name), desired.get(name)
+        if existing is not None and existing.owner is not None and existing.owner.federation == federation:
             owned += 1
             if wanted is None or not wanted.group:
-                removals.append(Change(name, {}, there.owner.obj, there))
-            elif there.owner.obj != wanted.obj:
-                holder, other = display_name(there.owner.obj), display_name(wanted.obj)
+                removals.append(Change(name, {}, existing.owner.obj, existing))
+            elif existing.owner.obj != wanted.obj:
+                holder, other = display_name(existing.owner.obj), display_name(wanted.obj)
                 refused[name] = f"the name {name} belongs to {holder}; give {other} another host"
-            elif content(there.group) != content(wanted.group):
-                changes.append(Change(name, wanted.group, wanted.obj, there))
+            elif content(existing.group) != content(wanted.group):
+                changes.append(Change(name, wanted.group, wanted.obj, existing))
         elif wanted is None or not wanted.group:
             continue
-        elif there is not None and (there.group or there.owner):
-            refused[name] = foreign_owner_message(name, there.owner)
+        elif existing is not None and (existing.group or existing.owner):
+            refused[name] = foreign_owner_message(name, existing.owner)
         else:
             changes.append(Change(name, wanted.group, wanted.obj))
     held = _why_held(len(removals), owned, synced=synced, confirmed=confirmed)

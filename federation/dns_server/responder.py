@@ -91,17 +91,17 @@ class FederationResponder:
         """Do nothing. Responses are synchronous, so no work is pending."""
 
     def _spliced(self, data: bytes, source: str, datagram: bool) -> bytes | None:
-        asked = read_ordinary(data)
-        if asked is None:
+        requested = read_ordinary(data)
+        if requested is None:
             return None
-        found = self._zone.compiled(asked.key)
+        found = self._zone.compiled(requested.key)
         if found is None:
             return None
         answer = found if isinstance(found, Answer) else self._choose(found, source, None)
-        if datagram and not fits(asked, answer):
+        if datagram and not fits(requested, answer):
             return None
         self.fast_answers += 1
-        return answer.message(data[:2], asked.flags, asked.question, asked.opt)
+        return answer.message(data[:2], requested.flags, requested.question, requested.opt)
 
     def _answer(self, data: bytes, source: str, send: Send, datagram: bool) -> Iterator[bytes] | None:
         """Parse and handle a message. Raises BadQuery."""

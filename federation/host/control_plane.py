@@ -273,9 +273,9 @@ async def dns_records(home: Home) -> list[dict[str, Any]]:
     ]
 
 
-def unreachable_error(home: Home, description: FederationConfig, fault: Exception) -> UnreachableError:
+def unreachable_error(home: Home, description: FederationConfig, error: Exception) -> UnreachableError:
     return UnreachableError(
         f"federation {home.name} is unreachable at {url(description)}",
-        why=str(fault) or "the request timed out",
+        why=str(error) or "the request timed out",
         next_step=f"Run `federate init {home.name}` to restart failed services.",
     )

@@ -88,8 +88,8 @@ async def _patched(federation: ApiClient, name: str, change: Callable[[Object], 
             return before, before
         version = {"resourceVersion": cluster["metadata"]["resourceVersion"]}
         try:
-            answer = await federation.patch(CLUSTERS, name, {"metadata": version, "spec": patch}, patch_type="merge")
-            return before, answer["spec"]
+            response = await federation.patch(CLUSTERS, name, {"metadata": version, "spec": patch}, patch_type="merge")
+            return before, response["spec"]
         except Conflict:
             if not left:
                 raise

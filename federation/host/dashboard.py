@@ -39,7 +39,7 @@ async def login(home: Home, hours: int) -> DashboardAccess:
                 "kind": "TokenRequest",
                 "spec": {"expirationSeconds": hours * 3600},
             }
-            answer = await api.create(
+            response = await api.create(
                 resources.SERVICE_ACCOUNTS, request, namespace=SYSTEM_NAMESPACE, name=ACCOUNT, subresource="token"
             )
     except (ApiError, TimeoutError) as error:
@@ -48,13 +48,13 @@ async def login(home: Home, hours: int) -> DashboardAccess:
             why=str(error),
             next_step=f"Run `federate init {home.name}` to restart failed services.",
         ) from error
-    status = answer["status"]
+    status = response["status"]
     return DashboardAccess(f"{url(description)}/board/", status["token"], status["expirationTimestamp"])
 
 
 def _objects() -> list[tuple[resources.Resource, Object]]:
     """Return the dashboard's ServiceAccount and RBAC objects, labelled so that they are not propagated."""
-    mine = {"labels": {LOCAL: "true"}}
+    own = {"labels": {LOCAL: "true"}}
     rbac = "rbac.authorization.k8s.io"
     reads = ["get", "list", "watch"]
     shown = ["placements", "clusterplacements", "dnsrecordsets", "dnspolicies", "clusterdnspolicies"]
@@ -64,7 +64,7 @@ def _objects() -> list[tuple[resources.Resource, Object]]:
             {
                 "apiVersion": "v1",
                 "kind": "ServiceAccount",
-                "metadata": {"name": ACCOUNT, "namespace": SYSTEM_NAMESPACE, **mine},
+                "metadata": {"name": ACCOUNT, "namespace": SYSTEM_NAMESPACE, **own},
             },
         ),
         (
@@ -72,7 +72,7 @@ def _objects() -> list[tuple[resources.Resource, Object]]:
             {
                 "apiVersion": f"{rbac}/v1",
                 "kind": "ClusterRole",
-                "metadata": {"name": ROLE, **mine},
+                "metadata": {"name": ROLE, **own},
                 "rules": [
                     {"apiGroups": [CLUSTERS.group], "resources": [CLUSTERS.plural], "verbs": reads},
                     {"apiGroups": [GROUP], "resources": shown, "verbs": reads},
@@ -85,7 +85,7 @@ def _objects() -> list[tuple[resources.Resource, Object]]:
             {
                 "apiVersion": f"{rbac}/v1",
                 "kind": "ClusterRoleBinding",
-                "metadata": {"name": ROLE, **mine},
+                "metadata": {"name": ROLE, **own},
                 "roleRef": {"apiGroup": rbac, "kind": "ClusterRole", "name": ROLE},
                 "subjects": [{"kind": "ServiceAccount", "name": ACCOUNT, "namespace": SYSTEM_NAMESPACE}],
             },

@@ -59,12 +59,12 @@ async def get(fleet: Fleet, query: Query, *, as_table: bool) -> QueryResult:
             if not query.name:
                 warnings.append(str(UnansweredError(member.name, error.message)))
         except (UnansweredError, ApiError) as error:
-            said = error.message if isinstance(error, ApiError) else ""
-            warnings.append(str(UnansweredError(member.name, said)) if said else str(error))
+            message = error.message if isinstance(error, ApiError) else ""
+            warnings.append(str(UnansweredError(member.name, message)) if message else str(error))
         return None
 
     results = await asyncio.gather(*(one(member) for member in fleet.members.values()))
-    responses += [answer for answer in results if answer is not None]
+    responses += [response for response in results if response is not None]
     _check(query, resource, fleet, bool(responses), absent, warnings)
     if as_table:
         return _table(responses, warnings, show_namespace=query.all_namespaces and resource.namespaced)
@@ -108,8 +108,8 @@ def _check(
 def _items(resource: Resource, responses: Sequence[tuple[str, Object]]) -> list[Object]:
     head = {"apiVersion": resource.api_version, "kind": resource.kind}
     found = []
-    for cluster, answer in responses:
-        listed = answer["items"] if isinstance(answer.get("items"), list) else [answer]
+    for cluster, response in responses:
+        listed = response["items"] if isinstance(response.get("items"), list) else [response]
         found += [cluster_label.mark({**head, **item}, cluster) for item in listed]
     return found
 
@@ -117,8 +117,8 @@ def _items(resource: Resource, responses: Sequence[tuple[str, Object]]) -> list[
 def _table(responses: Sequence[tuple[str, Object]], warnings: Sequence[str], *, show_namespace: bool) -> QueryResult:
     columns = cluster_label.Columns()
     taken: list[Object] = []
-    for cluster, answer in responses:
-        taken += columns.take(answer, cluster, cluster_label.column_names(answer))
+    for cluster, response in responses:
+        taken += columns.take(response, cluster, cluster_label.column_names(response))
     shown = [at for at, column in enumerate(columns.definitions) if not column.get("priority")]
     names = [str(columns.definitions[at].get("name")) for at in shown]
     head = (*(("NAMESPACE",) if show_namespace else ()), *(name.upper() for name in names), "FEDERATED")

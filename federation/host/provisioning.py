@@ -83,9 +83,9 @@ def as_error(event: Event) -> FederateError:
 
 def format_errors(event: Event) -> str:
     """Format the validation errors with their locations."""
-    told = []
-    for fault in event["faults"]:
-        path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in fault["path"]).lstrip(".")
-        place = f"line {fault['line']}: " if fault["line"] else ""
-        told.append(f"{place}{path}: {fault['message']}" if path else f"{place}{fault['message']}")
-    return "; ".join(told)
+    reported = []
+    for error in event["faults"]:
+        path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in error["path"]).lstrip(".")
+        location = f"line {error['line']}: " if error["line"] else ""
+        reported.append(f"{location}{path}: {error['message']}" if path else f"{location}{error['message']}")
+    return "; ".join(reported)

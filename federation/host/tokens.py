@@ -107,7 +107,7 @@ def _text(secret: Object, field: str) -> str:
         return ""
 
 
-def _unreachable(home: Home, fault: ApiError) -> UnreachableError:
+def _unreachable(home: Home, error: ApiError) -> UnreachableError:
     return UnreachableError(
-        f"federation {home.name} is unreachable", why=str(fault), next_step="Check `federate status`."
+        f"federation {home.name} is unreachable", why=str(error), next_step="Check `federate status`."
     )

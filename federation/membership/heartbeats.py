@@ -44,8 +44,8 @@ class Heartbeats:
                 del known[name]
 
 
-def is_late(heard: float | None, now: float) -> bool:
-    return heard is None or now - heard > LATE
+def is_late(received: float | None, now: float) -> bool:
+    return received is None or now - received > LATE
 
 
 def _is_new(lease: Object, clock: dt.datetime) -> bool:

@@ -147,9 +147,9 @@ async def _delete_agent_objects(federation: ApiClient, name: str) -> None:
     tokens = await federation.list(
         resources.SECRETS, namespace=bootstrap_tokens.NAMESPACE, label_selector=bootstrap_tokens.LABEL
     )
-    mine = [one for one in tokens.get("items") or () if bootstrap_tokens.token_cluster(one)[0] == name]
+    own = [one for one in tokens.get("items") or () if bootstrap_tokens.token_cluster(one)[0] == name]
     gone = [(resources.LEASES, SYSTEM_NAMESPACE, lease_name(name))]
-    gone += [(resources.SECRETS, bootstrap_tokens.NAMESPACE, one["metadata"]["name"]) for one in mine]
+    gone += [(resources.SECRETS, bootstrap_tokens.NAMESPACE, one["metadata"]["name"]) for one in own]
     for resource, namespace, wanted in gone:
         try:
             await federation.delete(resource, wanted, namespace=namespace)

@@ -20,17 +20,17 @@ _MULTICLUSTER = "multicluster.x-k8s.io"
 async def left_behind(member: ApiClient) -> list[str]:
     """Return messages about the remaining objects, skipping kinds that cannot be listed. Raises ApiError."""
     found, _missing = await preferred_resources(member)
-    asked = [one for one in found if {"list", "delete"} <= one.verbs and one.qualified not in _COPIED]
-    counts = await asyncio.gather(*(_count(member, one) for one in asked))
-    there = sorted((one.kind, count) for one, count in zip(asked, counts, strict=True) if count)
-    said = []
-    if there:
-        named = ", ".join(f"{count}{'+' if count == MAX_COUNT else ''} {kind}" for kind, count in there)
-        total = counted(sum(count for _, count in there), "object")
-        said.append(f"It keeps {total} that the federation placed there, labelled {MANAGED}: {named}.")
+    requested = [one for one in found if {"list", "delete"} <= one.verbs and one.qualified not in _COPIED]
+    counts = await asyncio.gather(*(_count(member, one) for one in requested))
+    existing = sorted((one.kind, count) for one, count in zip(requested, counts, strict=True) if count)
+    message = []
+    if existing:
+        named = ", ".join(f"{count}{'+' if count == MAX_COUNT else ''} {kind}" for kind, count in existing)
+        total = counted(sum(count for _, count in existing), "object")
+        message.append(f"It keeps {total} that the federation placed there, labelled {MANAGED}: {named}.")
     if any(one.group == _MULTICLUSTER for one in found) and any(one.qualified == _DEFINITIONS for one in found):
-        said.append(f"It keeps the {_MULTICLUSTER} CRDs; delete them if they are no longer needed.")
-    return said
+        message.append(f"It keeps the {_MULTICLUSTER} CRDs; delete them if they are no longer needed.")
+    return message
 
 
 async def _count(member: ApiClient, resource: Resource) -> int:

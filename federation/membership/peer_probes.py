@@ -30,12 +30,12 @@ class PeerVotes:
 
     def __str__(self) -> str:
         """Describe the results. Empty if no agent has reported."""
-        said = []
+        message = []
         if self.reached_by:
-            said.append(f"reached by {', '.join(self.reached_by)}")
+            message.append(f"reached by {', '.join(self.reached_by)}")
         if self.missed_by:
-            said.append(f"not reached by {', '.join(self.missed_by)} either")
-        return ", ".join(said)
+            message.append(f"not reached by {', '.join(self.missed_by)} either")
+        return ", ".join(message)
 
 
 def peer_votes(name: str, clusters: Iterable[Object], known: Mapping[str, Health]) -> PeerVotes:

@@ -93,7 +93,7 @@ async def _delete(member: ApiClient, resource: Resource, name: str, namespace: s
 
     With `last`, the deletion revokes the caller's own access, so a later denial means success.
     """
-    requested, fault = False, "no response"
+    requested, error = False, "no response"
     try:
         async with asyncio.timeout(TIMEOUT):
             while True:
@@ -102,10 +102,10 @@ async def _delete(member: ApiClient, resource: Resource, name: str, namespace: s
                     requested = True
                 except NotFound:
                     return
-                except (Forbidden, Unauthorized) as refused:
-                    if last and (requested or isinstance(refused, Unauthorized)):
+                except (Forbidden, Unauthorized) as rejected:
+                    if last and (requested or isinstance(rejected, Unauthorized)):
                         return
-                    fault = str(refused)
+                    error = str(rejected)
                 await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:
-        raise ApiError(f"{resource.kind} {name} still exists after {TIMEOUT:g} s: {fault}") from None
+        raise ApiError(f"{resource.kind} {name} still exists after {TIMEOUT:g} s: {error}") from None

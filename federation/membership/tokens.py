@@ -144,8 +144,8 @@ async def _wait_until_deleted(client: ApiClient, name: str) -> None:
 
 def _blocking_reasons(namespace: Object) -> str:
     conditions = (namespace.get("status") or {}).get("conditions") or ()
-    said = [str(one.get("message") or "") for one in conditions if one.get("status") == "True"]
-    return f" ({'; '.join(filter(None, said))})" if any(said) else ""
+    message = [str(one.get("message") or "") for one in conditions if one.get("status") == "True"]
+    return f" ({'; '.join(filter(None, message))})" if any(message) else ""
 
 
 def is_created_by_join(namespace: Object) -> bool:
@@ -178,11 +178,11 @@ async def request_token(client: ApiClient, lifetime: int = LIFETIME) -> Token:
         "kind": "TokenRequest",
         "spec": {"expirationSeconds": lifetime},
     }
-    answer = await client.create(
+    response = await client.create(
         resources.SERVICE_ACCOUNTS, wanted, namespace=SYSTEM_NAMESPACE, name=ACCOUNT, subresource="token"
     )
     try:
-        status = answer["status"]
+        status = response["status"]
         expires = dt.datetime.fromisoformat(status["expirationTimestamp"])
         return Token(str(status["token"]), dt.datetime.now(dt.UTC), expires)
     except (KeyError, TypeError, ValueError) as error:

@@ -64,7 +64,7 @@ async def until(federation: ApiClient, refs: Collection[Ref], lacks: Callable[[P
     """Wait until `lacks` returns nothing for every object. Raises Unfinished with its last result, or ApiError."""
     deadline = time.monotonic() + seconds
     for ref in refs:
-        while said := lacks(await read_placement(federation, ref)):
+        while message := lacks(await read_placement(federation, ref)):
             if time.monotonic() > deadline:
-                raise Unfinished(f"{said} after {seconds:g} s")
+                raise Unfinished(f"{message} after {seconds:g} s")
             await asyncio.sleep(POLL_SECONDS)

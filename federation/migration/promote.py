@@ -167,18 +167,18 @@ class Promoter:
         self, application: str, namespace: str, objects: Sequence[Promoted]
     ) -> tuple[tuple[Object, ...], tuple[Object, ...]]:
         """Return the policies to write, and existing ones with the same names from an earlier attempt."""
-        there = list((await self.federation.list(CLUSTER_PROPAGATION_POLICIES)).get("items", ()))
+        existing = list((await self.federation.list(CLUSTER_PROPAGATION_POLICIES)).get("items", ()))
         if namespace:
-            there += (await self.federation.list(PROPAGATION_POLICIES, namespace=namespace)).get("items", ())
+            existing += (await self.federation.list(PROPAGATION_POLICIES, namespace=namespace)).get("items", ())
         templates = [one.template for one in objects]
-        priority = priority_over([*templates, probe_of(namespace or PROBES, application)], there)
+        priority = priority_over([*templates, probe_of(namespace or PROBES, application)], existing)
         parts = {
             application: [one for one in templates if pod_template(one) is not None],
             f"{application}-parts": [one for one in templates if pod_template(one) is None],
         }
         made, before = [], []
         for name, some in parts.items():
-            known = next((p for p in there if _is(p, namespace, name)), None)
+            known = next((p for p in existing if _is(p, namespace, name)), None)
             if known is not None:
                 self._require_own_policy(known)
                 before.append(known)

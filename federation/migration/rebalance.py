@@ -45,8 +45,8 @@ async def rebalance(
     def lacks(placed: Placed) -> str:
         record = placed.record
         if record is None or record.rebalanced != request:
-            fault = f": {record.fault}" if record is not None and record.fault else ""
-            return f"{placed.ref} was not rescheduled{fault}"
+            error = f": {record.fault}" if record is not None and record.fault else ""
+            return f"{placed.ref} was not rescheduled{error}"
         after[placed.ref] = record
         return ""
 

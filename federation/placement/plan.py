@@ -175,17 +175,17 @@ def _plan_with_overflow(
     """
     homes = {one.name: _group_index(one, policy) for one in members}
     found: list[Plan] = []
-    faults = []
+    errors = []
     total = left = workloads.replicas_of(template)
     last = len(policy.affinities) - 1
     for index, group in enumerate(policy.affinities):
         held = tuple(one for one in plan_input.held if homes.get(one.cluster) == index)
         # The last group also handles clusters in no group, so that they get a reason and are evicted.
-        theirs = {index, None} if index == last else {index}
-        there = [one for one in members if homes[one.name] in theirs]
+        foreign = {index, None} if index == last else {index}
+        existing = [one for one in members if homes[one.name] in foreign]
         strays = tuple(one for one in plan_input.held if index == last and homes.get(one.cluster) is None)
         group_request = replace(request, held=frozenset(one.cluster for one in (*held, *strays)))
-        selection = select(group_request, there, policy, group)
+        selection = select(group_request, existing, policy, group)
         wanted = left
         if not policy.failover.failback:
             later = sum(one.replicas or 0 for one in plan_input.held if (homes.get(one.cluster) or 0) > index)
@@ -203,11 +203,11 @@ def _plan_with_overflow(
             part, selection, policy, group_input, divided=True, demand=demand, key=request.key, spills=spills
         )
         if one.fault:
-            faults.append(one.fault)
+            errors.append(one.fault)
         left -= sum(share.replicas or 0 for share in one.assignments)
         found.append(_with_group_prefix(one, group))
-    if faults and not any(one.assignments for one in found if not one.fault):
-        return _unchanged(plan_input, policy, faults[0])
+    if errors and not any(one.assignments for one in found if not one.fault):
+        return _unchanged(plan_input, policy, errors[0])
     return Plan(
         assignments=tuple(sorted((share for one in found for share in one.assignments), key=lambda one: one.cluster)),
         evictions=tuple(sorted((gone for one in found for gone in one.evictions), key=lambda one: one.cluster)),

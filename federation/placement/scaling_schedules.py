@@ -32,14 +32,14 @@ def due(schedule: Object, now: dt.datetime) -> Due:
     """
     status, metadata = schedule.get("status") or {}, schedule["metadata"]
     since = max(parse_time(time) for time in (metadata["creationTimestamp"], status.get("lastTime")) if time)
-    found, faults = Due(), []
+    found, errors = Due(), []
     for rule in schedule["spec"]["rules"]:
         if rule.get("suspend"):
             continue
         try:
             parsed, zone = Schedule.parse(rule["schedule"]), zone_of(rule.get("timeZone"))
         except (ValueError, ZoneInfoNotFoundError) as error:
-            faults.append(f"rule {rule['name']}: {error}")
+            errors.append(f"rule {rule['name']}: {error}")
             continue
         strike, _ = latest_scheduled_time(parsed, since, now, zone)
         if strike is not None and (found.time is None or strike > found.time):
@@ -47,7 +47,7 @@ def due(schedule: Object, now: dt.datetime) -> Due:
         coming = parsed.next_after(now, zone)
         if coming is not None and (found.next_time is None or coming < found.next_time):
             found = Due(found.rule, found.time, coming)
-    return Due(found.rule, found.time, found.next_time, tuple(faults))
+    return Due(found.rule, found.time, found.next_time, tuple(errors))
 
 
 def change(rule: Object, target: Object) -> Object:

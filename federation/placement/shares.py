@@ -189,8 +189,8 @@ def _with_failback(
     ideal = split_replicas.divide_by_weight(total, claims, key=key, rebalance=True).replicas
     back = {name: min(count, ideal.get(name, 0)) for name, count in displaced.items()}
     others = [claim for claim in claims if claim.cluster not in back]
-    theirs = split_replicas.divide_by_weight(max(0, total - sum(back.values())), others, key=key).replicas
-    now = {**{one.cluster: min(one.held, theirs[one.cluster]) for one in others}, **back}
+    foreign = split_replicas.divide_by_weight(max(0, total - sum(back.values())), others, key=key).replicas
+    now = {**{one.cluster: min(one.held, foreign[one.cluster]) for one in others}, **back}
     return [replace(claim, held=max(now[claim.cluster], 0)) for claim in claims]
 
 
@@ -262,8 +262,8 @@ def _settled_job(
         moved.append(replace(one, cluster=name, why=f"the part that {one.cluster} had" if one.cluster else reason))
     without = dict.fromkeys(free, "a Job stays where it started")
     kept += [replace(one, why=_NO_TAKER) for one in left if one.cluster and selection.evict[one.cluster] != LEAVING]
-    there = {one.cluster for one in kept}
-    unplaced = sum(one.replicas or 0 for one in left if one.cluster not in there)
+    existing = {one.cluster for one in kept}
+    unplaced = sum(one.replicas or 0 for one in left if one.cluster not in existing)
     return Assigned(tuple(sorted([*kept, *moved], key=lambda one: one.cluster)), without, unplaced)
 
 

@@ -38,8 +38,8 @@ def choose(ranked: Sequence[Member], constraints: Sequence[Spread]) -> Chosen:
             if most is not None and most < len(groups):
                 limit = f", and no more than {counted(most, 'cluster')} may be used"
             required = f"{counted(constraint.minimum, title)} {are(constraint.minimum)} required"
-            fault = f"{required}; eligible clusters are in {len(groups)}{listed}{limit}"
-            return Chosen((), passed_over, fault)
+            error = f"{required}; eligible clusters are in {len(groups)}{listed}{limit}"
+            return Chosen((), passed_over, error)
         for member in members:
             values = grouping(member)
             if not any(value in allowed for value in values):

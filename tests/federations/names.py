@@ -50,14 +50,14 @@ class Names:
             network, _, length = client.partition("/")
             query.use_edns(options=[dns.edns.ECSOption(network, int(length))])
         try:
-            answer = await propagate_cancellation(dns.asyncquery.udp(query, "127.0.0.1", 2, self.port))
+            response = await propagate_cancellation(dns.asyncquery.udp(query, "127.0.0.1", 2, self.port))
         except dns.exception.Timeout:
             return ["TIMEOUT"], 0
-        records = [rrset for rrset in answer.answer if rrset.rdtype == dns.rdatatype.from_text(rtype)]
+        records = [rrset for rrset in response.answer if rrset.rdtype == dns.rdatatype.from_text(rtype)]
         found = sorted(one.to_text() for rrset in records for one in rrset)
         if found:
             return found, records[-1].ttl
-        code = dns.rcode.to_text(answer.rcode())
+        code = dns.rcode.to_text(response.rcode())
         return ["NODATA" if code == "NOERROR" else code], 0
 
     async def until(self, wanted: list[str], name: str = WEB, *, seconds: float = TIMEOUT, client: str = "") -> None:
@@ -104,8 +104,8 @@ def _ready(obj: Object, *, ready: bool) -> Object:
             endpoint["conditions"] = {"ready": ready}
         return obj
     for subset in obj.get("subsets") or ():
-        here, there = ("addresses", "notReadyAddresses") if ready else ("notReadyAddresses", "addresses")
-        subset[here] = [*subset.get(here, ()), *subset.pop(there, ())]
+        here, existing = ("addresses", "notReadyAddresses") if ready else ("notReadyAddresses", "addresses")
+        subset[here] = [*subset.get(here, ()), *subset.pop(existing, ())]
     return obj
 
 

@@ -60,16 +60,16 @@ class MemberPrometheus:
             given += parse_qsl((await request.read()).decode(errors="replace"), keep_blank_values=True)
         warnings: list[str] = []
         members = await self._members(warnings)
-        told = await asyncio.gather(*(self._query(member, page, given) for member in members))
+        reported = await asyncio.gather(*(self._query(member, page, given) for member in members))
         results, refusals = {}, []
-        for member, answer in zip(members, told, strict=True):
-            if isinstance(answer, UnansweredError):
-                warnings.append(str(answer))
-            elif isinstance(answer, tuple):
-                refusals.append(answer)
-                warnings.append(str(UnansweredError(member.name, _reason(answer))))
+        for member, response in zip(members, reported, strict=True):
+            if isinstance(response, UnansweredError):
+                warnings.append(str(response))
+            elif isinstance(response, tuple):
+                refusals.append(response)
+                warnings.append(str(UnansweredError(member.name, _reason(response))))
             else:
-                results[member.name] = answer
+                results[member.name] = response
         if results:
             data = queries.merged(page, results)
             return _json({"status": "success", "data": data, **({"warnings": warnings} if warnings else {})})
@@ -79,16 +79,16 @@ class MemberPrometheus:
 
     async def _query(self, member: Member, page: str, given: Iterable[tuple[str, str]]) -> Any:
         """Query one member. Return the response's `data`, a Refusal or an UnansweredError."""
-        asked = [
+        requested = [
             (key, queries.query_for_member(value, member.name) if key in _QUERIES else value) for key, value in given
         ]
-        theirs = "label/__name__/values" if page == f"label/{queries.LABEL}/values" else page
+        foreign = "label/__name__/values" if page == f"label/{queries.LABEL}/values" else page
         try:
             async with (
                 asyncio.timeout(LOST_SECONDS if self._lost(member.name) else READY_SECONDS),
-                member.client.stream("GET", f"{_API}{theirs}?{urlencode(asked)}") as answer,
+                member.client.stream("GET", f"{_API}{foreign}?{urlencode(requested)}") as response,
             ):
-                status, body = answer.status, await answer.read()
+                status, body = response.status, await response.read()
         except BROKEN as error:
             return UnansweredError(member.name, why(error))
         except ApiError as error:
@@ -103,14 +103,14 @@ class MemberPrometheus:
             return UnansweredError(member.name, "its Prometheus returned an unreadable response")
 
 
-def _reason(refusal: Refusal) -> str:
+def _reason(rejection: Refusal) -> str:
     """Return the error message from Prometheus or from the member's API server."""
     try:
-        said = orjson.loads(refusal[1])
-        return str(said.get("error") or said.get("message") or "")
+        message = orjson.loads(rejection[1])
+        return str(message.get("error") or message.get("message") or "")
     except (orjson.JSONDecodeError, AttributeError):
-        return refusal[1][:200].decode(errors="replace")
+        return rejection[1][:200].decode(errors="replace")
 
 
-def _json(answer: dict[str, Any], status: int = 200) -> web.Response:
-    return web.Response(body=orjson.dumps(answer), status=status, content_type="application/json")
+def _json(response: dict[str, Any], status: int = 200) -> web.Response:
+    return web.Response(body=orjson.dumps(response), status=status, content_type="application/json")

@@ -41,7 +41,7 @@ def _fits(pattern: str, name: str) -> bool:
         raise BadRequest(f"the pattern {pattern!r} for `cluster` is not a valid regular expression: {error}") from error
 
 
-def merged(page: str, answers: Mapping[str, Any]) -> Any:
+def merged(page: str, responses: Mapping[str, Any]) -> Any:
     """
     Merge the members' results into one `data` value.
 
@@ -49,25 +49,27 @@ def merged(page: str, answers: Mapping[str, Any]) -> Any:
         page: The path after /api/v1/.
         answers: `data` by member; at least one.
     """
-    first = next(iter(answers.values()))
+    first = next(iter(responses.values()))
     if page == f"label/{LABEL}/values":
-        return sorted(name for name, found in answers.items() if found)
+        return sorted(name for name, found in responses.items() if found)
     if page == "labels":
-        return sorted({LABEL, *(one for found in answers.values() for one in found)})
+        return sorted({LABEL, *(one for found in responses.values() for one in found)})
     if page.startswith("label/"):
-        return sorted({one for found in answers.values() for one in found})
+        return sorted({one for found in responses.values() for one in found})
     if page == "metadata":
-        return {name: told for found in answers.values() for name, told in found.items()}
+        return {name: reported for found in responses.values() for name, reported in found.items()}
     if page not in RESULT_KEYS or (isinstance(first, dict) and first.get("resultType") in ("scalar", "string")):
         return first
-    place = RESULT_KEYS[page]
-    series = [_marked(one, name) for name, found in answers.items() for one in (found[place] if place else found)]
-    return {**first, place: series} if place else series
+    location = RESULT_KEYS[page]
+    series = [
+        _marked(one, name) for name, found in responses.items() for one in (found[location] if location else found)
+    ]
+    return {**first, location: series} if location else series
 
 
 def _marked(one: dict[str, Any], member: str) -> dict[str, Any]:
     """Add the member's name to a series, a label set, an alert or a rule group."""
-    for place in ("metric", "labels"):
-        if place in one:
-            return {**one, place: {**one[place], LABEL: member}}
+    for location in ("metric", "labels"):
+        if location in one:
+            return {**one, location: {**one[location], LABEL: member}}
     return {**one, "name": f"{member}: {one['name']}"} if "rules" in one else {**one, LABEL: member}

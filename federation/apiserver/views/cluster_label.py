@@ -33,22 +33,22 @@ class Columns:
         self.definitions: list[Object] = []
         self._names: list[str] = []
 
-    def take(self, table: Object, cluster: str, theirs: Sequence[str], name: str = "") -> list[Object]:
+    def take(self, table: Object, cluster: str, foreign: Sequence[str], name: str = "") -> list[Object]:
         """
         Return a table's rows with the cluster column added and the cells aligned.
 
-        `theirs` has this member's column names, which it sends only with its first table.
+        `foreign` has this member's column names, which it sends only with its first table.
         """
-        if not self.definitions and theirs:
-            self._names = list(theirs)
-            found = table.get("columnDefinitions") or [{"name": one, "type": "string"} for one in theirs]
+        if not self.definitions and foreign:
+            self._names = list(foreign)
+            found = table.get("columnDefinitions") or [{"name": one, "type": "string"} for one in foreign]
             self.definitions = [*found[:_AT], COLUMN, *found[_AT:]]
-        same = list(theirs) == self._names
+        same = list(foreign) == self._names
         rows: list[Object] = table.get("rows") or []
         for row in rows:
             cells = row.get("cells") or []
             if not same:
-                by_name: dict[str, Any] = dict(zip(theirs, cells, strict=False))
+                by_name: dict[str, Any] = dict(zip(foreign, cells, strict=False))
                 cells = [by_name.get(one) for one in self._names]
             row["cells"] = [*cells[:_AT], cluster, *cells[_AT:]]
             if name and row["cells"]:

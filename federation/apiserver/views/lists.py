@@ -103,36 +103,36 @@ async def _gather(
     async def one(member: Member, token: str) -> _Part | UnansweredError | ApiError:
         params = {**wanted.params, **share, **({"continue": token} if token else {})}
         try:
-            answer = await get_from_member(member, wanted.path, params, accept(wanted.view, many=True))
+            response = await get_from_member(member, wanted.path, params, accept(wanted.view, many=True))
         except (UnansweredError, ApiError) as error:
             return error
-        return _part(wanted, member.name, answer)
+        return _part(wanted, member.name, response)
 
     found: list[_Part] = []
     refusals: list[BadRequest] = []
     responses = await asyncio.gather(*(one(member, token) for member, token in pages))
-    for (member, token), answer in zip(pages, responses, strict=True):
-        if isinstance(answer, Gone) and token:
-            raise Gone(f"the list of cluster {member.name} cannot be continued: {answer.message}")
-        if isinstance(answer, BadRequest):
-            refusals.append(answer)
-        if isinstance(answer, ApiError):
-            warnings.append(str(UnansweredError(member.name, answer.message)))
-        elif isinstance(answer, UnansweredError):
-            warnings.append(str(answer))
+    for (member, token), response in zip(pages, responses, strict=True):
+        if isinstance(response, Gone) and token:
+            raise Gone(f"the list of cluster {member.name} cannot be continued: {response.message}")
+        if isinstance(response, BadRequest):
+            refusals.append(response)
+        if isinstance(response, ApiError):
+            warnings.append(str(UnansweredError(member.name, response.message)))
+        elif isinstance(response, UnansweredError):
+            warnings.append(str(response))
         else:
-            found.append(answer)
+            found.append(response)
     if refusals and not found:
         raise refusals[0]
     return found
 
 
-def _part(wanted: ListRequest, name: str, answer: Object) -> _Part:
-    metadata = answer.get("metadata") or {}
+def _part(wanted: ListRequest, name: str, response: Object) -> _Part:
+    metadata = response.get("metadata") or {}
     if wanted.view.shape == TABLE:
-        return _Part(name, metadata, table=answer)
+        return _Part(name, metadata, table=response)
     return _Part(
-        name, metadata, orjson.dumps([cluster_label.mark(item, name) for item in answer.get("items") or []])[1:-1]
+        name, metadata, orjson.dumps([cluster_label.mark(item, name) for item in response.get("items") or []])[1:-1]
     )
 
 

@@ -38,10 +38,10 @@ async def get_from_member(member: Member, path: str, params: Mapping[str, str], 
     """Send a GET. Raises ApiError if the member rejects it, and UnansweredError for any other failure."""
     try:
         async with asyncio.timeout(RESPONSE_TIMEOUT) as limit:
-            async with member.client.stream("GET", path, params=params, headers={"Accept": form}) as answer:
+            async with member.client.stream("GET", path, params=params, headers={"Accept": form}) as response:
                 limit.reschedule(asyncio.get_running_loop().time() + BODY_SECONDS)
-                body = await answer.read()
-                status = answer.status
+                body = await response.read()
+                status = response.status
     except TimeoutError as error:
         raise UnansweredError(member.name, "it did not respond in time") from error
     except (aiohttp.ClientError, OSError) as error:

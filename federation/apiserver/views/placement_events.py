@@ -48,8 +48,8 @@ def _about(fields: str, namespace: str) -> tuple[str, list[Key]] | None:
     for prefix in ("involvedObject", "regarding"):
         kind, name = values.get(f"{prefix}.kind"), values.get(f"{prefix}.name")
         if kind and name:
-            said = values.get(f"{prefix}.namespace")
-            homes = [said] if said is not None else dict.fromkeys((namespace, ""))
+            message = values.get(f"{prefix}.namespace")
+            homes = [message] if message is not None else dict.fromkeys((namespace, ""))
             return kind, [Key(home, name) for home in homes]
     return None
 

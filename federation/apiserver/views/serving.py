@@ -210,7 +210,7 @@ class MemberViews:
 
         results = await asyncio.gather(*(one(member) for member in members))
         call.warnings += failures
-        found = [(member, answer) for member, answer in zip(members, results, strict=True) if answer is not None]
+        found = [(member, response) for member, response in zip(members, results, strict=True) if response is not None]
         what = f'{qualified(resource.group, resource.plural)} "{request.name}"'
         if len(found) > 1:
             listed_names = ", ".join(member.name for member, _ in found)

@@ -32,9 +32,9 @@ _INITIAL_END = "k8s.io/initial-events-end"
 class _EndedError(Exception):
     """Ends the watch, with the error to send to the client."""
 
-    def __init__(self, fault: ApiError) -> None:
-        super().__init__(fault.message)
-        self.fault = fault
+    def __init__(self, error: ApiError) -> None:
+        super().__init__(error.message)
+        self.fault = error
 
 
 @dataclass(slots=True)
@@ -80,8 +80,8 @@ class MergedWatch:
                 for member in members:
                     tasks.create_task(self._follow(member), name=f"watch {member.name}")
                 tasks.create_task(asyncio.Event().wait(), name="without members a watch is quiet")
-        except* _EndedError as faults:
-            ended += [fault.fault for fault in faults.exceptions if isinstance(fault, _EndedError)]
+        except* _EndedError as errors:
+            ended += [error.fault for error in errors.exceptions if isinstance(error, _EndedError)]
 
     async def error(self, fault: ApiError) -> None:
         await self._write("ERROR", fault.status)
@@ -140,12 +140,12 @@ class MergedWatch:
         }
         head = {"Accept": accept(wanted.view, many=False)}
         async with asyncio.timeout(RESPONSE_TIMEOUT * 5) as limit:
-            async with member.client.stream("GET", wanted.path, params=params, headers=head) as answer:
+            async with member.client.stream("GET", wanted.path, params=params, headers=head) as response:
                 limit.reschedule(None)
-                if answer.status >= 400:
-                    raise ApiError(f"it returned status {answer.status}", code=answer.status)
+                if response.status >= 400:
+                    raise ApiError(f"it returned status {response.status}", code=response.status)
                 rest = b""
-                async for chunk in answer.content.iter_any():
+                async for chunk in response.content.iter_any():
                     *lines, rest = (rest + chunk).split(b"\n")
                     if len(rest) > _LINE_LIMIT:
                         raise ConnectionError("it sent an oversized event")

@@ -62,9 +62,9 @@ class ZonePublisher:
         if errors:
             self.refused[key] = errors
         omitted = dict.fromkeys(filter(None, map(self._provider.omitted, groups.values())))
-        said = "; ".join([*errors.values(), plan.why_held]).strip("; ")
+        message = "; ".join([*errors.values(), plan.why_held]).strip("; ")
         await self._report(
-            key, "Refused" if errors else "", said, "; ".join(["the records are published in the zone", *omitted])
+            key, "Refused" if errors else "", message, "; ".join(["the records are published in the zone", *omitted])
         )
         return not failed and not plan.held
 
@@ -85,8 +85,8 @@ class ZonePublisher:
             pass  # the DNSRecordSet was deleted
 
 
-def _is_owned_by(there: Observed, key: Key) -> bool:
-    return there.owner is not None and there.owner.obj == str(key)
+def _is_owned_by(existing: Observed, key: Key) -> bool:
+    return existing.owner is not None and existing.owner.obj == str(key)
 
 
 def _status(stored: Object, reason: str, message: str, well: str) -> Object:

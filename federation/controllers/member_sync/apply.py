@@ -143,16 +143,16 @@ class Applier:
                 case Apply(drift=True) if not self._may_correct(ref, part, rendered, copy):
                     return
                 case Create() | Apply():
-                    answer = await context.writer.put(action, resource, rendered, part.generation, copy)
-                    copy = context.served.wrote(ref, answer)
+                    response = await context.writer.put(action, resource, rendered, part.generation, copy)
+                    copy = context.served.wrote(ref, response)
                 case Verify() if copy is not None:
                     if not await context.writer.verify(resource, rendered, copy):
                         DRIFTS.inc(context.name)
-                        answer = await context.writer.put(Apply(), resource, rendered, part.generation, copy)
-                        copy = context.served.wrote(ref, answer)
+                        response = await context.writer.put(Apply(), resource, rendered, part.generation, copy)
+                        copy = context.served.wrote(ref, response)
                 case Adopt():
-                    answer = await context.writer.adopt(action, resource, rendered, part.generation)
-                    copy = context.served.wrote(ref, answer)
+                    response = await context.writer.adopt(action, resource, rendered, part.generation)
+                    copy = context.served.wrote(ref, response)
                 case _:
                     pass
         except AdoptionConflict as conflict:

@@ -201,10 +201,10 @@ def _list_difference(wanted: list[Any], live: list[Any], fields: Object, path: s
         if found is None:
             return path
         key, node = found
-        there = item_of(live, key)
-        if there is None:
+        existing = item_of(live, key)
+        if existing is None:
             return f"{path}[{key[2:]}]"
-        if below := _difference(item, there, node, f"{path}[{key[2:]}]"):
+        if below := _difference(item, existing, node, f"{path}[{key[2:]}]"):
             return below
     return ""
 

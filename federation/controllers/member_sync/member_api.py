@@ -114,7 +114,7 @@ class MemberApi:
         content = None if body is None else orjson.dumps(body)
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT):
-                answer = await self.client.request(
+                response = await self.client.request(
                     verb, path, params=params, body=content, headers=headers, patient=False
                 )
         except TimeoutError:
@@ -123,9 +123,9 @@ class MemberApi:
             self.budget.refused(error.retry_after)
             raise
         try:
-            found = orjson.loads(answer)
+            found = orjson.loads(response)
         except orjson.JSONDecodeError:
-            raise ApiError(f"the response to {verb} {path} is not JSON: {answer[:100]!r}") from None
+            raise ApiError(f"the response to {verb} {path} is not JSON: {response[:100]!r}") from None
         if not isinstance(found, dict) or not isinstance(found.get("metadata"), dict):
-            raise ApiError(f"the response to {verb} {path} is not an API object: {answer[:100]!r}")
+            raise ApiError(f"the response to {verb} {path} is not an API object: {response[:100]!r}")
         return found

@@ -98,8 +98,8 @@ def release_patch(live: Object) -> Object:
     metadata = live["metadata"]
     patch: Object = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
     for field, own in (("labels", OWN_LABELS), ("annotations", OWN_ANNOTATIONS)):
-        if there := {name: None for name in own if name in (metadata.get(field) or {})}:
-            patch[field] = there
+        if existing := {name: None for name in own if name in (metadata.get(field) or {})}:
+            patch[field] = existing
     entries = metadata.get("managedFields") or []
     others = [entry for entry in entries if entry.get("manager") not in (FIELD_MANAGER, HANDED_OVER)]
     if len(others) != len(entries):

@@ -147,9 +147,9 @@ class ServedKinds:
             del read.fresh[key]
         return copy_in(kept) if kept is not None else Missing.UNSEEN
 
-    def wrote(self, ref: Ref, answer: Object) -> Copy:
+    def wrote(self, ref: Ref, response: Object) -> Copy:
         """Cache the response to a write until the informer catches up."""
-        copy = copy_of(answer)
+        copy = copy_of(response)
         read = self._read.get((ref.group, ref.kind))
         version = _number(copy.version)
         if read is not None and version:
@@ -178,8 +178,8 @@ class ServedKinds:
                     listed = await self._client.list(
                         resource, label_selector=f"{MANAGED}=true", resource_version="0", metadata_only=True
                     )
-                except ApiError as refused:
-                    if refused.http_code in NO_OBJECT_CODES:
+                except ApiError as rejected:
+                    if rejected.http_code in NO_OBJECT_CODES:
                         return []
                     raise
             return [

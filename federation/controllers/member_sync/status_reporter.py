@@ -123,15 +123,15 @@ class StatusReporter:
         resource = PLACEMENTS if home.namespace else CLUSTER_PLACEMENTS
         patch = {"metadata": metadata, "status": status}
         try:
-            answer = await self._client.patch(
+            response = await self._client.patch(
                 resource, home.name, patch, namespace=home.namespace, patch_type="merge", subresource="status"
             )
         except NotFound:
             return
         loop = asyncio.get_running_loop()
         cached = self._cached(home)
-        if cached is None or _version(cached) < _version(answer):  # otherwise the watch event arrived first
-            self._newest[home] = answer
+        if cached is None or _version(cached) < _version(response):  # otherwise the watch event arrived first
+            self._newest[home] = response
         self._written[home] = loop.time()
         loop.call_later(2 * NORMAL_DELAY, self._written.pop, home, None)
 
@@ -157,8 +157,8 @@ class StatusReporter:
     def _note_schedule(self, placement: Object) -> None:
         """Enqueue a Placement whose Scheduled condition is outdated. No sync reports on an unplaced object."""
         conditions = (placement.get("status") or {}).get("conditions") or ()
-        said = next((one["status"] for one in conditions if one["type"] == SCHEDULED), "True")
-        if (said == "True") != is_scheduled(placement["spec"]):
+        message = next((one["status"] for one in conditions if one["type"] == SCHEDULED), "True")
+        if (message == "True") != is_scheduled(placement["spec"]):
             self._queue.add_after(key_of(placement), URGENT_DELAY)
 
     def _seen(self, placement: Object) -> None:
@@ -197,9 +197,9 @@ def _are_all_applied(placement: Object, pending: Mapping[str, MemberStatus | Non
     wanted = spec.get("clusters") or ()
     if len(pending) + len(entries) < len(wanted):
         return False
-    there = {entry["name"] for entry in entries if _is_current(spec["template"], entry)}
-    there.update(name for name, one in pending.items() if one is not None and one.state == APPLIED)
-    return all(one["name"] in there for one in wanted)
+    existing = {entry["name"] for entry in entries if _is_current(spec["template"], entry)}
+    existing.update(name for name, one in pending.items() if one is not None and one.state == APPLIED)
+    return all(one["name"] in existing for one in wanted)
 
 
 def status_with(placement: Object, found: Mapping[str, MemberStatus | None], now: str) -> Object:

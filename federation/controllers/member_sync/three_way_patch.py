@@ -68,18 +68,18 @@ def _value(field: Field | None, last: Any, wanted: Any, live: Any) -> Any:
 
 def _items(field: Field, last: list[Any], wanted: list[Any], live: list[Any]) -> Iterator[Any]:
     key = field.merge_key
-    there, before = _by_key(live, key), _by_key(last, key)
+    existing, before = _by_key(live, key), _by_key(last, key)
     for item in wanted:
         name = item[key]
-        if name not in there:
+        if name not in existing:
             yield item
             continue
-        patch = _map(field.shape.element, before.get(name) or {}, item, there[name])
+        patch = _map(field.shape.element, before.get(name) or {}, item, existing[name])
         if patch:
             yield {key: name, **patch}
     names = {item[key] for item in wanted}
     for name in before:
-        if name not in names and name in there:
+        if name not in names and name in existing:
             yield {key: name, "$patch": "delete"}
 
 

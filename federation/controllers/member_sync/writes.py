@@ -123,8 +123,8 @@ class Writer:
             else:
                 patch, patch_type = _patch(resource, wanted, live)
                 result = await self._api.patch(resource, wanted["metadata"], patch, patch_type, dry_run=True)
-        except Invalid as refused:  # usually an immutable field that differs
-            return _refused_field(refused)
+        except Invalid as rejected:  # usually an immutable field that differs
+            return _refused_field(rejected)
         return change_between(live, result)
 
     async def _merge(self, resource: Resource, wanted: Object, live: Object | None, rendered: Rendered) -> Object:
@@ -179,7 +179,7 @@ def _last_applied(live: Object) -> Object:
     return last if isinstance(last, dict) else {}
 
 
-def _refused_field(refused: ApiError) -> str:
-    causes = (refused.details or {}).get("causes") or ()
+def _refused_field(rejected: ApiError) -> str:
+    causes = (rejected.details or {}).get("causes") or ()
     fields = [str(cause["field"]) for cause in causes if cause.get("field")]
     return fields[0] if fields else "a field that cannot be changed"

@@ -58,8 +58,8 @@ class _PolicyStore(Generic[P]):
         parsed = self._parse(policy)
         namespace, name = metadata.get("namespace") or "", metadata["name"]
         self.by_namespace.setdefault(namespace, {})[name] = parsed
-        said = orjson.dumps(policy.get("spec"), option=orjson.OPT_SORT_KEYS)
-        self.digests[namespace, name] = hashlib.blake2b(said, digest_size=16).hexdigest()
+        message = orjson.dumps(policy.get("spec"), option=orjson.OPT_SORT_KEYS)
+        self.digests[namespace, name] = hashlib.blake2b(message, digest_size=16).hexdigest()
         self._on_change(parsed)
 
     def _replace(self, old: Object, new: Object) -> None:

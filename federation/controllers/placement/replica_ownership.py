@@ -32,8 +32,8 @@ def replicas_to_keep(
         if all(one.scaled is None for one in before.clusters):
             return None
     else:  # placed by a release that did not record autoscaler decisions
-        told = [reports.get(one.cluster, NO_REPORT) for one in before.clusters]
-        if any(one.state != APPLIED or one.status is None for one in told):
+        reported = [reports.get(one.cluster, NO_REPORT) for one in before.clusters]
+        if any(one.state != APPLIED or one.status is None for one in reported):
             return None
     counts = [one.replicas or 0 for one in with_running_replicas(before.clusters, reports)]
     running = sum(counts) if with_annotations(policy, template).division.mode == DIVIDED else max(counts)

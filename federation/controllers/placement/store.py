@@ -99,18 +99,18 @@ class PlacementStore:
             metadata = {"name": key.name, **({"namespace": key.namespace} if key.namespace else {})}
             obj = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, "spec": spec}
             try:
-                answer = await self._client.create(resource, obj)
-            except AlreadyExists as there:
-                raise Conflict(f"Placement {key} already exists but is not cached yet: {there}") from None
+                response = await self._client.create(resource, obj)
+            except AlreadyExists as existing:
+                raise Conflict(f"Placement {key} already exists but is not cached yet: {existing}") from None
             WRITTEN.inc("create")
         else:
-            answer = await self._replace(resource, key, stored, spec)
+            response = await self._replace(resource, key, stored, spec)
             self._record_stale_reports(key, stored, record)
             WRITTEN.inc("update")
         cached = self._cached(key)
-        if cached is None or _version(cached) < _version(answer):
-            self._newest[key] = answer
-        return answer
+        if cached is None or _version(cached) < _version(response):
+            self._newest[key] = response
+        return response
 
     async def delete(self, stored: Object) -> None:
         """Delete the Placement. Raises Conflict if it changed since it was read."""
@@ -137,10 +137,10 @@ class PlacementStore:
         ]
         try:
             return await self._client.patch(resource, key.name, patch, namespace=key.namespace, patch_type="json")
-        except Invalid as refused:
-            if (refused.details or {}).get("causes"):
+        except Invalid as rejected:
+            if (rejected.details or {}).get("causes"):
                 raise  # the spec is invalid, as opposed to a failed test operation
-            raise Conflict(f"Placement {key} was changed by another client: {refused}") from None
+            raise Conflict(f"Placement {key} was changed by another client: {rejected}") from None
         except NotFound:
             self._newest.pop(key, None)
             raise Conflict(f"Placement {key} was deleted by another client") from None

@@ -36,11 +36,11 @@ def with_surge(
     if (ref.group, ref.kind) in (JOB, STATEFUL_SET) or any(one.replicas is None for one in assigned):
         return assigned
     had = {one.cluster: one for one in before}
-    ready, there = {}, {}
+    ready, existing = {}, {}
     for one in assigned:
         report = reports.get(one.cluster, NO_REPORT)
         ready[one.cluster] = ready_replicas(ref, had.get(one.cluster, one), report, rule)
-        there[one.cluster] = max(ready[one.cluster], ready_replicas(ref, Assignment(one.cluster), report, rule))
+        existing[one.cluster] = max(ready[one.cluster], ready_replicas(ref, Assignment(one.cluster), report, rule))
     lacking = unplaced + sum(
         max(0, (one.replicas or 0) - (one.cluster not in unconfirmed) * ready[one.cluster]) for one in assigned
     )
@@ -54,7 +54,7 @@ def with_surge(
         left -= min(left, more)
     # Replicas that a cluster was already scaling down may or may not still exist, so they cover no shortfall either.
     return tuple(
-        replace(one, surge=max(one.surge, min(left + one.surge, there[one.cluster] - (one.replicas or 0))))
+        replace(one, surge=max(one.surge, min(left + one.surge, existing[one.cluster] - (one.replicas or 0))))
         for one in found
     )
 
@@ -87,14 +87,14 @@ def with_replacement_replicas(
     found = []
     for one in assigned:
         had, least = known.get(one.cluster), None
-        there = had is not None or one.cluster in evicting
+        existing = had is not None or one.cluster in evicting
         if had is not None:
             least = had.least
         if more[one.cluster]:
             # The initial count may not have reached the cluster yet.
             begins = 0 if one.scaled else (had or one).initial or 0
-            least = least or (max(autoscaled_replicas(had or one, reports), begins) if there else 0)
+            least = least or (max(autoscaled_replicas(had or one, reports), begins) if existing else 0)
             least = max(least + more[one.cluster], 0 if one.scaled else one.initial or 0)
-        initial = one.initial if there else max(one.initial or 0, least or 0)
+        initial = one.initial if existing else max(one.initial or 0, least or 0)
         found.append(replace(one, least=least, initial=initial))
     return tuple(found)

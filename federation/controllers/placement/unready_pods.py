@@ -45,9 +45,9 @@ class UnreadyPods:
         ref, reports = info.ref, info.reports
         held = info.before.clusters if info.before is not None else ()
         for one in held:
-            refused = pods_refused(reports.get(one.cluster, NO_REPORT))
-            if refused is not None and one.replicas is not None and refused < one.replicas:
-                self._fleet.note_limit(ref, one.cluster, refused)
+            rejected = pods_refused(reports.get(one.cluster, NO_REPORT))
+            if rejected is not None and one.replicas is not None and rejected < one.replicas:
+                self._fleet.note_limit(ref, one.cluster, rejected)
         tolerated = info.policy.failover.unready_seconds
         if tolerated is None or pod_template(info.template) is None:
             self.forget(ref)

@@ -118,14 +118,14 @@ class StatusController:
             return
         body = {"metadata": {"uid": template["metadata"]["uid"]}, "status": patch}
         try:
-            answer = await self._client.patch(
+            response = await self._client.patch(
                 resource, ref.name, body, namespace=ref.namespace, subresource="status", patch_type="merge"
             )
         except NotFound:
             if self.template(ref) is not None:
                 self._without_status.add((ref.group, ref.kind))
             return
-        self._newest[ref] = answer
+        self._newest[ref] = response
         for listener in self._listeners:
             listener(ref)
         asyncio.get_running_loop().call_later(CACHE_LAG_SECONDS, self.template, ref)

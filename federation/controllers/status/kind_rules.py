@@ -50,11 +50,11 @@ class KindRuleStatuses:
             return  # the rule was deleted
 
 
-def accepted(rule: Object, fault: str, now: dt.datetime) -> Object | None:
+def accepted(rule: Object, error: str, now: dt.datetime) -> Object | None:
     """Return the desired Accepted condition, or None if it is up to date. Pure."""
-    status, reason = ("False", "NotUsable") if fault else ("True", "Usable")
+    status, reason = ("False", "NotUsable") if error else ("True", "Usable")
     generation = rule["metadata"].get("generation")
-    wanted = {"type": ACCEPTED, "status": status, "reason": reason, "message": fault[:_MESSAGE]}
+    wanted = {"type": ACCEPTED, "status": status, "reason": reason, "message": error[:_MESSAGE]}
     known = (rule.get("status") or {}).get("conditions") or ()
     before: Object = next((one for one in known if one["type"] == ACCEPTED), {})
     if all(before.get(name) == value for name, value in wanted.items()):

@@ -232,15 +232,15 @@ class Route53Provider:
     async def _make_checks(self, name: str, group: Group, old: Sequence[Set], generation: int) -> dict[str, str]:
         """Return the health check ID for each cluster, reusing existing checks."""
         present = [str(one.get("HealthCheckId")) for one in old]
-        there = {self._checks[identity]: identity for identity in present if identity in self._checks}
+        existing = {self._checks[identity]: identity for identity in present if identity in self._checks}
         found = {}
         for cluster, (address, how) in records.clusters_to_check(group).items():
             check = Check(address, how, "" if how.protocol == "TCP" else name)
-            if check not in there:
+            if check not in existing:
                 what = repr((self._settings.federation, name, cluster, check, generation))
-                there[check] = await self._make_check(check, hashlib.sha256(what.encode()).hexdigest()[:60])
-                self._checks[there[check]] = check
-            found[cluster] = there[check]
+                existing[check] = await self._make_check(check, hashlib.sha256(what.encode()).hexdigest()[:60])
+                self._checks[existing[check]] = check
+            found[cluster] = existing[check]
         return found
 
     async def _make_check(self, check: Check, reference: str) -> str:

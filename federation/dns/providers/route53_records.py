@@ -60,8 +60,8 @@ def is_checkable(value: str) -> bool:
 
 def unchecked(group: Group) -> list[str]:
     """Return the addresses that a policy wants health-checked but Route 53 cannot check."""
-    asked = [record for record in group.values() if record.check is not None and record.type != "CNAME"]
-    return sorted({one.value for record in asked for one in record.targets if not is_checkable(one.value)})
+    requested = [record for record in group.values() if record.check is not None and record.type != "CNAME"]
+    return sorted({one.value for record in requested for one in record.targets if not is_checkable(one.value)})
 
 
 def expressible(group: Group) -> Group:

@@ -131,10 +131,10 @@ def _counted(template: Object, reports: Sequence[Reported], counts: _Counts) -> 
     observed = observed_generation(template, planned)
     if observed is not None:
         status["observedGeneration"] = observed
-    there = [report.status for report in reports if not report.lost]
+    existing = [report.status for report in reports if not report.lost]
     late, until_then = counts.undecided
     for name in (*counts.always, *counts.if_any):
-        total = sum(number(one, name) or (number(one, until_then) if name == late else 0) for one in there)
+        total = sum(number(one, name) or (number(one, until_then) if name == late else 0) for one in existing)
         if total or name in counts.always:
             status[name] = total
     lost = {report.cluster for report in planned if report.lost}

@@ -42,11 +42,11 @@ def _worst(kind: str, found: Mapping[str, Object], clusters: Sequence[str], lost
     bad = kind.endswith(_BAD_WHEN_TRUE)
     order = ["True", "Unknown", "False"] if bad else ["False", "Unknown", "True"]
     missing = [cluster for cluster in clusters if cluster not in found] if not bad else []
-    said = {cluster: condition.get("status") or "Unknown" for cluster, condition in found.items()}
+    message = {cluster: condition.get("status") or "Unknown" for cluster, condition in found.items()}
     status = min(
-        [*said.values(), *(["Unknown"] if missing else [])], key=lambda one: order.index(one) if one in order else 1
+        [*message.values(), *(["Unknown"] if missing else [])], key=lambda one: order.index(one) if one in order else 1
     )
-    deciding = [cluster for cluster in sorted(found) if said[cluster] == status]
+    deciding = [cluster for cluster in sorted(found) if message[cluster] == status]
     # Prefer the reason of a rollout in progress over that of a finished one.
     first = min(deciding, key=lambda cluster: found[cluster].get("reason") == _DONE) if deciding else ""
     result: Object = {"type": kind, "status": status}

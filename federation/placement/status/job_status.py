@@ -79,8 +79,8 @@ def _terminal_condition(before: Object, statuses: Mapping[str, Object | None], k
         first: Object = known[0]
         return first
     reporting = {name: one for name, one in statuses.items() if is_true(one, kind, other)}
-    said = {one["type"]: one for one in merged(reporting)}
-    source = said.get(kind) or said.get(other) or {one["type"]: one for one in before["conditions"]}[other]
+    message = {one["type"]: one for one in merged(reporting)}
+    source = message.get(kind) or message.get(other) or {one["type"]: one for one in before["conditions"]}[other]
     return {**source, "type": kind, "status": "True"}
 
 

@@ -95,9 +95,9 @@ class InvariantChecker:
             if uid != template["metadata"]["uid"]:
                 yield f"resurrected: {kind} {name} in {of} is of template {uid}, not {template['metadata']['uid']}"
         if kind == "Deployment":
-            there = {of: copy["spec"]["replicas"] for of, copy in copies.items() if copy is not None}
-            if sum(there.values()) != template["spec"]["replicas"]:
-                yield f"replicas: {name} has {there}, together not {template['spec']['replicas']}"
+            existing = {of: copy["spec"]["replicas"] for of, copy in copies.items() if copy is not None}
+            if sum(existing.values()) != template["spec"]["replicas"]:
+                yield f"replicas: {name} has {existing}, together not {template['spec']['replicas']}"
 
     def _left_over(self, resource: Resource, templates: Mapping[str, Object]) -> Iterable[str]:
         for of, member in self.world.members.items():
@@ -143,11 +143,11 @@ async def _templates(api: ApiClient, resource: Resource) -> dict[str, Object]:
 
 def meddle(member: FakeMember, name: str, value: int, *, steal: bool) -> bool:
     """Modify or delete a copy as a client in the member would. Return whether the copy existed."""
-    there = member.get(CONFIG_MAPS, name, NAMESPACE)
-    if there is None or (there["metadata"].get("labels") or {}).get(MANAGED) != "true":
+    existing = member.get(CONFIG_MAPS, name, NAMESPACE)
+    if existing is None or (existing["metadata"].get("labels") or {}).get(MANAGED) != "true":
         return False
     if steal:
         member.remove(CONFIG_MAPS, name, NAMESPACE)
     else:
-        member.put(CONFIG_MAPS, {**there, "data": {"value": str(value)}})
+        member.put(CONFIG_MAPS, {**existing, "data": {"value": str(value)}})
     return True

@@ -12,14 +12,14 @@ async def confirm_deletions(federation: World) -> int:
 
     A stale-store quarantine is not confirmed, because in these tests it indicates a bug. Raises ApiError.
     """
-    said = 0
+    message = 0
     for cluster in (await federation.api.list(CLUSTERS))["items"]:
         metadata = cluster["metadata"]
         if _waits(cluster) and not (metadata.get("annotations") or {}).get(CONFIRM):
             yes = {"metadata": {"annotations": {CONFIRM: "yes"}}}
             await federation.api.patch(CLUSTERS, metadata["name"], yes, patch_type="merge")
-            said += 1
-    return said
+            message += 1
+    return message
 
 
 def _waits(cluster: Object) -> bool:

@@ -120,7 +120,7 @@ async def play(
 async def _evidence(federation: World) -> str:
     log = federation.manager.log.read_text(errors="replace")[-6000:]
     placements = (await federation.api.list(PLACEMENTS, namespace=NAMESPACE))["items"]
-    told = [
+    reported = [
         orjson.dumps({"name": one["metadata"]["name"], "spec": one["spec"], "status": one.get("status")}).decode()
         for one in placements
     ]
@@ -128,7 +128,7 @@ async def _evidence(federation: World) -> str:
     clusters = [orjson.dumps(one.get("status")).decode()[:2000] for one in members]
     process = federation.manager.process
     ended = f"the controller manager's process: {process.returncode if process is not None else 'never started'}"
-    return "\n".join([log, ended, *told, *clusters])
+    return "\n".join([log, ended, *reported, *clusters])
 
 
 async def _round(

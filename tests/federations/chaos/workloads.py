@@ -124,10 +124,10 @@ class Workloads:
         scaled, scaler = await self._find(DEPLOYMENTS, SCALED), await self._find(AUTOSCALERS, SCALED)
         wrong = [*self._strays(DEPLOYMENTS, SCALED, scaled), *self._strays(AUTOSCALERS, SCALED, scaler)]
         if scaled is not None:
-            there = {of: copy["spec"]["replicas"] for of, copy in self._copies(DEPLOYMENTS, SCALED)}
-            together, wanted = sum(there.values()), scaled["spec"]["replicas"]
+            existing = {of: copy["spec"]["replicas"] for of, copy in self._copies(DEPLOYMENTS, SCALED)}
+            together, wanted = sum(existing.values()), scaled["spec"]["replicas"]
             if scaler is None and together != wanted:
-                wrong.append(f"replicas: {SCALED} has {there}, together not {wanted}")
+                wrong.append(f"replicas: {SCALED} has {existing}, together not {wanted}")
             elif scaler is not None and not together:
                 wrong.append(f"replicas: {SCALED} and its autoscaler have none")
         if scaler is not None:
@@ -181,5 +181,5 @@ def _decide(member: FakeMember, replicas: int) -> None:
         return
     count = max(scaler["spec"].get("minReplicas") or 1, min(replicas, scaler["spec"]["maxReplicas"]))
     member.put(DEPLOYMENTS, {**scaled, "spec": {**scaled["spec"], "replicas": count}})
-    told = {"desiredReplicas": count, "currentReplicas": count, "lastScaleTime": member.api.writes.now()}
-    member.put_status(AUTOSCALERS, {**scaler, "status": {**(scaler.get("status") or {}), **told}})
+    reported = {"desiredReplicas": count, "currentReplicas": count, "lastScaleTime": member.api.writes.now()}
+    member.put_status(AUTOSCALERS, {**scaler, "status": {**(scaler.get("status") or {}), **reported}})

@@ -94,11 +94,11 @@ class Collection(Informer):
         if self.stored.pop(key, None) is not None:
             self._later(lambda: self._deliver(key, None))
 
-    def _later(self, tell: Callable[[], None]) -> None:
+    def _later(self, report: Callable[[], None]) -> None:
         """Deliver an event after a delay, preserving order."""
         loop = asyncio.get_running_loop()
         self._last = max(self._last + 1e-6, loop.time() + self._chance.random() * LATE)
-        loop.call_at(self._last, tell)
+        loop.call_at(self._last, report)
 
     def _deliver(self, key: Key, new: Object | None) -> None:
         old = self._cached.pop(key, None)

@@ -146,8 +146,8 @@ async def _live(world: World) -> None:
     await asyncio.sleep(60)
     for _ in range(chance.randint(3, 8)):
         name, act = chance.choice(_TROUBLES)
-        if (told := act(world)) is not None:
-            world.tell(f"* {name} {told}".rstrip())
+        if (reported := act(world)) is not None:
+            world.tell(f"* {name} {reported}".rstrip())
         await asyncio.sleep(chance.choice((0.5, 5, 20, 60, 120)) * chance.random())
         await _check_status(world)
     for member in world.members.values():
@@ -179,18 +179,18 @@ def _status_error(world: World) -> str:
     members = world.members.values()
     if any(one.reports_stale_status or one.name in going for one in members):
         return ""
-    told = (world.api.of(DEPLOYMENTS).stored[Key("default", "web")].get("status") or {}).get("readyReplicas", 0)
+    reported = (world.api.of(DEPLOYMENTS).stored[Key("default", "web")].get("status") or {}).get("readyReplicas", 0)
     least, most = (
         sum(one.known_ready(WEB) for one in members),
         sum(one.ready(WEB) for one in members),
     )
-    return "" if least <= told <= most else f"the status says that {told} are ready, and {least} to {most} are"
+    return "" if least <= reported <= most else f"the status says that {reported} are ready, and {least} to {most} are"
 
 
 def _check_end_state(world: World) -> None:
     placement = world.api.of(PLACEMENTS).stored[placement_key(WEB)]
-    asked = world.api.of(DEPLOYMENTS).stored[Key("default", "web")]["spec"]["replicas"]
-    spec, wanted = placement["spec"], min(world.wanted(WEB), asked)  # a deleted autoscaler may have left fewer
+    requested = world.api.of(DEPLOYMENTS).stored[Key("default", "web")]["spec"]["replicas"]
+    spec, wanted = placement["spec"], min(world.wanted(WEB), requested)  # a deleted autoscaler may have left fewer
     autoscaled = SCALER in world.api.of(AUTOSCALERS).stored
     planned = {one["name"]: one.get("replicas") for one in spec.get("clusters") or ()}
     if any(one.lacks_capacity(WEB) for name, one in world.members.items() if name in planned):
@@ -371,8 +371,8 @@ def _policy(world: World) -> str:
 
 def _rebalance(world: World) -> str:
     old = world.api.of(DEPLOYMENTS).stored[Key("default", "web")]
-    wish = {"federation.hanse.io/rebalance": str(world.chance.random())}
-    world.api.put(DEPLOYMENTS, {**old, "metadata": {**old["metadata"], "annotations": wish}})
+    desired = {"federation.hanse.io/rebalance": str(world.chance.random())}
+    world.api.put(DEPLOYMENTS, {**old, "metadata": {**old["metadata"], "annotations": desired}})
     return ""
 
 

@@ -28,12 +28,12 @@ from tests.waiting import eventually
 T = TypeVar("T")
 
 
-def call(login: ClientConfig, ask: Callable[[ApiClient], Awaitable[T]]) -> T:
+def call(login: ClientConfig, query: Callable[[ApiClient], Awaitable[T]]) -> T:
     """Run one API call with the given credentials."""
 
     async def done() -> T:
         async with ApiClient(login) as client:
-            return await ask(client)
+            return await query(client)
 
     return asyncio.run(done())
 
@@ -55,9 +55,9 @@ class Federation:
         assert done.returncode == code, (arguments, done.stdout, done.stderr)
         return json.loads(done.stdout.splitlines()[-1])
 
-    def call(self, ask: Callable[[ApiClient], Awaitable[T]]) -> T:
+    def call(self, query: Callable[[ApiClient], Awaitable[T]]) -> T:
         """Run one API call as the administrator."""
-        return call(load_kubeconfig(self.kubeconfig), ask)
+        return call(load_kubeconfig(self.kubeconfig), query)
 
     def cluster(self, name: str) -> dict[str, Any]:
         """Return a member's status, or an empty dict if it does not exist."""
@@ -118,14 +118,14 @@ def _prepared(home: pathlib.Path) -> tuple[Federation, Mapping[str, Sequence[str
     [port] = free_ports(1)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("HANSE_HOME", str(home))
-        place = Home("world")
+        location = Home("world")
         wanted = FederationConfig(
-            "world", "world.example", data_dir=str(place.path / "data"), secure_port=port, dns_port=port
+            "world", "world.example", data_dir=str(location.path / "data"), secure_port=port, dns_port=port
         )
-        place.path.mkdir(mode=0o700, parents=True)
-        place.write(wanted)
-        argv = {service.name: service.argv for service in prepare(place, wanted)}
-        return Federation(home, "world", url(wanted), place.kubeconfig, place.path), argv
+        location.path.mkdir(mode=0o700, parents=True)
+        location.write(wanted)
+        argv = {service.name: service.argv for service in prepare(location, wanted)}
+        return Federation(home, "world", url(wanted), location.kubeconfig, location.path), argv
 
 
 @contextlib.contextmanager

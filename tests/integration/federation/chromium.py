@@ -58,32 +58,32 @@ class Page:
 
     async def listen(self) -> None:
         async for message in self._socket:
-            told = json.loads(message.data)
-            if "id" in told:
-                self._waiting.pop(told["id"]).set_result(told)
-            elif told["method"] == "Network.requestWillBeSent":
-                self.asked.append(told["params"]["request"]["url"])
-            elif told["method"] == "Network.webSocketCreated":
-                self.asked.append(told["params"]["url"])
-            elif _NETWORK_CHANGED in (complaint := _complaint(told)):
+            reported = json.loads(message.data)
+            if "id" in reported:
+                self._waiting.pop(reported["id"]).set_result(reported)
+            elif reported["method"] == "Network.requestWillBeSent":
+                self.asked.append(reported["params"]["request"]["url"])
+            elif reported["method"] == "Network.webSocketCreated":
+                self.asked.append(reported["params"]["url"])
+            elif _NETWORK_CHANGED in (complaint := _complaint(reported)):
                 self._dropped = True
             elif complaint and not any(word in complaint for word in self.expected):
                 self.complaints.append(complaint)
 
     async def send(self, method: str, **params: Any) -> dict[str, Any]:
         number = next(self._numbers)
-        answer = self._waiting[number] = asyncio.get_running_loop().create_future()
+        response = self._waiting[number] = asyncio.get_running_loop().create_future()
         await self._socket.send_str(json.dumps({"id": number, "method": method, "params": params}))
-        told = await asyncio.wait_for(answer, TIMEOUT)
-        assert "error" not in told, (method, told)
-        found: dict[str, Any] = told["result"]
+        reported = await asyncio.wait_for(response, TIMEOUT)
+        assert "error" not in reported, (method, reported)
+        found: dict[str, Any] = reported["result"]
         return found
 
     async def run(self, script: str) -> Any:
         """Evaluate an expression in the page and return its awaited value."""
-        told = await self.send("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
-        assert "exceptionDetails" not in told, (script, told["exceptionDetails"])
-        return told["result"].get("value")
+        reported = await self.send("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
+        assert "exceptionDetails" not in reported, (script, reported["exceptionDetails"])
+        return reported["result"].get("value")
 
     async def until(self, script: str, seconds: float = TIMEOUT) -> None:
         """Wait until the expression is truthy."""
@@ -126,9 +126,9 @@ class Page:
         return base64.b64decode((await self.send("Page.captureScreenshot", format="png"))["data"])
 
 
-def _complaint(told: dict[str, Any]) -> str:
-    params = told["params"]
-    match told["method"]:
+def _complaint(reported: dict[str, Any]) -> str:
+    params = reported["params"]
+    match reported["method"]:
         case "Runtime.exceptionThrown":
             details = params["exceptionDetails"]
             return str((details.get("exception") or {}).get("description") or details["text"])
@@ -167,8 +167,8 @@ def browser(home: pathlib.Path) -> Iterator[str]:
 async def page(address: str) -> AsyncIterator[Page]:
     """Yield a new tab with isolated storage."""
     async with aiohttp.ClientSession() as session:
-        async with session.get(f"{address}/json/version") as answer:
-            whole = (await answer.json())["webSocketDebuggerUrl"]
+        async with session.get(f"{address}/json/version") as response:
+            whole = (await response.json())["webSocketDebuggerUrl"]
         async with session.ws_connect(whole) as control:
             alone = await _ask(control, 1, "Target.createBrowserContext")
             context = alone["browserContextId"]
@@ -189,8 +189,8 @@ async def page(address: str) -> AsyncIterator[Page]:
 async def _ask(control: aiohttp.ClientWebSocketResponse, number: int, method: str, **params: Any) -> dict[str, Any]:
     await control.send_str(json.dumps({"id": number, "method": method, "params": params}))
     while True:
-        told = await control.receive_json(timeout=TIMEOUT)
-        if told.get("id") == number:
-            assert "error" not in told, (method, told)
-            found: dict[str, Any] = told["result"]
+        reported = await control.receive_json(timeout=TIMEOUT)
+        if reported.get("id") == number:
+            assert "error" not in reported, (method, reported)
+            found: dict[str, Any] = reported["result"]
             return found

@@ -133,10 +133,10 @@ def guessed(rng: random.Random, now: int) -> Iterator[bytes]:
 
 def grafted(rng: random.Random, now: int) -> Iterator[bytes]:
     """Attach one request's signature to another."""
-    heard, wanted = signed(request(rng), now), request(rng).to_wire()
+    received, wanted = signed(request(rng), now), request(rng).to_wire()
     record = NAME + 10 + ALGORITHM + 10 + MAC + BEHIND_MAC
-    yield heard
-    yield wanted[:10] + (wanted[11] + 1).to_bytes(2, "big") + wanted[12:] + heard[-record:]
+    yield received
+    yield wanted[:10] + (wanted[11] + 1).to_bytes(2, "big") + wanted[12:] + received[-record:]
 
 
 def unsigned(rng: random.Random, _: int) -> Iterator[bytes]:

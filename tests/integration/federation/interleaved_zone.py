@@ -76,10 +76,10 @@ async def interleaved(port: int, changes: int, seed: int) -> Counted:
             if rng.random() < BY_HAND:
                 by_hand = f"{NETWORKS['person']}.{1 + counted.changes % 250}"
                 await _by_hand(port, by_hand)
-            for refused in await asyncio.gather(*tasks, return_exceptions=True):
-                if isinstance(refused, BaseException) and not isinstance(refused, asyncio.CancelledError):
-                    raise refused
-                counted.refused += bool(refused)
+            for rejected in await asyncio.gather(*tasks, return_exceptions=True):
+                if isinstance(rejected, BaseException) and not isinstance(rejected, asyncio.CancelledError):
+                    raise rejected
+                counted.refused += bool(rejected)
             counted.changes += len(moves)
             for name in {name for name, _ in moves}:
                 counted.faults += await _faults(port, name, STEADY.get(name, ""))
@@ -125,16 +125,16 @@ async def _look(port: int, counted: Counted) -> None:
         for name in STEADY:
             with contextlib.suppress(dns.exception.Timeout):
                 query = dns.message.make_query(name, "A")
-                answer = await propagate_cancellation(dns.asyncquery.udp(query, "127.0.0.1", 2, port))
+                response = await propagate_cancellation(dns.asyncquery.udp(query, "127.0.0.1", 2, port))
                 counted.looks += 1
-                if answer.rcode() != dns.rcode.NOERROR or not answer.answer:
-                    counted.faults.append(f"{name} was {dns.rcode.to_text(answer.rcode())} for a moment")
+                if response.rcode() != dns.rcode.NOERROR or not response.answer:
+                    counted.faults.append(f"{name} was {dns.rcode.to_text(response.rcode())} for a moment")
         await asyncio.sleep(0.002)
 
 
 async def _values(port: int, name: str, rtype: str) -> list[str]:
-    answer = await dns.asyncquery.tcp(dns.message.make_query(name, rtype), "127.0.0.1", 5, port)
-    return sorted(rdata.to_text().strip('"') for rrset in answer.answer for rdata in rrset)
+    response = await dns.asyncquery.tcp(dns.message.make_query(name, rtype), "127.0.0.1", 5, port)
+    return sorted(rdata.to_text().strip('"') for rrset in response.answer for rdata in rrset)
 
 
 async def _faults(port: int, name: str, must_be: str) -> list[str]:
@@ -155,6 +155,6 @@ async def _by_hand(port: int, value: str) -> None:
     key = dns.tsig.Key(dns.name.from_text("fed-a"), SECRET, dns.tsig.HMAC_SHA256)
     message = dns.update.UpdateMessage(ZONE, keyring=key)
     message.replace(dns.name.from_text(HAND), 5, "A", value)
-    answer = await dns.asyncquery.tcp(message, "127.0.0.1", 5, port)
-    if answer.rcode() != dns.rcode.NOERROR:
-        raise ProviderError(f"the person could not change {HAND}: {dns.rcode.to_text(answer.rcode())}")
+    response = await dns.asyncquery.tcp(message, "127.0.0.1", 5, port)
+    if response.rcode() != dns.rcode.NOERROR:
+        raise ProviderError(f"the person could not change {HAND}: {dns.rcode.to_text(response.rcode())}")

@@ -90,8 +90,8 @@ class Links:
         resource, key = placement_resource(ref_of(template)), placement_key(ref_of(template))
         while True:
             try:
-                there = await self.federation.get(resource, key.name, namespace=key.namespace)
-                await self.federation.update(resource, {**there, "spec": wanted["spec"]})
+                existing = await self.federation.get(resource, key.name, namespace=key.namespace)
+                await self.federation.update(resource, {**existing, "spec": wanted["spec"]})
             except NotFound:
                 await self.federation.create(resource, wanted)
             except Conflict:
@@ -110,36 +110,36 @@ class Links:
     ) -> Object:
         """Wait for the cluster's entry in Placement.status.clusters[] to reach a state, and return it."""
 
-        async def look() -> Object | None:
+        async def check() -> Object | None:
             entry = (await entries(self.federation, template))[cluster]
             assert entry["state"] == state, entry
             assert message in entry.get("message", ""), entry
             return entry
 
-        found: Object = await until_passes(look, f"{cluster} says {state} of {ref_of(template)}", timeout=seconds)
+        found: Object = await until_passes(check, f"{cluster} says {state} of {ref_of(template)}", timeout=seconds)
         return found
 
     async def there(self, cluster: str, resource: Resource, template: Object, **expected: Any) -> Object:
         """Wait until the member's copy exists and has the `expected` values (paths use __ for dots), and return it."""
         ref: Ref = ref_of(template)
 
-        async def look() -> Object | None:
+        async def check() -> Object | None:
             found = self.members[cluster].get(resource, ref.name, ref.namespace)
             assert found is not None, f"{ref} is not in {cluster}"
             for path, value in expected.items():
                 assert _at(found, path) == value, found
             return found
 
-        copy: Object = await until_passes(look, f"{ref} is in {cluster}")
+        copy: Object = await until_passes(check, f"{ref} is in {cluster}")
         return copy
 
     async def gone(self, cluster: str, resource: Resource, template: Object) -> None:
         ref = ref_of(template)
 
-        async def look() -> bool:
+        async def check() -> bool:
             return self.members[cluster].get(resource, ref.name, ref.namespace) is None
 
-        await until_passes(look, f"{ref} is gone from {cluster}")
+        await until_passes(check, f"{ref} is gone from {cluster}")
 
 
 def _at(obj: Any, path: str) -> Any:

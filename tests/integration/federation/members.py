@@ -98,9 +98,9 @@ async def place(federation: ApiClient, template: Object, clusters: list[Object],
         if error.http_code != 409:
             raise
     while True:
-        there = await federation.get(resource, metadata["name"], namespace=namespace)
+        existing = await federation.get(resource, metadata["name"], namespace=namespace)
         try:
-            return await federation.update(resource, {**there, "spec": wanted["spec"]})
+            return await federation.update(resource, {**existing, "spec": wanted["spec"]})
         except ApiError as error:
             if error.http_code != 409:
                 raise

@@ -78,8 +78,8 @@ def test_one_cluster_cannot_join_under_two_names(world: Federation, member: Cont
         eventually(denied, "it is refused")
     assert "is already a member as one" in denied()[0]["message"]
     assert world.cluster("twin").get("phase", "Pending") == "Pending"
-    said = world.federate("join", "twin", "--pull", f"--kubeconfig={member.kubeconfig}", code=1)
-    assert "is already a member as one" in said["why"]
+    message = world.federate("join", "twin", "--pull", f"--kubeconfig={member.kubeconfig}", code=1)
+    assert "is already a member as one" in message["why"]
 
 
 def test_agent_does_not_send_its_token_to_a_server_with_another_ca(

@@ -65,7 +65,7 @@ def test_objects_are_propagated_to_and_deleted_from_a_pull_mode_member(
     login = load_kubeconfig(member.kubeconfig)
     secrets, maps = resources.SECRETS, resources.CONFIG_MAPS
 
-    def there(resource: resources.Resource, name: str) -> dict[str, Any]:
+    def existing(resource: resources.Resource, name: str) -> dict[str, Any]:
         with contextlib.suppress(NotFound):
             return call(login, lambda client: client.get(resource, name, namespace="default"))
         return {}
@@ -78,11 +78,11 @@ def test_objects_are_propagated_to_and_deleted_from_a_pull_mode_member(
         eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready")
         make(maps, "settings", data={"color": "blue"})
         make(secrets, "password", stringData={"word": "one"})
-        eventually(lambda: there(maps, "settings").get("data") == {"color": "blue"}, "the ConfigMap is there")
-        eventually(lambda: there(secrets, "password"), "the Secret is there")
+        eventually(lambda: existing(maps, "settings").get("data") == {"color": "blue"}, "the ConfigMap is there")
+        eventually(lambda: existing(secrets, "password"), "the Secret is there")
         change = {"stringData": {"word": "two"}}
         world.call(lambda client: client.patch(secrets, "password", change, namespace="default"))
-        eventually(lambda: there(secrets, "password")["data"]["word"] == "dHdv", "the Secret follows")
+        eventually(lambda: existing(secrets, "password")["data"]["word"] == "dHdv", "the Secret follows")
 
         def placement() -> dict[str, Any]:
             return world.call(lambda client: client.get(PLACEMENTS, "secret-password", namespace="default"))
@@ -90,7 +90,7 @@ def test_objects_are_propagated_to_and_deleted_from_a_pull_mode_member(
         eventually(lambda: states(placement()) == {"one": "Applied"}, "the entry is reported")
         assert [one["status"] for one in placement()["status"]["conditions"] if one["type"] == "Applied"] == ["True"]
         world.call(lambda client: client.delete(secrets, "password", namespace="default"))
-        eventually(lambda: not there(secrets, "password"), "the Secret is gone")
+        eventually(lambda: not existing(secrets, "password"), "the Secret is gone")
         log = (tmp_path / "agent.log").read_text()
         assert "Traceback" not in log, log
 
@@ -124,14 +124,14 @@ def test_agent_reads_templates_and_only_its_own_secrets(world: Federation, agent
     eventually(placement, "it is placed")
 
     def status(method: str, path: str, body: bytes | None = None, headers: dict[str, str] | None = None) -> int:
-        async def asked(client: ApiClient) -> int:
+        async def requested(client: ApiClient) -> int:
             try:
                 await client.request(method, path, body=body, headers=headers)
             except ApiError as error:
                 return error.http_code
             return 200
 
-        return call(agents_login, asked)
+        return call(agents_login, requested)
 
     merge = {"Content-Type": "application/merge-patch+json"}
     core, ours = "/api/v1", f"/apis/{VERSION}"

@@ -40,8 +40,8 @@ def federation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
 def test_default_and_system_namespaces_exist_and_cannot_be_deleted(federation: Endpoint) -> None:
     names = federation.did("get", "namespaces", "-o", "name").split()
     assert {"namespace/default", "namespace/kube-system", "namespace/federation-system"} <= set(names)
-    refused = federation.kubectl("delete", "namespace", "federation-system")
-    assert "this namespace may not be deleted" in refused.stderr
+    rejected = federation.kubectl("delete", "namespace", "federation-system")
+    assert "this namespace may not be deleted" in rejected.stderr
 
 
 def test_deletion_protection_covers_the_object_its_namespace_and_its_crd(federation: Endpoint) -> None:
@@ -55,11 +55,11 @@ def test_deletion_protection_covers_the_object_its_namespace_and_its_crd(federat
     federation.did("create", "-f", "-", stdin=beacon)
     for name in ("configmap/settings", "beacons/first"):
         federation.did("label", name, f"{label}=true", "-n", "vault")
-        refused = federation.kubectl("delete", name, "-n", "vault").stderr
-        assert f"it is protected from deletion by its label {label}; remove that first" in refused
-        refused = federation.kubectl("delete", "namespace", "vault").stderr
-        assert "vault/" in refused
-        assert "would be deleted too" in refused
+        rejected = federation.kubectl("delete", name, "-n", "vault").stderr
+        assert f"it is protected from deletion by its label {label}; remove that first" in rejected
+        rejected = federation.kubectl("delete", "namespace", "vault").stderr
+        assert "vault/" in rejected
+        assert "would be deleted too" in rejected
         assert "is protected" in federation.kubectl("delete", name.split("/")[0], "--all", "-n", "vault").stderr
         if name.startswith("beacons"):
             assert "would be deleted too" in federation.kubectl("delete", "crd", "beacons.safe.example.com").stderr
@@ -72,8 +72,8 @@ def test_deletion_protection_covers_the_object_its_namespace_and_its_crd(federat
 
 
 def test_create_in_a_missing_namespace_is_rejected(federation: Endpoint) -> None:
-    refused = federation.kubectl("create", "configmap", "settings", "-n", "nowhere").stderr
-    assert 'namespaces "nowhere" not found' in refused
+    rejected = federation.kubectl("create", "configmap", "settings", "-n", "nowhere").stderr
+    assert 'namespaces "nowhere" not found' in rejected
 
 
 def test_templates_are_stored_unchanged(federation: Endpoint) -> None:
@@ -123,8 +123,8 @@ def test_clusters_are_printed_selected_and_explained(federation: Endpoint) -> No
 
 def test_invalid_cluster_is_rejected(federation: Endpoint) -> None:
     wrong = CLUSTER.replace("NAME", "wrong").replace("spec: {", "spec: {syncMode: Shove, ")
-    refused = federation.kubectl("create", "-f", "-", stdin=wrong)
-    assert 'supported values: "Push", "Pull"' in refused.stderr
+    rejected = federation.kubectl("create", "-f", "-", stdin=wrong)
+    assert 'supported values: "Push", "Pull"' in rejected.stderr
     federation.did("apply", "-f", "-", stdin=CLUSTER.replace("NAME", "known").replace("spec: {", "spec: {uid: a, "))
     other = federation.kubectl("patch", "cluster", "known", "--type=merge", "-p", '{"spec":{"uid":"b"}}')
     assert "the identity of a member cannot change" in other.stderr
@@ -139,8 +139,8 @@ def test_users_can_create_crds_outside_the_federation_groups(federation: Endpoin
     assert federation.did("get", "lamps", "-o", "jsonpath={.items[0].spec.lit}") == "true"
     for plural in ("lamps", "placements"):
         taken = DEFINITION.replace("PLURAL", plural).replace("GROUP", "federation.hanse.io")
-        refused = federation.kubectl("apply", "-f", "-", stdin=taken)
-        assert "the group is reserved by this server" in refused.stderr
+        rejected = federation.kubectl("apply", "-f", "-", stdin=taken)
+        assert "the group is reserved by this server" in rejected.stderr
     assert "federation" not in federation.did("get", "crd", "-o", "name")
     federation.did("delete", "crd", "lamps.example.com", "--timeout=20s")
 

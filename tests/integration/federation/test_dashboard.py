@@ -80,10 +80,10 @@ async def place(
     """Create a Placement. `clusters` has each member's status and its `wanted` replicas or completions."""
     version, kind, counted = ("batch/v1", "Job", "completions") if job else ("apps/v1", "Deployment", "replicas")
     template = {"apiVersion": version, "kind": kind, "namespace": namespace, "name": name, "uid": "1"}
-    wanted = [{"name": cluster, counted: said.pop("wanted", 1)} for cluster, said in clusters.items()]
+    wanted = [{"name": cluster, counted: message.pop("wanted", 1)} for cluster, message in clusters.items()]
     placement = {"apiVersion": VERSION, "kind": "Placement", "metadata": {"name": name, "namespace": namespace}}
     await api.create(PLACEMENTS, {**placement, "spec": {"template": template, "clusters": wanted, **spec}})
-    status = {"clusters": [{"name": cluster, **said} for cluster, said in clusters.items()]}
+    status = {"clusters": [{"name": cluster, **message} for cluster, message in clusters.items()]}
     await api.patch(PLACEMENTS, name, {"status": status}, namespace=namespace, subresource="status", patch_type="merge")
 
 
@@ -111,24 +111,24 @@ async def test_page_is_static_public_and_has_a_strict_csp(federation: Endpoint) 
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False)) as anonymous:
         async with anonymous.get(f"{federation.url}/board", allow_redirects=False) as moved:
             assert (moved.status, moved.headers["Location"]) == (308, "/board/")
-        async with anonymous.get(f"{federation.url}/board/") as answer:
-            policy = answer.headers["Content-Security-Policy"]
-            html = await answer.text()
+        async with anonymous.get(f"{federation.url}/board/") as response:
+            policy = response.headers["Content-Security-Policy"]
+            html = await response.text()
             assert "default-src 'none'" in policy
             assert "unsafe" not in policy
             assert "http" not in policy
             assert TOKEN not in html
             assert "<title>Federation demo</title>" in html
-            again = {"If-None-Match": answer.headers["ETag"]}
+            again = {"If-None-Match": response.headers["ETag"]}
         async with anonymous.get(f"{federation.url}/board/", headers=again) as same:
             assert same.status == 304
         for path in ("/board/serving.py", "/board/..%2fserving.py", "/board/static/", "/boards"):
-            async with anonymous.get(federation.url + path) as answer:
-                assert answer.status in (401, 404), path
-        async with anonymous.post(f"{federation.url}/board/") as answer:
-            assert answer.status == 405
-        async with anonymous.get(f"{federation.url}/apis/federation/v1beta1/clusters") as answer:
-            assert answer.status == 401
+            async with anonymous.get(federation.url + path) as response:
+                assert response.status in (401, 404), path
+        async with anonymous.post(f"{federation.url}/board/") as response:
+            assert response.status == 405
+        async with anonymous.get(f"{federation.url}/apis/federation/v1beta1/clusters") as response:
+            assert response.status == 401
 
 
 async def test_dashboard_shows_placement_and_health(page: Page, federation: Endpoint, api: ApiClient) -> None:
@@ -311,11 +311,11 @@ async def test_dashboard_follows_changes_and_reconnects_after_a_server_restart(
 async def test_object_content_is_displayed_and_never_executed(page: Page, federation: Endpoint, api: ApiClient) -> None:
     page.expected = ("404",)  # the record set's Service does not exist
     await add_namespace(api, "shop")
-    told = {"type": "Ready", "status": "False", "reason": HOSTILE, "message": HOSTILE}
-    await add_cluster(api, "east", HOSTILE[:63], "Unreachable", kubernetesVersion=HOSTILE, conditions=[told])
-    said = {"state": "Failed", "message": HOSTILE * 20}
+    reported = {"type": "Ready", "status": "False", "reason": HOSTILE, "message": HOSTILE}
+    await add_cluster(api, "east", HOSTILE[:63], "Unreachable", kubernetesVersion=HOSTILE, conditions=[reported])
+    message = {"state": "Failed", "message": HOSTILE * 20}
     passed = [{"cluster": HOSTILE, "why": HOSTILE}]
-    await place(api, "shop", "web", {"east": said, HOSTILE: {"state": "Applied"}}, policy=HOSTILE, passedOver=passed)
+    await place(api, "shop", "web", {"east": message, HOSTILE: {"state": "Applied"}}, policy=HOSTILE, passedOver=passed)
     await place(api, "shop", "constructor", {"__proto__": {"state": "Applied"}})
     record = {"name": HOSTILE, "type": "A", "ttl": 5, "targets": [{"value": HOSTILE, "cluster": HOSTILE}]}
     record_set = {"apiVersion": VERSION, "kind": "DNSRecordSet", "metadata": {"name": "web", "namespace": "shop"}}

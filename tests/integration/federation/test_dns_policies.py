@@ -75,14 +75,14 @@ async def watched(names: Names) -> AsyncIterator[list[list[str]]]:
     """Record every change in the response, and assert that none is empty."""
     seen: list[list[str]] = []
 
-    async def look() -> None:
+    async def check() -> None:
         while True:
             found = await names.ask()
             if not seen or found != seen[-1]:
                 seen.append(found)
             await asyncio.sleep(0.02)
 
-    task = asyncio.create_task(look())
+    task = asyncio.create_task(check())
     try:
         yield seen
     finally:

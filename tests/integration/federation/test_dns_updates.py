@@ -72,8 +72,8 @@ async def test_names_are_created_updated_and_deleted_with_their_owner_records(po
 
 
 async def test_foreign_names_are_never_touched(port: int) -> None:
-    own, theirs, name = federation(port), federation(port, "b"), f"web.{ZONE}"
-    assert await put(theirs, "b", {name: group(name, "192.0.2.1")}) == {}
+    own, foreign, name = federation(port), federation(port, "b"), f"web.{ZONE}"
+    assert await put(foreign, "b", {name: group(name, "192.0.2.1")}) == {}
     hand = f"foreign.{ZONE}"
     refused = await put(own, "a", {name: group(name, "192.0.2.7"), hand: group(hand, "192.0.2.7")})
     assert set(refused) == {name, hand}
@@ -158,12 +158,12 @@ async def test_swap_between_address_and_cname_is_never_seen_empty(port: int) -> 
     await put(provider, "a", {name: group(name, "192.0.2.1")})
     answers, done = [], False
 
-    async def ask() -> None:
+    async def query() -> None:
         while not done:
             answers.append(await values(port, name))
             await asyncio.sleep(0)
 
-    asking = asyncio.create_task(ask())
+    asking = asyncio.create_task(query())
     for turn in range(30):
         content = group(name, "192.0.2.1") if turn % 2 else group(name, f"ns1.{ZONE}", rtype="CNAME")
         assert await put(provider, "a", {name: content}) == {}
@@ -192,8 +192,8 @@ async def test_two_federations_share_a_zone_without_touching_each_others_names(p
 async def test_load_balancer_hostnames_are_resolved_and_refreshed_after_their_ttl(port: int) -> None:
     resolver = dns.asyncresolver.Resolver(configure=False)
     resolver.nameservers, resolver.port = ["127.0.0.1"], port
-    told, now = asyncio.Event(), 0.0
-    hostnames = Hostnames(told.set, lambda: now, resolver)
+    reported, now = asyncio.Event(), 0.0
+    hostnames = Hostnames(reported.set, lambda: now, resolver)
     name, provider = f"lb.{ZONE}", federation(port)
     assert await put(provider, "a", {name: group(name, "192.0.2.1")}) == {}
     task = asyncio.create_task(hostnames.run())
@@ -202,8 +202,8 @@ async def test_load_balancer_hostnames_are_resolved_and_refreshed_after_their_tt
             assert await put(provider, "a", {name: group(name, address)}) == {}
             hostnames.addresses(name)
             async with asyncio.timeout(TIMEOUT):
-                await told.wait()
-            told.clear()
+                await reported.wait()
+            reported.clear()
             assert hostnames.addresses(name) == (address,)
             now += 5.0
     finally:

@@ -223,8 +223,8 @@ async def test_missing_or_invalid_credentials_are_rejected(world: World) -> None
         async with ApiClient(config) as client:
             try:
                 await client.list(CONFIG_MAPS, namespace="default")
-            except ApiError as refused:
-                return refused.http_code
+            except ApiError as rejected:
+                return rejected.http_code
             return 200
 
     assert await code(known) == 200

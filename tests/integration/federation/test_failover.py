@@ -319,8 +319,13 @@ async def test_pods_rejected_by_a_member_quota_run_elsewhere(federation: Federat
     await federation.start()
     await federation.create(resources.DEPLOYMENTS, deployment("web", 6))
     await federation.placed(WEB, lambda found: parts(found) == {"east": 3, "west": 3})
-    refused = {"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": "exceeded quota: small"}
-    short = {"state": "Applied", "status": {"replicas": 1, "readyReplicas": 1, "conditions": [refused]}}
+    rejected = {
+        "type": "ReplicaFailure",
+        "status": "True",
+        "reason": "FailedCreate",
+        "message": "exceeded quota: small",
+    }
+    short = {"state": "Applied", "status": {"replicas": 1, "readyReplicas": 1, "conditions": [rejected]}}
     await federation.report(WEB, {"east": short, "west": runs(3)})
     await federation.placed(WEB, lambda found: parts(found) == {"east": 1, "west": 5})
     await federation.report(WEB, {"east": runs(1), "west": runs(5)})

@@ -133,9 +133,9 @@ async def test_injected_sidecar_has_no_field_manager(member: FakeMember, client:
 
 async def test_throttling_and_errors_can_be_toggled(member: FakeMember, client: ApiClient) -> None:
     member.behaves.throttled, member.behaves.retry_after = 1.0, 0
-    with pytest.raises(TooManyRequests) as refused:
+    with pytest.raises(TooManyRequests) as rejected:
         await apply(client, config_map())
-    assert refused.value.retry_after == 0
+    assert rejected.value.retry_after == 0
     member.behaves.throttled = 0.0
     member.behaves.error_burst = 2
     for _ in range(2):
@@ -153,12 +153,12 @@ async def test_write_can_succeed_while_its_response_is_lost(member: FakeMember, 
 
 async def test_hang_delays_responses_and_crash_keeps_state(member: FakeMember, client: ApiClient) -> None:
     member.hang()
-    asked = asyncio.create_task(apply(client, config_map()))
+    requested = asyncio.create_task(apply(client, config_map()))
     await asyncio.sleep(0.1)
-    assert not asked.done()
+    assert not requested.done()
     assert member.get(CONFIG_MAPS, "a", "default") is None
     member.resume()
-    await asked
+    await requested
     await member.crash()
     with pytest.raises(ApiError):
         await apply(client, config_map("b"))
@@ -168,22 +168,22 @@ async def test_hang_delays_responses_and_crash_keeps_state(member: FakeMember, c
 
 async def test_informers_survive_compaction_and_version_rollback(member: FakeMember, client: ApiClient) -> None:
     informer = Informer(client, CONFIG_MAPS, namespace="default")
-    told: list[str] = []
-    informer.add_handler(on_add=lambda obj: told.append(obj["metadata"]["name"]))
+    reported: list[str] = []
+    informer.add_handler(on_add=lambda obj: reported.append(obj["metadata"]["name"]))
     running = asyncio.create_task(informer.run())
     await informer.wait_synced()
-    told.clear()
+    reported.clear()
     version = informer.last_version
     await apply(client, config_map("one"))
-    await until_equal(lambda: told, ["one"])
+    await until_equal(lambda: reported, ["one"])
     member.forget_history()
     with pytest.raises(Gone):
         await anext(client.watch(CONFIG_MAPS, resource_version=version))
     await apply(client, config_map("two"))
-    await until_equal(lambda: told, ["one", "two"])
+    await until_equal(lambda: reported, ["one", "two"])
     member.go_back()
     await apply(client, config_map("three"))
-    await until_equal(lambda: told, ["one", "two", "three"])
+    await until_equal(lambda: reported, ["one", "two", "three"])
     running.cancel()
 
 

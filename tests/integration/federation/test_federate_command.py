@@ -84,13 +84,13 @@ def metrics_of(operator: Operator, port: int, token: str) -> tuple[int, str]:
     deadline = time.monotonic() + TIMEOUT
     while True:
         try:
-            with urllib.request.urlopen(request, timeout=10, context=context) as answer:
-                found = answer.status, answer.read().decode()
+            with urllib.request.urlopen(request, timeout=10, context=context) as response:
+                found = response.status, response.read().decode()
             if "federation_tombstones" in found[1] or time.monotonic() > deadline:
                 return found
-        except urllib.error.HTTPError as refused:
-            with refused:
-                return refused.code, refused.read().decode()
+        except urllib.error.HTTPError as rejected:
+            with rejected:
+                return rejected.code, rejected.read().decode()
         except urllib.error.URLError:
             if time.monotonic() > deadline:
                 raise
@@ -125,8 +125,8 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     api = Endpoint(operator.home, made["server"], operator.folder / "kubeconfig")
     api.did("create", "-f", "-", stdin=json.dumps(record_set))
     assert operator.json("status")["dns"] == {"recordSets": 1, "records": 1, "stale": 1, "failing": 0}
-    said = operator.run("dns", "status").stdout
-    assert said == "web.shop.prod.svc.fed.example.com 5 A 192.0.2.1 (east)  [stale: serving last known targets]\n"
+    message = operator.run("dns", "status").stdout
+    assert message == "web.shop.prod.svc.fed.example.com 5 A 192.0.2.1 (east)  [stale: serving last known targets]\n"
 
     login = operator.json("board")
     assert login["url"] == f"{made['server']}/board/"
@@ -204,8 +204,8 @@ def test_port_in_use_is_reported_and_can_be_changed(operator: Operator) -> None:
 def test_transfer_key_is_generated_for_secondaries_and_kept_private(operator: Operator) -> None:
     port, dns_port, secondary = free_ports(3)
     ports = (f"--secure-port={port}", f"--dns-port={dns_port}")
-    refused = operator.run("init", "prod", "--dns-zone=fed.example.com", "--dns-secondary=ns2")
-    assert (refused.returncode, "ns2" in refused.stderr) == (2, True)
+    rejected = operator.run("init", "prod", "--dns-zone=fed.example.com", "--dns-secondary=ns2")
+    assert (rejected.returncode, "ns2" in rejected.stderr) == (2, True)
     made = init(operator, *ports, f"--dns-secondary=ns2.fed.example.com=127.0.0.1:{secondary}")
     path = pathlib.Path(made["dnsTransferKeyFile"])
     assert stat.S_IMODE(path.stat().st_mode) == 0o600

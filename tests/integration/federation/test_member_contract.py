@@ -38,11 +38,11 @@ async def fake() -> AsyncIterator[Call]:
             sent = {"Content-Type": content_type} if data is not None else {}
             async with session.request(
                 method, URL(member.url + path, encoded=True), data=data, headers={**sent, **headers}
-            ) as answer:
-                raw = await answer.read()
+            ) as response:
+                raw = await response.read()
                 if "watch=" in path:
-                    return answer.status, [json.loads(line) for line in raw.splitlines()]
-                return answer.status, json.loads(raw) if "json" in answer.content_type else raw.decode()
+                    return response.status, [json.loads(line) for line in raw.splitlines()]
+                return response.status, json.loads(raw) if "json" in response.content_type else raw.decode()
 
         yield call
 
@@ -54,8 +54,8 @@ async def real(store: str, directory: Path) -> AsyncIterator[Call]:
         async def call(*arguments: Any, **headers: str) -> tuple[int, Any]:
             if "watch=" not in arguments[1]:
                 return await api.call(*arguments, **headers)
-            async with api.session.get(URL(api.url + arguments[1], encoded=True), headers=headers) as answer:
-                return answer.status, [json.loads(line) for line in (await answer.read()).splitlines()]
+            async with api.session.get(URL(api.url + arguments[1], encoded=True), headers=headers) as response:
+                return response.status, [json.loads(line) for line in (await response.read()).splitlines()]
 
         yield call
 
@@ -125,13 +125,13 @@ async def test_errors_match_upstream_messages(call: Call) -> None:
     status, missing = await call("GET", f"{DEPLOYMENTS}/web")
     assert (status, missing["message"]) == (404, 'deployments.apps "web" not found')
     nowhere = MAPS.replace("shop", "nowhere")
-    status, refused = await call("POST", nowhere, named("ConfigMap", "a", namespace="nowhere"))
-    assert (status, refused["message"]) == (404, 'namespaces "nowhere" not found')
-    status, refused = await call("POST", DEPLOYMENTS, deployment(replicas=-1))
-    assert (status, refused["reason"]) == (422, "Invalid")
-    assert "spec.replicas" in refused["message"]
-    status, refused = await call("POST", MAPS, named("ConfigMap", "a", namespace="other"))
-    assert (status, refused["reason"]) == (400, "BadRequest")
+    status, rejected = await call("POST", nowhere, named("ConfigMap", "a", namespace="nowhere"))
+    assert (status, rejected["message"]) == (404, 'namespaces "nowhere" not found')
+    status, rejected = await call("POST", DEPLOYMENTS, deployment(replicas=-1))
+    assert (status, rejected["reason"]) == (422, "Invalid")
+    assert "spec.replicas" in rejected["message"]
+    status, rejected = await call("POST", MAPS, named("ConfigMap", "a", namespace="other"))
+    assert (status, rejected["reason"]) == (400, "BadRequest")
 
 
 async def test_an_update_of_an_old_version_is_a_conflict(call: Call) -> None:
@@ -139,9 +139,9 @@ async def test_an_update_of_an_old_version_is_a_conflict(call: Call) -> None:
     status, second = await call("PUT", f"{MAPS}/a", {**first, "data": {"x": "2"}})
     assert status == 200
     assert int(second["metadata"]["resourceVersion"]) > int(first["metadata"]["resourceVersion"])
-    status, refused = await call("PUT", f"{MAPS}/a", {**first, "data": {"x": "3"}})
-    assert (status, refused["reason"]) == (409, "Conflict")
-    assert "the object has been modified" in refused["message"]
+    status, rejected = await call("PUT", f"{MAPS}/a", {**first, "data": {"x": "3"}})
+    assert (status, rejected["reason"]) == (409, "Conflict")
+    assert "the object has been modified" in rejected["message"]
 
 
 async def test_no_op_write_keeps_the_resource_version(call: Call) -> None:
@@ -181,11 +181,11 @@ async def test_apply_owns_its_fields_and_removes_omitted_ones(call: Call) -> Non
 
 async def test_another_managers_field_is_a_conflict_until_it_is_forced(call: Call) -> None:
     await call("POST", f"{MAPS}?fieldManager=other-manager", named("ConfigMap", "a", data={"x": "theirs"}))
-    ours = named("ConfigMap", "a", data={"x": "ours"})
-    status, refused = await call("PATCH", f"{MAPS}/a?{MANAGER}", ours, APPLY)
+    own = named("ConfigMap", "a", data={"x": "ours"})
+    status, rejected = await call("PATCH", f"{MAPS}/a?{MANAGER}", own, APPLY)
     assert status == 409
-    assert refused["message"] == 'Apply failed with 1 conflict: conflict with "other-manager" using v1: .data.x'
-    _, forced = await call("PATCH", f"{MAPS}/a?{MANAGER}&force=true", ours, APPLY)
+    assert rejected["message"] == 'Apply failed with 1 conflict: conflict with "other-manager" using v1: .data.x'
+    _, forced = await call("PATCH", f"{MAPS}/a?{MANAGER}&force=true", own, APPLY)
     assert forced["data"] == {"x": "ours"}
     assert "f:x" in owned(forced, "federation")["f:data"]
     assert "f:x" not in owned(forced, "other-manager")["f:data"]
@@ -217,8 +217,8 @@ async def test_all_three_patch_types(call: Call) -> None:
 async def test_delete_honors_preconditions(call: Call) -> None:
     _, made = await call("POST", MAPS, named("ConfigMap", "a"))
     wrong = {"preconditions": {"uid": "00000000-0000-4000-8000-000000000000"}}
-    status, refused = await call("DELETE", f"{MAPS}/a", {"kind": "DeleteOptions", "apiVersion": "v1", **wrong})
-    assert (status, refused["reason"]) == (409, "Conflict")
+    status, rejected = await call("DELETE", f"{MAPS}/a", {"kind": "DeleteOptions", "apiVersion": "v1", **wrong})
+    assert (status, rejected["reason"]) == (409, "Conflict")
     right = {"preconditions": {"uid": made["metadata"]["uid"], "resourceVersion": made["metadata"]["resourceVersion"]}}
     status, gone = await call("DELETE", f"{MAPS}/a", {"kind": "DeleteOptions", "apiVersion": "v1", **right})
     assert (status, gone["kind"], gone["status"]) == (200, "Status", "Success")
@@ -322,5 +322,5 @@ async def test_services_are_allocated_addresses(call: Call) -> None:
 async def test_a_selector_of_a_deployment_cannot_be_changed(call: Call) -> None:
     await call("POST", DEPLOYMENTS, deployment())
     other = {"spec": {"selector": {"matchLabels": {"app": "other"}}}}
-    status, refused = await call("PATCH", f"{DEPLOYMENTS}/web", other, MERGE)
-    assert (status, refused["reason"]) == (422, "Invalid")
+    status, rejected = await call("PATCH", f"{DEPLOYMENTS}/web", other, MERGE)
+    assert (status, rejected["reason"]) == (422, "Invalid")

@@ -61,8 +61,8 @@ def query_prometheus(api: Endpoint, page: str, query: str = "", **more: Any) -> 
     return json.loads(api.did("get", "--raw", f"/prometheus/api/v1/{page}?{given}"))
 
 
-def clusters(answer: Any) -> dict[str, str]:
-    return {one["metric"]["cluster"]: one["value"][1] for one in answer["data"]["result"]}
+def clusters(response: Any) -> dict[str, str]:
+    return {one["metric"]["cluster"]: one["value"][1] for one in response["data"]["result"]}
 
 
 async def check_grafana_token_permissions(api: Endpoint) -> None:
@@ -70,10 +70,10 @@ async def check_grafana_token_permissions(api: Endpoint) -> None:
         token = await make_token(client, "federation-system", 1, {LOCAL: "true"})
     tls = ssl.create_default_context(cafile=api.home / "certs" / "apiserver.crt")
     async with aiohttp.ClientSession(headers={"Authorization": f"Bearer {token}"}) as session:
-        async with session.post(f"{api.url}/prometheus/api/v1/query", data={"query": "up"}, ssl=tls) as answer:
-            assert clusters(await answer.json()).keys() == {*MEMBERS}
-        async with session.get(f"{api.url}/api/v1/pods", ssl=tls) as refused:
-            assert refused.status == 403
+        async with session.post(f"{api.url}/prometheus/api/v1/query", data={"query": "up"}, ssl=tls) as response:
+            assert clusters(await response.json()).keys() == {*MEMBERS}
+        async with session.get(f"{api.url}/api/v1/pods", ssl=tls) as rejected:
+            assert rejected.status == 403
         for way in ("..", "%2e%2e", "..%2f"):
             path = f"/prometheus/api/v1/label/{way}/{way}/{way}/{way}/api/v1/namespaces/kube-system/secrets/values"
             async with session.get(URL(f"{api.url}{path}", encoded=True), ssl=tls) as elsewhere:

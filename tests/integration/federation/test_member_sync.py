@@ -248,16 +248,16 @@ async def test_existing_object_is_adopted_if_equal_and_otherwise_conflicts(
 
 async def test_adopted_namespace_is_never_deleted(endpoint: Endpoint, east: FakeMember) -> None:
     async with linked(endpoint, east) as links:
-        theirs, ours = fresh_name("theirs"), fresh_name("ours")
-        east.put(NAMESPACES, namespace(theirs))
-        for name in (theirs, ours):
+        foreign, own = fresh_name("theirs"), fresh_name("ours")
+        east.put(NAMESPACES, namespace(foreign))
+        for name in (foreign, own):
             template = await links.federation.create(NAMESPACES, namespace(name))
             await links.place(template, east.name)
             await links.reported(template, east.name, "Applied")
             await links.add_tombstones(template, east.name)
             await links.reported(template, east.name, "Gone")
-        assert east.get(NAMESPACES, ours) is None
-        assert "annotations" not in east.get(NAMESPACES, theirs)["metadata"]  # type: ignore[index]
+        assert east.get(NAMESPACES, own) is None
+        assert "annotations" not in east.get(NAMESPACES, foreign)["metadata"]  # type: ignore[index]
 
 
 def namespace(name: str) -> dict[str, Any]:
@@ -326,11 +326,11 @@ async def test_dependencies_are_created_before_dependents(endpoint: Endpoint, ea
 async def served(federation: ApiClient, group: str) -> Resource:
     """Wait until the group's Widget kind is served, and return it."""
 
-    async def look() -> Resource | None:
+    async def check() -> Resource | None:
         found, _ = await served_resources(federation)
         return next((one for one in found if one.group == group), None)
 
-    widgets: Resource = await until_passes(look, f"{group} is served")
+    widgets: Resource = await until_passes(check, f"{group} is served")
     return widgets
 
 

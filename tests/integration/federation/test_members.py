@@ -85,8 +85,8 @@ def spare(host: Endpoint) -> None:
 
 def test_failed_join_and_leave_report_the_reason(host: Endpoint, tmp_path: Path) -> None:
     (tmp_path / "broken").write_text("{}")
-    said = federate(host.home, "join", "two", f"--kubeconfig={tmp_path / 'broken'}", code=2)
-    assert said["what"] == "cluster two cannot join"
+    message = federate(host.home, "join", "two", f"--kubeconfig={tmp_path / 'broken'}", code=2)
+    assert message["what"] == "cluster two cannot join"
     dead = {
         "current-context": "c",
         "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}],
@@ -94,7 +94,7 @@ def test_failed_join_and_leave_report_the_reason(host: Endpoint, tmp_path: Path)
         "users": [{"name": "c", "user": {"token": "x"}}],
     }
     (tmp_path / "dead").write_text(json.dumps(dead))
-    said = federate(host.home, "join", "two", f"--kubeconfig={tmp_path / 'dead'}", code=1)
-    assert (said["what"], "is unreachable" in said["why"]) == ("cluster two could not join", True)
+    message = federate(host.home, "join", "two", f"--kubeconfig={tmp_path / 'dead'}", code=1)
+    assert (message["what"], "is unreachable" in message["why"]) == ("cluster two could not join", True)
     assert cluster(host.home, "two") == {}
     assert federate(host.home, "leave", "missing", code=2)["why"] == "it is not a member"

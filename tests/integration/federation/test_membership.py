@@ -61,9 +61,9 @@ async def test_join_is_repeatable_under_one_name_and_rejected_under_another(
     secret = await federation.get(resources.SECRETS, "cluster-one", namespace="federation-system")
     text = base64.b64decode(secret["data"]["kubeconfig"])
     login = parse_kubeconfig(text, source="secret", base=Path("/nonexistent"))
-    async with ApiClient(login) as ours:
-        assert await probe(ours) == ""
-        facts = await collect(ours)
+    async with ApiClient(login) as own:
+        assert await probe(own) == ""
+        facts = await collect(own)
     assert facts["nodes"] == {"total": 2, "ready": 2}
     assert "Deployment" in next(api["kinds"] for api in facts["apis"] if api["groupVersion"] == "apps/v1")
     with pytest.raises(JoinError, match="is already a member as one"):
@@ -77,9 +77,9 @@ async def test_join_is_repeatable_under_one_name_and_rejected_under_another(
 
 async def test_new_member_api_servers_are_discovered(federation: ApiClient, member: ControlPlane) -> None:
     """The addresses are fictitious. A proxy forwards to the only real server."""
-    there, known, another = load_kubeconfig(member.kubeconfig), "https://192.0.2.1:6443", "https://192.0.2.2:6443"
-    async with ProxyServer(there.servers[0].removeprefix("https://")) as proxy, ApiClient(there) as user:
-        config = replace(there, servers=(known,), proxy_url=proxy.url(), tls_server_name="127.0.0.1")
+    existing, known, another = load_kubeconfig(member.kubeconfig), "https://192.0.2.1:6443", "https://192.0.2.2:6443"
+    async with ProxyServer(existing.servers[0].removeprefix("https://")) as proxy, ApiClient(existing) as user:
+        config = replace(existing, servers=(known,), proxy_url=proxy.url(), tls_server_name="127.0.0.1")
         cluster = await join(federation, "growing", config)
         metadata = {"name": "more", "namespace": "default", "labels": {"kubernetes.io/service-name": "kubernetes"}}
         slices = {
@@ -92,16 +92,16 @@ async def test_new_member_api_servers_are_discovered(federation: ApiClient, memb
         }
         await user.create(resources.ENDPOINT_SLICES, slices)
         before = await federation.get(resources.SECRETS, "cluster-growing", namespace="federation-system")
-        async with ApiClient(member_config(cluster, before)) as ours:
-            await follow_masters(federation, "growing", ours, before)
+        async with ApiClient(member_config(cluster, before)) as own:
+            await follow_masters(federation, "growing", own, before)
         changed = await federation.get(resources.SECRETS, "cluster-growing", namespace="federation-system")
         kept = member_config(cluster, changed)
         assert {known, another} <= set(kept.servers)
         assert kept.token == member_config(cluster, before).token
         spec = (await federation.get(CLUSTERS, "growing"))["spec"]
         assert another in [one["serverAddress"] for one in spec["serverAddressByClientCIDRs"]]
-        async with ApiClient(kept) as ours:
-            await follow_masters(federation, "growing", ours, changed)
+        async with ApiClient(kept) as own:
+            await follow_masters(federation, "growing", own, changed)
         again = await federation.get(resources.SECRETS, "cluster-growing", namespace="federation-system")
         assert again["metadata"]["resourceVersion"] == changed["metadata"]["resourceVersion"]
         assert await leave(federation, "growing") == []
@@ -111,20 +111,20 @@ async def test_member_behind_a_proxy_is_reached_through_it_including_views(
     federation: ApiClient, endpoint: Endpoint, member: ControlPlane
 ) -> None:
     """All servers in its kubeconfig are recorded too."""
-    there = load_kubeconfig(member.kubeconfig)
+    existing = load_kubeconfig(member.kubeconfig)
     servers = ("https://one.example:6443", "https://two.example:6443")
-    async with ProxyServer(there.servers[0].removeprefix("https://")) as proxy:
-        config = replace(there, servers=servers, proxy_url=proxy.url(), tls_server_name="127.0.0.1")
+    async with ProxyServer(existing.servers[0].removeprefix("https://")) as proxy:
+        config = replace(existing, servers=servers, proxy_url=proxy.url(), tls_server_name="127.0.0.1")
         cluster = await join(federation, "hidden", config)
         assert [one["serverAddress"] for one in cluster["spec"]["serverAddressByClientCIDRs"]] == list(servers)
         secret = await federation.get(resources.SECRETS, "cluster-hidden", namespace="federation-system")
         kept = member_config(cluster, secret)
         assert (kept.servers, kept.proxy_url) == (servers, proxy.url())
-        asked = len(proxy.asked)
+        requested = len(proxy.asked)
         path = f"{CLUSTERS.path('', 'hidden', 'proxy')}/api/v1/namespaces/kube-system"
         whole = await asyncio.to_thread(endpoint.kubectl, "get", "--raw", path)
         assert json.loads(whole.stdout)["metadata"]["uid"] == cluster["spec"]["uid"]
-        assert proxy.asked[asked:] == ["one.example:6443"]
+        assert proxy.asked[requested:] == ["one.example:6443"]
         assert await leave(federation, "hidden") == []
 
 

@@ -42,8 +42,11 @@ def measure(member: Endpoint, node: str, cpu: str) -> None:
     usage = {"cpu": cpu, "memory": "64Mi"}
     head: dict[str, Any] = {"apiVersion": f"{GROUP}/v1beta1", **when}
     of_pod = {"metadata": {"name": "web", "labels": {"app": "web"}}, "containers": [{"name": "main", "usage": usage}]}
-    for said in ({"kind": "PodMetrics", **of_pod}, {"kind": "NodeMetrics", "metadata": {"name": node}, "usage": usage}):
-        member.did("create", "-f", "-", stdin=json.dumps({**head, **said}))
+    for message in (
+        {"kind": "PodMetrics", **of_pod},
+        {"kind": "NodeMetrics", "metadata": {"name": node}, "usage": usage},
+    ):
+        member.did("create", "-f", "-", stdin=json.dumps({**head, **message}))
 
 
 @pytest.fixture(scope="module")
@@ -103,6 +106,6 @@ def test_pods_resolve_to_core_pods_and_metrics_are_read_only(federated: Federate
     served = federated.api.did("api-resources", "--api-group", GROUP, "-o", "wide")
     assert "get,list" in served
     assert "create" not in served
-    refused = federated.api.kubectl("delete", f"pods.{GROUP}", "--all")
-    assert "not supported" in refused.stderr.lower() or "view of its member" in refused.stderr
+    rejected = federated.api.kubectl("delete", f"pods.{GROUP}", "--all")
+    assert "not supported" in rejected.stderr.lower() or "view of its member" in rejected.stderr
     assert federated.api.did("auth", "can-i", "get", f"pods.{GROUP}").strip() == "yes"

@@ -84,12 +84,12 @@ async def shop(world: World, namespace: str) -> Object:
 
 
 async def ready(member: ApiClient, namespace: str) -> Object:
-    async def look() -> Object | None:
+    async def check() -> Object | None:
         found = await get(member, resources.DEPLOYMENTS, "web", namespace)
         status = (found or {}).get("status") or {}
         return found if found is not None and status.get("readyReplicas") == found["spec"]["replicas"] else None
 
-    found: Object = await until_passes(look, "the Deployment is ready")
+    found: Object = await until_passes(check, "the Deployment is ready")
     return found
 
 
@@ -228,9 +228,9 @@ async def test_promotion_is_rolled_back_after_a_conflict(world: World) -> None:
         await promoter.execute(plan, 40)
     for resource, name in WHOLE:
         assert await get(world.federation, resource, name, "conflict") is None
-        there = await get(world.east, resource, name, "conflict")
-        assert there is not None
-        assert MANAGED not in (there["metadata"].get("labels") or {})
+        existing = await get(world.east, resource, name, "conflict")
+        assert existing is not None
+        assert MANAGED not in (existing["metadata"].get("labels") or {})
     assert not (await world.federation.list(PROPAGATION_POLICIES, namespace="conflict"))["items"]
     # Promoting its current state succeeds.
     await world.promoter().execute(await world.promoter().plan(WEB, "conflict"), 40)

@@ -185,9 +185,9 @@ async def test_drift_is_reverted_and_writes_then_stop(federation: World) -> None
         drifted = there(member, DEPLOYMENTS)
         drifted["spec"]["template"]["spec"]["containers"][0]["image"] = "theirs:1"
         member.put(DEPLOYMENTS, drifted)
-        theirs = there(member, SERVICES)
-        theirs["metadata"]["annotations"]["cloud.example/id"] = "lb-7"
-        member.put(SERVICES, theirs)
+        foreign = there(member, SERVICES)
+        foreign["metadata"]["annotations"]["cloud.example/id"] = "lb-7"
+        member.put(SERVICES, foreign)
     await until(
         lambda: everywhere(
             federation,

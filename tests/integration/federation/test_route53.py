@@ -159,8 +159,8 @@ async def test_rejected_change_leaks_no_health_check(client: Any, zone_id: str) 
     at, groups = provider(zone_id), answers(POLICIES["weighted"])
     await at.observe([WEB])
     put(client, zone_id, WEB, "192.0.2.98")
-    refused = await at.apply([Change(WEB, at.express(groups[WEB]), "shop/web")])
-    assert "has another owner or was changed concurrently" in refused[WEB]
+    rejected = await at.apply([Change(WEB, at.express(groups[WEB]), "shop/web")])
+    assert "has another owner or was changed concurrently" in rejected[WEB]
     assert health_checks(client) == []
 
 
@@ -171,10 +171,10 @@ async def test_externally_deleted_check_is_recreated(client: Any, zone_id: str) 
     client.delete_health_check(HealthCheckId=used["a"])
     assert await bring(provider(zone_id), groups) == {}
     now = {one["SetIdentifier"]: one.get("HealthCheckId") for one in sets(client, zone_id, WEB) if one["Type"] == "A"}
-    there = {one["Id"] for one in health_checks(client)}
+    existing = {one["Id"] for one in health_checks(client)}
     assert now["b"] == used["b"]
     assert now["a"] != used["a"]
-    assert set(now.values()) <= there
+    assert set(now.values()) <= existing
 
 
 async def test_failover_without_a_check_publishes_only_the_chosen_cluster(client: Any, zone_id: str) -> None:
@@ -214,8 +214,8 @@ async def test_http_check_uses_the_record_name_as_host(client: Any, zone_id: str
 
 
 async def test_foreign_names_are_not_claimed_or_changed(client: Any, zone_id: str) -> None:
-    own, theirs, name = provider(zone_id), provider(zone_id, "u2"), f"web.{ZONE}"
-    assert await bring(theirs, {name: plain(name, "192.0.2.1")}, "u2") == {}
+    own, foreign, name = provider(zone_id), provider(zone_id, "u2"), f"web.{ZONE}"
+    assert await bring(foreign, {name: plain(name, "192.0.2.1")}, "u2") == {}
     hand = f"hand.{ZONE}"
     assert set(await bring(own, {name: plain(name, "192.0.2.7"), hand: plain(hand, "192.0.2.7")})) == {name, hand}
     # The batch itself protects it even if the plan is wrong.
@@ -233,8 +233,8 @@ async def test_manually_changed_name_is_detected_and_repaired(client: Any, zone_
     at, name = provider(zone_id), f"web.{ZONE}"
     await bring(at, {name: plain(name, "192.0.2.1")})
     put(client, zone_id, name, "192.0.2.66", "UPSERT")
-    refused = await bring(at, {name: plain(name, "192.0.2.2")})
-    assert "changed concurrently" in refused[name]
+    rejected = await bring(at, {name: plain(name, "192.0.2.2")})
+    assert "changed concurrently" in rejected[name]
     assert await bring(at, {name: plain(name, "192.0.2.2")}) == {}
     assert sets(client, zone_id, name)[0]["ResourceRecords"] == [{"Value": "192.0.2.2"}]
 

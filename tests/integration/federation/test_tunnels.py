@@ -49,12 +49,12 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]:
 def edge(world: Federation, member: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]:
     """The federation with the member joined and its agent's tunnel open."""
     invited = world.federate("join", "edge", "--pull")
-    said = tmp_path_factory.mktemp("agent") / "log"
-    with agent(said, member.kubeconfig, invited["arguments"]):
+    message = tmp_path_factory.mktemp("agent") / "log"
+    with agent(message, member.kubeconfig, invited["arguments"]):
         eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready")
         eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "its Pods are seen")
         yield world
-    log = said.read_text()
+    log = message.read_text()
     assert "Traceback" not in log, log
 
 
@@ -66,14 +66,14 @@ def kubectl(world: Federation, *arguments: str) -> "subprocess.CompletedProcess[
 def refused(login: ClientConfig, path: str, method: str = "GET", **headers: str) -> int:
     """Return the HTTP status of a rejected request, or 0 if the request succeeds."""
 
-    async def ask(client: ApiClient) -> int:
+    async def query(client: ApiClient) -> int:
         try:
             await client.request(method, path, headers=headers or None)
         except ApiError as error:
             return error.http_code
         return 0
 
-    return call(login, ask)
+    return call(login, query)
 
 
 def test_member_without_a_tunnel_is_omitted_with_a_warning_until_it_reconnects(
@@ -119,8 +119,8 @@ def test_session_carries_data_both_ways_without_blocking_lists(edge: Federation)
             begun[0] += 1
             way.sendall(piece)
 
-    with session(edge, "/api/v1/namespaces/default/pods/web/exec?command=cat&stdin=1") as (answer, way):
-        assert answer.startswith(b"HTTP/1.1 101")
+    with session(edge, "/api/v1/namespaces/default/pods/web/exec?command=cat&stdin=1") as (response, way):
+        assert response.startswith(b"HTTP/1.1 101")
         writing, before = threading.Thread(target=write), -1
         writing.start()
         while before < (before := begun[0]):
@@ -149,10 +149,10 @@ def session(world: Federation, path: str) -> Iterator[tuple[bytes, ssl.SSLSocket
         headers = {**UPGRADE, **ApiClient(login).credentials()}
         head = [f"GET {path} HTTP/1.1", f"Host: {host}", *(f"{name}: {value}" for name, value in headers.items())]
         way.sendall(("\r\n".join(head) + "\r\n\r\n").encode())
-        answer = b""
-        while b"\r\n\r\n" not in answer:
-            answer += way.recv(1)
-        yield answer, way
+        response = b""
+        while b"\r\n\r\n" not in response:
+            response += way.recv(1)
+        yield response, way
 
 
 def test_proxy_serves_the_full_api_of_a_member(edge: Federation, member: ControlPlane) -> None:

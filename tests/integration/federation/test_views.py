@@ -196,23 +196,23 @@ def test_label_or_parameter_selects_the_member(federated: Federated) -> None:
 
 def test_unique_name_is_enough_and_ambiguous_name_needs_a_cluster_prefix(federated: Federated) -> None:
     assert federated.api.did("get", "pod", "only-west").splitlines()[1].split()[:2] == ["only-west", "west"]
-    refused = federated.api.kubectl("get", "pod", "same")
-    assert "is in several clusters: east, west; specify one, as in east:same" in refused.stderr
+    rejected = federated.api.kubectl("get", "pod", "same")
+    assert "is in several clusters: east, west; specify one, as in east:same" in rejected.stderr
     assert "several clusters" in federated.api.kubectl("logs", "same").stderr
     found = json.loads(federated.api.did("get", "pod", "west:same", "-o", "json"))
     assert found["metadata"]["labels"][LABEL] == "west"
     assert found["metadata"]["name"] == "west:same"
-    theirs = json.loads(federated.members["west"].did("get", "pod", "same", "-o", "json"))
-    assert found["metadata"]["uid"] == theirs["metadata"]["uid"]
+    foreign = json.loads(federated.members["west"].did("get", "pod", "same", "-o", "json"))
+    assert found["metadata"]["uid"] == foreign["metadata"]["uid"]
     missing = federated.api.kubectl("get", "pod", "nowhere")
     assert 'pods "nowhere" not found' in missing.stderr
 
 
 def test_streams_are_forwarded_to_the_member_and_return_its_response(federated: Federated) -> None:
     # Hollow nodes have no kubelet, so the member's own error must come back.
-    theirs = federated.members["east"].kubectl("logs", "only-east")
-    ours = federated.api.kubectl("logs", "only-east")
-    assert (ours.returncode, ours.stderr.split(":")[0]) == (theirs.returncode, theirs.stderr.split(":")[0])
+    foreign = federated.members["east"].kubectl("logs", "only-east")
+    own = federated.api.kubectl("logs", "only-east")
+    assert (own.returncode, own.stderr.split(":")[0]) == (foreign.returncode, foreign.stderr.split(":")[0])
     session = federated.api.kubectl("exec", "east:same", "--", "true")
     assert session.returncode != 0
     assert "several" not in session.stderr
@@ -220,12 +220,12 @@ def test_streams_are_forwarded_to_the_member_and_return_its_response(federated: 
 
 def test_logs_come_from_the_node_of_the_named_member(federated: Federated, kubelet: list[tuple[str, str]]) -> None:
     assert federated.api.did("logs", "east:logged", "--tail=5") == "line of east\n"
-    [(path, authorization)] = [asked for asked in kubelet if asked[0].startswith("/containerLogs/")]
+    [(path, authorization)] = [requested for requested in kubelet if requested[0].startswith("/containerLogs/")]
     assert path.startswith("/containerLogs/default/logged/main?")
     assert "tailLines=5" in path
     assert authorization == ""  # no token was forwarded
-    refused = federated.api.kubectl("logs", "west:logged")
-    assert 'nodes "real" not found' in refused.stderr
+    rejected = federated.api.kubectl("logs", "west:logged")
+    assert 'nodes "real" not found' in rejected.stderr
 
 
 def test_pagination_covers_every_member_and_terminates(federated: Federated) -> None:
@@ -243,8 +243,8 @@ def test_pagination_covers_every_member_and_terminates(federated: Federated) -> 
 
 def test_views_are_read_only(federated: Federated) -> None:
     for arguments in (("delete", "pod", "only-east"), ("label", "pod", "only-east", "a=b"), ("run", "x", "--image=y")):
-        refused = federated.api.kubectl(*arguments)
-        assert "a view of its member clusters" in refused.stderr, arguments
+        rejected = federated.api.kubectl(*arguments)
+        assert "a view of its member clusters" in rejected.stderr, arguments
     verbs = federated.api.did("api-resources", "-o", "wide")
     line = next(line for line in verbs.splitlines() if line.startswith("pods "))
     assert "get,list,watch" in line
@@ -252,9 +252,9 @@ def test_views_are_read_only(federated: Federated) -> None:
 
 
 def test_unreachable_member_gives_a_partial_result_and_a_warning(federated: Federated, black_hole: str) -> None:
-    answer = federated.api.kubectl("get", "pods", "-o", "json")
-    assert places(answer.stdout) == ALL
-    assert f"cluster {black_hole} is omitted: it did not respond in time" in answer.stderr
+    response = federated.api.kubectl("get", "pods", "-o", "json")
+    assert places(response.stdout) == ALL
+    assert f"cluster {black_hole} is omitted: it did not respond in time" in response.stderr
     found = federated.api.kubectl("get", "pod", "only-east")
     assert found.returncode == 0
     assert "hole is omitted" in found.stderr
@@ -272,7 +272,7 @@ def test_member_with_missing_credentials_or_file_references_is_reported(federate
             "users": [{"name": "m", "user": {"tokenFile": "/etc/hostname"}}],
         }
     )
-    for data, said in (
+    for data, message in (
         ({"kubeconfig": base64.b64encode(text.encode()).decode()}, "references files, which is not allowed"),
         ({"other": ""}, "has neither `kubeconfig` nor `token`"),
     ):
@@ -286,9 +286,9 @@ def test_member_with_missing_credentials_or_file_references_is_reported(federate
             "-p",
             json.dumps([{"op": "replace", "path": "/data", "value": data}]),
         )
-        answer = federated.api.kubectl("get", "pods", "-o", "json")
-        assert said in answer.stderr
-        assert places(answer.stdout) == ALL
+        response = federated.api.kubectl("get", "pods", "-o", "json")
+        assert message in response.stderr
+        assert places(response.stdout) == ALL
     federated.api.did("delete", "cluster", "bare")
 
 
@@ -325,33 +325,33 @@ def test_watch_with_an_unknown_version_or_changed_membership_expires(federated: 
     event = json.loads(federated.api.did("get", "--raw", path + "7"))
     assert (event["type"], event["object"]["code"]) == ("ERROR", 410)
     version = json.loads(federated.api.did("get", "--raw", "/api/v1/pods"))["metadata"]["resourceVersion"]
-    said: list[str] = []
-    watching = threading.Thread(target=lambda: said.append(federated.api.did("get", "--raw", path + version)))
+    message: list[str] = []
+    watching = threading.Thread(target=lambda: message.append(federated.api.did("get", "--raw", path + version)))
     watching.start()
     time.sleep(0.5)
     federated.join("late", "https://127.0.0.1:1")
     watching.join(20)
     federated.api.did("delete", "cluster", "late")
-    assert json.loads(said[0])["object"]["reason"] == "Expired"
+    assert json.loads(message[0])["object"]["reason"] == "Expired"
 
 
 def test_watch_ends_with_410_when_a_member_disconnects_and_resumes_without_it(federated: Federated) -> None:
     path = "/api/v1/pods?watch=1&timeoutSeconds=30&resourceVersion="
-    said: list[str] = []
+    message: list[str] = []
     with control_plane() as north:
         federated.join("north", north)
         version = json.loads(federated.api.did("get", "--raw", "/api/v1/pods"))["metadata"]["resourceVersion"]
-        watching = threading.Thread(target=lambda: said.append(federated.api.did("get", "--raw", path + version)))
+        watching = threading.Thread(target=lambda: message.append(federated.api.did("get", "--raw", path + version)))
         watching.start()
         time.sleep(1)
     watching.join(30)
-    last = json.loads(said[0].splitlines()[-1])
+    last = json.loads(message[0].splitlines()[-1])
     assert (last["type"], last["object"]["code"]) == ("ERROR", 410)
     assert "cluster north broke" in last["object"]["message"]
     # A new list shows the remaining members, and a watch from that version ignores the lost one.
-    answer = federated.api.kubectl("get", "--raw", "/api/v1/pods")
-    assert "cluster north is omitted" in answer.stderr
-    version = json.loads(answer.stdout)["metadata"]["resourceVersion"]
+    response = federated.api.kubectl("get", "--raw", "/api/v1/pods")
+    assert "cluster north is omitted" in response.stderr
+    version = json.loads(response.stdout)["metadata"]["resourceVersion"]
     quiet = federated.api.did("get", "--raw", f"/api/v1/pods?watch=1&timeoutSeconds=1&resourceVersion={version}")
     assert "ERROR" not in quiet
     federated.api.did("delete", "cluster", "north")

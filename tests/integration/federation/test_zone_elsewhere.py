@@ -75,8 +75,8 @@ async def test_names_stay_in_the_zone_from_init_until_their_service_is_deleted(p
         f"--dns-port={dns_port}",
     )
     wrong = key_file(tmp_path / "wrong", "fed-a", b"another secret of 32 bytes......")
-    refused = federate(home, *given, f"--dns-key-file={wrong}", code=4)
-    assert "does not accept key fed-a" in refused["why"]
+    rejected = federate(home, *given, f"--dns-key-file={wrong}", code=4)
+    assert "does not accept key fed-a" in rejected["why"]
     with contextlib.ExitStack() as stack:
         stack.callback(federate, home, "destroy", "far")
         made = federate(home, *given, f"--dns-key-file={key_file(tmp_path / 'key', 'fed-a')}")

@@ -157,8 +157,8 @@ def _bounds(given: Case, members: dict[str, Member], held: dict[str, int], got: 
 def _moves(given: Case, found: Plan, held: dict[str, int], got: dict[str, int]) -> list[str]:
     """Check that, without a rebalance or another reason to move, clusters keep their replicas if the total allows."""
     division = given.policy.division
-    asked = division.weights or given.plan_input.limits or given.plan_input.displaced or given.policy.spread
-    if division.rebalance or asked:
+    requested = division.weights or given.plan_input.limits or given.plan_input.displaced or given.policy.spread
+    if division.rebalance or requested:
         return []
     survivors = {name: count for name, count in held.items() if name in got}
     if sum(survivors.values()) <= given.total:

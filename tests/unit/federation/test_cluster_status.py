@@ -21,12 +21,12 @@ def test_responding_member_is_ready_and_keeps_its_known_facts() -> None:
 
 
 def test_status_written_by_other_controllers_is_preserved() -> None:
-    theirs = {"type": "NamesResolve", "status": "False", "reason": "Timeout", "lastTransitionTime": "t0"}
-    old_ones = [theirs, {"type": "Isolated", "status": "True"}, {"type": "DeletionsWait", "status": "True"}]
+    foreign = {"type": "NamesResolve", "status": "False", "reason": "Timeout", "lastTransitionTime": "t0"}
+    old_ones = [foreign, {"type": "Isolated", "status": "True"}, {"type": "DeletionsWait", "status": "True"}]
     before = {"conditions": old_ones, "remedies": [{"name": "names", "since": "t0"}]}
     status = status_of(before, after_answer(Health(), 1.0), None, "t1", isolated=False)
     assert [one["type"] for one in status["conditions"]] == ["Ready", "Offline", "NamesResolve"]
-    assert theirs in status["conditions"]
+    assert foreign in status["conditions"]
     assert status["remedies"] == before["remedies"]
 
 

@@ -17,12 +17,12 @@ def test_each_step_has_an_action_and_a_reason() -> None:
         "is-taken": Desired(group("192.0.2.1"), "shop/web"),
         "stays": Desired(group("192.0.2.1"), "shop/web"),
     }
-    ours = Owner("us", 1, "shop/web")
+    own = Owner("us", 1, "shop/web")
     observed = {
-        "changes": Observed(group("192.0.2.2", "192.0.2.3"), ours),
-        "goes": Observed(group("192.0.2.1"), ours),
+        "changes": Observed(group("192.0.2.2", "192.0.2.3"), own),
+        "goes": Observed(group("192.0.2.1"), own),
         "is-taken": Observed(group("192.0.2.9"), None),
-        "stays": Observed(group("192.0.2.1"), ours),
+        "stays": Observed(group("192.0.2.1"), own),
     }
     steps = {step.name: step for step in explain(plan_changes(desired, observed, "us", synced=True), {})}
     assert {name: step.action for name, step in steps.items()} == {

@@ -55,30 +55,30 @@ def hanse_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     ],
 )
 def test_invalid_input_is_reported_and_creates_nothing(arguments: tuple[str, ...], said: str, hanse_home: Path) -> None:
-    refused = CliRunner().invoke(federate, arguments)
-    assert refused.exit_code == 2
-    assert said in refused.output
+    rejected = CliRunner().invoke(federate, arguments)
+    assert rejected.exit_code == 2
+    assert said in rejected.output
     assert not list(hanse_home.glob("federations/[!.]*"))
 
 
 def test_errors_are_json_for_scripts() -> None:
-    refused = CliRunner().invoke(federate, ("status", "prod", "--json"))
-    said = json.loads(refused.output)
-    assert (said["exit_code"], said["what"]) == (2, "federation prod not found")
+    rejected = CliRunner().invoke(federate, ("status", "prod", "--json"))
+    message = json.loads(rejected.output)
+    assert (message["exit_code"], message["what"]) == (2, "federation prod not found")
 
 
 def test_name_is_required_when_several_federations_exist() -> None:
     for name in ("one", "two"):
         Home(name).write(FederationConfig(name, "a.b"))
-    refused = CliRunner().invoke(federate, ("kubeconfig",))
-    assert refused.exit_code == 2
-    assert "one, two" in refused.output
+    rejected = CliRunner().invoke(federate, ("kubeconfig",))
+    assert rejected.exit_code == 2
+    assert "one, two" in rejected.output
 
 
 def test_join_needs_a_kubeconfig_except_in_pull_mode() -> None:
     Home("here").write(FederationConfig("here", "a.b"))
-    refused = CliRunner().invoke(federate, ("join", "east"))
-    assert (refused.exit_code, "neither --kubeconfig nor --context was specified" in refused.output) == (2, True)
+    rejected = CliRunner().invoke(federate, ("join", "east"))
+    assert (rejected.exit_code, "neither --kubeconfig nor --context was specified" in rejected.output) == (2, True)
 
 
 def test_zone_names_are_normalized() -> None:
@@ -155,9 +155,9 @@ def test_interactive_destroy_requires_typing_the_name() -> None:
     command = [sys.executable, "-m", "federation", "destroy", "prod"]
     with subprocess.Popen(command, stdin=terminal, stdout=terminal, stderr=subprocess.PIPE, text=True) as process:
         os.write(operator, b"prdo\n")
-        _, said = process.communicate(timeout=50)
+        _, message = process.communicate(timeout=50)
     os.close(terminal)
     os.close(operator)
 
-    assert (process.returncode, "the name typed is not prod" in said) == (1, True), said
+    assert (process.returncode, "the name typed is not prod" in message) == (1, True), message
     assert Home("prod").read() == described

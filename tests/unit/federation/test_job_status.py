@@ -93,9 +93,9 @@ def test_no_history_produces_an_invalid_status() -> None:
                 parts[name] = None  # the cluster is lost, and its share restarts
             else:
                 part.advance(second)
-            said = {name: part.status if part is not None else None for name, part in parts.items()}
-            after = {**known, "status": aggregate_job(known, said)}
-            assert not validate_job_status(after, known), (known["status"], said)
+            message = {name: part.status if part is not None else None for name, part in parts.items()}
+            after = {**known, "status": aggregate_job(known, message)}
+            assert not validate_job_status(after, known), (known["status"], message)
             known = after
         ends.update(types(known["status"])[-1:])
     assert ends >= {"Complete", "Failed"}

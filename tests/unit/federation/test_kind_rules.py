@@ -122,11 +122,11 @@ def test_failing_expression_is_reported_and_changes_nothing_else(expression: str
         assert "x" in found
         return
     assert found["phase"] == "Up"
-    told = found["conditions"][-1]
-    assert (told["type"], told["status"], told["reason"]) == ("StatusUnderstood", "False", "RuleFailed")
-    assert "KindRule fleets" in told["message"]
-    assert why in told["message"]
-    assert told["lastTransitionTime"] == "2026-11-28T11:00:00Z"  # schemas require the field
+    reported = found["conditions"][-1]
+    assert (reported["type"], reported["status"], reported["reason"]) == ("StatusUnderstood", "False", "RuleFailed")
+    assert "KindRule fleets" in reported["message"]
+    assert why in reported["message"]
+    assert reported["lastTransitionTime"] == "2026-11-28T11:00:00Z"  # schemas require the field
 
 
 @pytest.mark.parametrize(

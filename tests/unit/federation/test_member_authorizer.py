@@ -44,8 +44,8 @@ def stored() -> Stored:
         found.put(SECRETS, "shop", name, uid)
     for name, uid, cluster in (("mine", "s-1", "east"), ("theirs", "s-2", "west"), ("remade", "s-old", "east")):
         template = {"kind": "Secret", "name": name, "uid": uid}
-        place = placement_name("", "Secret", name)
-        found.put(PLACEMENTS, "shop", place, template=template, clusters=[{"name": cluster}])
+        location = placement_name("", "Secret", name)
+        found.put(PLACEMENTS, "shop", location, template=template, clusters=[{"name": cluster}])
     return found
 
 
@@ -53,8 +53,8 @@ async def decided(verb: str, path: str, *, user: UserInfo = EAST, **more: str) -
     """`path`: resource[/subresource][.group]"""
     resource, _, group = path.partition(".")
     plural, _, subresource = resource.partition("/")
-    asked = Attributes(user, verb, group, "v1", plural, subresource, **more)
-    return await MemberAuthorizer(stored()).authorize(asked)
+    requested = Attributes(user, verb, group, "v1", plural, subresource, **more)
+    return await MemberAuthorizer(stored()).authorize(requested)
 
 
 @pytest.mark.parametrize("verb", ["get", "list", "watch"])

@@ -131,6 +131,6 @@ async def test_provider_managed_corefile_is_left_alone() -> None:
 
 
 def test_instructions_never_point_to_a_loopback_dns_server() -> None:
-    told = "\n".join(advice(replace(NAMES, servers=(("127.0.0.1", 10053),))))
-    assert "10053" not in told
-    assert "--dns-server" in told
+    reported = "\n".join(advice(replace(NAMES, servers=(("127.0.0.1", 10053),))))
+    assert "10053" not in reported
+    assert "--dns-server" in reported

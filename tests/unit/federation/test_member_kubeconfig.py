@@ -56,17 +56,17 @@ async def test_loopback_urls_are_detected(url: str, loopback: bool) -> None:
 async def test_remote_hosts_are_not_given_loopback_addresses() -> None:
     config = ClientConfig(servers=("https://127.0.0.1:6443", "https://192.0.2.1:6443"))
     assert (await reachable_from_hosts("east", config)).servers == ("https://192.0.2.1:6443",)
-    with pytest.raises(WrongInputError, match=r"loopback server https://127\.0\.0\.1:6443.*other hosts") as refused:
+    with pytest.raises(WrongInputError, match=r"loopback server https://127\.0\.0\.1:6443.*other hosts") as rejected:
         await reachable_from_hosts("east", ClientConfig(servers=config.servers[:1]))
-    assert "tls-server-name" in refused.value.next_step
-    assert "--pull" in refused.value.next_step
+    assert "tls-server-name" in rejected.value.next_step
+    assert "--pull" in rejected.value.next_step
 
 
 async def test_loopback_proxy_is_not_passed_to_remote_hosts() -> None:
     config = ClientConfig(servers=("https://unknown.example",), proxy_url="socks5://me:hidden@127.0.0.1:1080")
-    with pytest.raises(WrongInputError, match="proxy socks5://127") as refused:
+    with pytest.raises(WrongInputError, match="proxy socks5://127") as rejected:
         await reachable_from_hosts("east", config)
-    assert "hidden" not in str(refused.value)
+    assert "hidden" not in str(rejected.value)
     elsewhere = ClientConfig(servers=("https://127.0.0.1:6443",), proxy_url="http://192.0.2.9:3128")
     assert await reachable_from_hosts("east", elsewhere) is elsewhere
 

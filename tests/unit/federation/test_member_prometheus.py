@@ -55,10 +55,10 @@ def test_invalid_pattern_is_a_bad_request() -> None:
 
 
 def test_series_are_labelled_with_their_source_cluster() -> None:
-    def answer(value: str, **labels: str) -> dict[str, object]:
+    def response(value: str, **labels: str) -> dict[str, object]:
         return {"resultType": "vector", "result": [{"metric": labels, "value": [1, value]}]}
 
-    found = merged("query", {"east": answer("1", job="a", cluster="dev"), "west": answer("2")})
+    found = merged("query", {"east": response("1", job="a", cluster="dev"), "west": response("2")})
     assert found["resultType"] == "vector"
     assert [one["metric"] for one in found["result"]] == [{"job": "a", "cluster": "east"}, {"cluster": "west"}]
 

@@ -157,8 +157,8 @@ def test_deletion_decision(
 
 def test_manager_that_took_a_field_is_named() -> None:
     found = live()
-    theirs = {"manager": "kubectl-edit", "operation": "Update", "fieldsV1": {"f:spec": {"f:replicas": {}}}}
-    found["metadata"]["managedFields"].append(theirs)
+    foreign = {"manager": "kubectl-edit", "operation": "Update", "fieldsV1": {"f:spec": {"f:replicas": {}}}}
+    found["metadata"]["managedFields"].append(foreign)
     assert owners_of(found, "spec.replicas") == "kubectl-edit"
     assert owners_of(found, "spec.paused") == ""
 

@@ -121,14 +121,15 @@ def test_three_way_patch_preserves_member_owned_fields() -> None:
 
     last = spec(web(image="web:1", command=["a"]), replicas=2, paused=True)
     wanted = spec(web(image="web:2"), replicas=2)
-    theirs = {"name": "proxy", "image": "proxy:1"}
+    foreign = {"name": "proxy", "image": "proxy:1"}
     live = spec(
-        web(image="web:1", command=["a"], tty=True), theirs, replicas=2, paused=True, progressDeadlineSeconds=600
+        web(image="web:1", command=["a"], tty=True), foreign, replicas=2, paused=True, progressDeadlineSeconds=600
     )
     patch = three_way_patch(DEPLOYMENTS.shape, last, wanted, live)
     assert patch == spec({"name": "web", "image": "web:2", "command": None}, paused=None)
     assert (
-        three_way_patch(DEPLOYMENTS.shape, wanted, wanted, spec(web(image="web:2", tty=True), theirs, replicas=2)) == {}
+        three_way_patch(DEPLOYMENTS.shape, wanted, wanted, spec(web(image="web:2", tty=True), foreign, replicas=2))
+        == {}
     )
     without_shape = three_way_patch(None, last, wanted, live)
     assert without_shape["spec"]["template"]["spec"]["containers"] == [{"name": "web", "image": "web:2"}]
@@ -136,19 +137,19 @@ def test_three_way_patch_preserves_member_owned_fields() -> None:
 
 @pytest.mark.parametrize("others", [True, False])
 def test_orphaned_object_keeps_no_federation_metadata(others: bool) -> None:
-    theirs = [{"manager": "kubectl", "operation": "Update"}] if others else []
+    foreign = [{"manager": "kubectl", "operation": "Update"}] if others else []
     metadata = {
         "uid": "c1",
         "resourceVersion": "7",
         "labels": {"federation.hanse.io/managed": "true", "app": "web"},
-        "managedFields": [{"manager": "federation", "operation": "Apply"}, *theirs],
+        "managedFields": [{"manager": "federation", "operation": "Apply"}, *foreign],
     }
     assert release_patch({"metadata": metadata}) == {
         "metadata": {
             "uid": "c1",
             "resourceVersion": "7",
             "labels": {"federation.hanse.io/managed": None},
-            "managedFields": theirs or [{}],
+            "managedFields": foreign or [{}],
         }
     }
 

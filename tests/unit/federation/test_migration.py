@@ -81,9 +81,9 @@ def test_template_has_no_member_assigned_fields() -> None:
     ],
 )
 def test_unpromotable_objects_report_a_reason(obj: Object, resource: resources.Resource, why: str) -> None:
-    said = why_not(resource, obj)
-    assert why in said
-    assert bool(said) == bool(why)
+    message = why_not(resource, obj)
+    assert why in message
+    assert bool(message) == bool(why)
 
 
 def test_selecting_services_and_persistent_data_are_detected() -> None:

@@ -63,9 +63,9 @@ def test_events_report_missing_autoscalers_and_kept_replicas() -> None:
     assert [(one.reason, one.message.split(":")[0]) for one in found] == [("NoAutoscaler", "west")]
 
     kept = {"replicas": 20, "before": 6, "since": "2026-01-02T03:04:05Z"}
-    told = event_entries({**PLACEMENT, "spec": {**SPEC, "keptReplicas": kept}})
+    reported = event_entries({**PLACEMENT, "spec": {**SPEC, "keptReplicas": kept}})
     message = "Autoscaler deleted: keeping its 20 replicas instead of 6"
-    assert [(one.message, one.at) for one in told if one.reason == "ReplicasKept"] == [(message, kept["since"])]
+    assert [(one.message, one.at) for one in reported if one.reason == "ReplicasKept"] == [(message, kept["since"])]
 
 
 def test_events_have_stable_names_and_refer_to_the_template() -> None:

@@ -62,8 +62,8 @@ def test_volumes_left_behind_are_reported_until_they_are_used_again() -> None:
     assert moved.left_volumes == (LeftVolumes("west", 2, 2, THEN),)
     placement = {"metadata": {"creationTimestamp": THEN}, "spec": spec_of(DB, moved)}
     assert record_of(placement) == moved
-    told = {one.reason: one.message for one in event_entries(placement)}
-    assert told["VolumesLeft"] == (
+    reported = {one.reason: one.message for one in event_entries(placement)}
+    assert reported["VolumesLeft"] == (
         "west: volumes of db-2 to db-3 stay there; in other clusters these Pods start with empty ones"
     )
     home = Plan((part("east", 0, 2), part("west", 2, 2)))
@@ -92,20 +92,20 @@ def _history(chance: random.Random, seed: int) -> None:
     total, policy = chance.randint(1, 7), DEFAULT_POLICY
     pods: dict[str, set[int]] = {name: set() for name in NAMES}
     record: Record | None = None
-    told: dict[str, Report] = {}
+    reported: dict[str, Report] = {}
     for step in range(90):
         settled = sorted(one for each in pods.values() for one in each) == list(range(total))
         if step < 70 and settled:
             policy, total = _policy(chance), chance.randint(1, 7)
         held = record.clusters if record is not None else ()
         found = plan(template(total), members, policy, PlanInput(held=held))
-        record = decide(DB, template(total), record, found, policy, replace(INPUT, reports=told)).record
+        record = decide(DB, template(total), record, found, policy, replace(INPUT, reports=reported)).record
         for name in chance.sample(NAMES, chance.randint(1, 3)) if step < 70 else NAMES:
             _work(name, record, pods[name])
             twice = [one for one in pods[name] if any(one in pods[other] for other in NAMES if other != name)]
             assert not twice, f"history {seed}, step {step}: {pods}, told {record.clusters}"
             gone = any(one.cluster == name for one in record.tombstones) and not pods[name]
-            told[name] = Report("Gone", "u1") if gone else runs(len(pods[name]))
+            reported[name] = Report("Gone", "u1") if gone else runs(len(pods[name]))
     assert sorted(one for each in pods.values() for one in each) == list(range(total)), f"history {seed}: {record}"
 
 

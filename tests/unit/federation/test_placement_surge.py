@@ -36,10 +36,10 @@ def test_recovered_member_gets_its_replicas_before_the_others_scale_down() -> No
 
 
 def test_status_of_a_recently_recovered_member_is_not_trusted_yet() -> None:
-    now, told = shares(east=4), ready(east=4, west=2)  # stale status from before its machines lost power
-    back = with_surge(WEB, now, shares(east=2, west=2), told, unconfirmed={"west"})
+    now, reported = shares(east=4), ready(east=4, west=2)  # stale status from before its machines lost power
+    back = with_surge(WEB, now, shares(east=2, west=2), reported, unconfirmed={"west"})
     assert running(back) == {"east": 4, "west": 2}
-    assert running(with_surge(WEB, back, shares(east=2, west=2), told)) == {"east": 2, "west": 2}
+    assert running(with_surge(WEB, back, shares(east=2, west=2), reported)) == {"east": 2, "west": 2}
 
 
 @pytest.mark.parametrize(
@@ -62,10 +62,14 @@ def test_unready_replicas_are_not_kept_as_surge() -> None:
 
 
 def test_replicas_that_are_desired_again_stay_where_they_still_run() -> None:
-    told = shares(east=1, north=0, west=0)  # north was unreachable and has not seen this
-    there = {"north": Report("Applied", status={"replicas": 2, "readyReplicas": 2}), **ready(east=1, west=0)}
-    assert running(with_surge(WEB, told, shares(east=4, north=0, west=0), there)) == {"east": 4, "north": 2, "west": 0}
-    assert with_surge(WEB, told, told, there) == told
+    reported = shares(east=1, north=0, west=0)  # north was unreachable and has not seen this
+    existing = {"north": Report("Applied", status={"replicas": 2, "readyReplicas": 2}), **ready(east=1, west=0)}
+    assert running(with_surge(WEB, reported, shares(east=4, north=0, west=0), existing)) == {
+        "east": 4,
+        "north": 2,
+        "west": 0,
+    }
+    assert with_surge(WEB, reported, reported, existing) == reported
 
 
 def test_stateful_sets_and_jobs_have_no_surge() -> None:
@@ -101,23 +105,23 @@ def test_autoscaled_clusters_replace_the_replicas_of_evicted_copies() -> None:
     def scaled(**counts: int) -> tuple[Assignment, ...]:
         return tuple(Assignment(name, initial=count) for name, count in sorted(counts.items()))
 
-    told = {name: Report("Applied", status={"replicas": 3, "readyReplicas": 3}) for name in NAMES}
+    reported = {name: Report("Applied", status={"replicas": 3, "readyReplicas": 3}) for name in NAMES}
     before, after = scaled(east=3, north=3, west=3), scaled(east=3, west=3)
-    moving = with_replacement_replicas(WEB, before, {}, after, told)
+    moving = with_replacement_replicas(WEB, before, {}, after, reported)
     assert sum(one.least or 0 for one in moving) == 9
-    assert not are_ready(WEB, moving, told)
+    assert not are_ready(WEB, moving, reported)
     # added once, however long the move takes
-    assert with_replacement_replicas(WEB, moving, {"north": 3}, after, told) == moving
-    assert with_replacement_replicas(WEB, moving, {}, after, told) == after
-    [fresh] = with_replacement_replicas(WEB, scaled(east=3), {}, scaled(west=1), told)
+    assert with_replacement_replicas(WEB, moving, {"north": 3}, after, reported) == moving
+    assert with_replacement_replicas(WEB, moving, {}, after, reported) == after
+    [fresh] = with_replacement_replicas(WEB, scaled(east=3), {}, scaled(west=1), reported)
     assert (fresh.initial, fresh.least) == (3, 3)
 
 
 def test_replacement_counts_initial_replicas_that_the_cluster_has_not_seen() -> None:
     """East had no power when the user scaled up."""
-    told = {name: Report("Applied", status={"replicas": count}) for name, count in (("east", 3), ("north", 4))}
+    reported = {name: Report("Applied", status={"replicas": count}) for name, count in (("east", 3), ("north", 4))}
     before = Assignment("east", initial=4), Assignment("north", initial=4)
-    [left] = with_replacement_replicas(WEB, before, {}, before[:1], told)
+    [left] = with_replacement_replicas(WEB, before, {}, before[:1], reported)
     assert left.least == 8
-    [decided] = with_replacement_replicas(WEB, before, {}, (Assignment("east", initial=4, scaled=3),), told)
+    [decided] = with_replacement_replicas(WEB, before, {}, (Assignment("east", initial=4, scaled=3),), reported)
     assert decided.least == 7

@@ -18,7 +18,7 @@ def lines(*events: object) -> list[str]:
 
 
 def test_progress_is_reported_and_the_last_other_event_is_returned() -> None:
-    told: list[str] = []
+    reported: list[str] = []
     last = read_events(
         lines(
             {"event": "phase-started", "at": 0.1, "phase": "Start etcd"},
@@ -27,9 +27,9 @@ def test_progress_is_reported_and_the_last_other_event_is_returned() -> None:
             "no JSON at all",
             {"event": "done", "changes": 3},
         ),
-        told.append,
+        reported.append,
     )
-    assert told == ["   1.0 s  m1: restart etcd", "   2.0 s  Start etcd (1.9 s)", "no JSON at all"]
+    assert reported == ["   1.0 s  m1: restart etcd", "   2.0 s  Start etcd (1.9 s)", "no JSON at all"]
     assert last == {"event": "done", "changes": 3}
 
 
@@ -37,8 +37,8 @@ def test_progress_is_reported_and_the_last_other_event_is_returned() -> None:
     ("code", "kind"), [(1, FederateError), (2, WrongInputError), (3, UnfitHostError), (4, UnreachableError)]
 )
 def test_error_keeps_its_message_and_exit_code(code: int, kind: type[FederateError]) -> None:
-    said = {"what": "the host is unfit", "why": "it swaps", "next_step": "Run swapoff.", "host": "m1"}
-    error = as_error({"event": "error", "exit_code": code, **said})
+    message = {"what": "the host is unfit", "why": "it swaps", "next_step": "Run swapoff.", "host": "m1"}
+    error = as_error({"event": "error", "exit_code": code, **message})
     assert type(error) is kind
     assert error.exit_code == code
     assert str(error) == "m1: the host is unfit: it swaps. Run swapoff."
@@ -57,8 +57,8 @@ def test_every_inventory_error_is_reported_with_its_location() -> None:
 def test_options_become_the_flags_of_the_same_name() -> None:
     assert HostOptions().arguments() == []
     assert HostOptions(nodes=3).arguments() == ["--provider=local", "--nodes=3"]
-    told = HostOptions(hosts="192.0.2.1,192.0.2.2", accept_new_host_keys=True).arguments()
-    assert told == ["--provider=static", "--hosts=192.0.2.1,192.0.2.2", "--accept-new-host-keys"]
+    reported = HostOptions(hosts="192.0.2.1,192.0.2.2", accept_new_host_keys=True).arguments()
+    assert reported == ["--provider=static", "--hosts=192.0.2.1,192.0.2.2", "--accept-new-host-keys"]
 
 
 @pytest.mark.parametrize(
@@ -87,9 +87,9 @@ def test_federation_that_was_never_installed_can_be_destroyed(
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
     home = Home("prod")
     home.write(FederationConfig("prod", "fed.example.com", provider="local"))
-    told: list[str] = []
-    hosts.destroy(home, told.append)
-    assert told == ["the federation was never installed on a host"]
+    reported: list[str] = []
+    hosts.destroy(home, reported.append)
+    assert reported == ["the federation was never installed on a host"]
     assert not home.path.exists()
 
 

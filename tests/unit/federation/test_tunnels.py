@@ -51,13 +51,13 @@ class Pair:
 
 @pytest.fixture
 async def pair() -> AsyncIterator[Pair]:
-    here, there = FakeWebSocket(), FakeWebSocket()
-    here.other, there.other = there, here
+    here, existing = FakeWebSocket(), FakeWebSocket()
+    here.other, existing.other = existing, here
     accepted: asyncio.Queue[socket.socket] = asyncio.Queue()
-    dialling, accepting = Tunnel(here), Tunnel(there, accepted.put)
+    dialling, accepting = Tunnel(here), Tunnel(existing, accepted.put)
     running = [asyncio.create_task(one.run()) for one in (dialling, accepting)]
-    yield Pair(dialling, here, there, accepted, running)
-    for way in (here, there):
+    yield Pair(dialling, here, existing, accepted, running)
+    for way in (here, existing):
         way.end()
     await asyncio.gather(*running, return_exceptions=True)
     while not accepted.empty():

@@ -59,10 +59,10 @@ def test_incomplete_provider_settings_leave_no_state(home: Home) -> None:
 
 def test_new_provider_does_not_inherit_the_previous_providers_settings(home: Home) -> None:
     home.write(FederationConfig("prod", "fed.example.com", "rfc2136", ("127.0.0.1:9",)))
-    refused = CliRunner().invoke(federate, ("init", "prod", "--dns-provider=rfc2136"))
-    assert "needs --dns-key-file" in refused.output
-    refused = CliRunner().invoke(federate, ("init", "prod", "--dns-provider=embedded", "--dns-zone-id=Z1"))
-    assert "--dns-zone-id and --dns-private-zone belong to the DNS provider route53" in refused.output
+    rejected = CliRunner().invoke(federate, ("init", "prod", "--dns-provider=rfc2136"))
+    assert "needs --dns-key-file" in rejected.output
+    rejected = CliRunner().invoke(federate, ("init", "prod", "--dns-provider=embedded", "--dns-zone-id=Z1"))
+    assert "--dns-zone-id and --dns-private-zone belong to the DNS provider route53" in rejected.output
 
 
 async def test_invalid_credentials_are_reported_without_being_shown(tmp_path: Path) -> None:

@@ -79,10 +79,10 @@ def test_invalid_requests_are_denied_with_a_reason(given: dict[str, Any], why: s
 
 @pytest.mark.parametrize("group", [agents.GROUP, agents.RETURNING])
 def test_agent_cannot_renew_for_a_later_cluster_with_the_same_name(group: str) -> None:
-    mine: dict[str, Any] = {"token": None, "user": agents.user_of("east"), "known": cluster(uid="kube-1")}
-    assert verdict(groups=(group, agents.uid_group("uid-east")), **mine).approved
-    assert "an earlier member named east" in verdict(groups=(group, agents.uid_group("uid-old")), **mine).why
-    assert "an earlier member" in verdict(groups=(group,), **mine).why
+    own: dict[str, Any] = {"token": None, "user": agents.user_of("east"), "known": cluster(uid="kube-1")}
+    assert verdict(groups=(group, agents.uid_group("uid-east")), **own).approved
+    assert "an earlier member named east" in verdict(groups=(group, agents.uid_group("uid-old")), **own).why
+    assert "an earlier member" in verdict(groups=(group,), **own).why
 
 
 def test_token_expires_after_a_day_and_is_never_shown() -> None:
@@ -94,6 +94,6 @@ def test_token_expires_after_a_day_and_is_never_shown() -> None:
     assert is_expired({"data": {"expiration": "bm90IGEgdGltZQ=="}}, NOW)
     assert token.secret not in repr(token)
     assert read_token(f"{token.text}\n") == token
-    with pytest.raises(ValueError, match="invalid bootstrap token") as said:
+    with pytest.raises(ValueError, match="invalid bootstrap token") as message:
         read_token("hunter2.hunter2")
-    assert "hunter2" not in str(said.value)
+    assert "hunter2" not in str(message.value)

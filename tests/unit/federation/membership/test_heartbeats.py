@@ -13,12 +13,12 @@ def lease(renewed: str, made: str = "2026-01-01T00:00:00Z") -> dict[str, Any]:
 
 
 def test_lease_change_is_a_heartbeat_but_a_preexisting_lease_is_not() -> None:
-    heard = Heartbeats()
-    assert heard.observe("east", None, 100.0, CLOCK) is None
-    assert heard.observe("east", lease("2031-01-01T00:00:00Z"), 102.0, CLOCK) is None
-    assert heard.observe("east", lease("2031-01-01T00:00:02Z"), 104.0, CLOCK) == 104.0
-    assert heard.observe("east", lease("2031-01-01T00:00:02Z"), 106.0, CLOCK) == 104.0
-    assert heard.observe("east", None, 108.0, CLOCK) == 104.0
+    received = Heartbeats()
+    assert received.observe("east", None, 100.0, CLOCK) is None
+    assert received.observe("east", lease("2031-01-01T00:00:00Z"), 102.0, CLOCK) is None
+    assert received.observe("east", lease("2031-01-01T00:00:02Z"), 104.0, CLOCK) == 104.0
+    assert received.observe("east", lease("2031-01-01T00:00:02Z"), 106.0, CLOCK) == 104.0
+    assert received.observe("east", None, 108.0, CLOCK) == 104.0
 
 
 def test_newly_created_lease_counts_as_a_heartbeat_immediately() -> None:
@@ -32,7 +32,7 @@ def test_two_heartbeats_in_one_round_do_not_cause_a_miss_in_the_next() -> None:
 
 
 def test_removed_member_is_forgotten() -> None:
-    heard = Heartbeats()
-    heard.observe("east", lease("x", "2026-01-01T11:59:58Z"), 100.0, CLOCK)
-    heard.forget_others({"west"})
-    assert heard.observe("east", None, 102.0, CLOCK) is None
+    received = Heartbeats()
+    received.observe("east", lease("x", "2026-01-01T11:59:58Z"), 100.0, CLOCK)
+    received.forget_others({"west"})
+    assert received.observe("east", None, 102.0, CLOCK) is None

@@ -19,8 +19,8 @@ async def test_only_federation_managed_objects_are_counted_by_kind() -> None:
     await client.create(resources.NAMESPACES, {"metadata": {"name": "shop", "labels": MANAGED}})
     slices = {"metadata": {"name": "web-1", "namespace": "shop", "labels": MANAGED}, "addressType": "IPv4"}
     await client.create(resources.ENDPOINT_SLICES, slices)
-    [said] = await left_behind(cast(ApiClient, client))
-    assert said == (
+    [message] = await left_behind(cast(ApiClient, client))
+    assert message == (
         "It keeps 3 objects that the federation placed there, labelled federation.hanse.io/managed=true: "
         "2 ConfigMap, 1 Namespace."
     )

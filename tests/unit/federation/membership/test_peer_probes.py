@@ -12,7 +12,7 @@ NOW = "2026-01-01T00:00:00Z"
 
 
 def cluster(name: str, phase: str = "Ready", seen: dict[str, bool] | None = None, **spec: Any) -> dict[str, Any]:
-    sightings = [{"cluster": one, "answers": answers, "time": NOW} for one, answers in (seen or {}).items()]
+    sightings = [{"cluster": one, "answers": responses, "time": NOW} for one, responses in (seen or {}).items()]
     known = {"serverAddressByClientCIDRs": [{"serverAddress": "a"}], "caBundle": "eA=="}
     return {"metadata": {"name": name}, "spec": {**known, **spec}, "status": {"phase": phase, "sightings": sightings}}
 

@@ -55,7 +55,7 @@ def test_end_conditions_can_differ_from_start_conditions() -> None:
 
 def test_remedy_taints_apply_to_the_cluster_and_traffic_stops() -> None:
     [entry] = in_force(cluster(), [remedy(traffic="Stop")], NOW).entries
-    told = cluster(entry)
-    assert [one["key"] for one in member_of(told).taints] == ["dns"]
-    assert is_without_traffic(told)
+    reported = cluster(entry)
+    assert [one["key"] for one in member_of(reported).taints] == ["dns"]
+    assert is_without_traffic(reported)
     assert not is_without_traffic(cluster())
