@@ -37,8 +37,8 @@ VERBATIM = (
     "tests/docs/test_language.py",
 )
 """Upstream's texts, and this list itself."""
-RELEASED_NAMES: tuple[str, ...] = ()
-"""Flags and stored names that cannot change."""
+RELEASED_NAMES = ('"cure"', "`cure`", "--patience")
+"""JSON keys and flags that cannot change."""
 
 _ANY = re.compile(r"\b(?:" + "|".join(f"({pattern})" for pattern in BANNED) + r")\b")
 _WORD_BREAK = re.compile(r"_|(?<=[a-z])(?=[A-Z])")
