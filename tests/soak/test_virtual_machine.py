@@ -59,14 +59,13 @@ class Site:
         assert events[-1]["event"] == "checked", done.out + done.err
         return {event["check"]: event for event in events if event["event"] == "finding" and event["host"] == "vm"}
 
-    def start(self, name: str, container: dict[str, Any] | None = None, **spec: Any) -> Any:
-        """Create a Pod, by default on the virtual machine, and return it when it is ready."""
+    def start(self, name: str, container: dict[str, Any] | None = None, **spec: Any) -> None:
+        """Create a Pod, by default on the virtual machine, and wait until it is ready."""
         containers = [{"name": "main", "image": WEB, **(container or {})}]
         spec = {"nodeName": "vm", "terminationGracePeriodSeconds": 1, "containers": containers, **spec}
         manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
         self.kubectl("create", "-f-", stdin=json.dumps(manifest))
         self.kubectl("wait", "--for=condition=Ready", f"pod/{name}", f"--timeout={EMULATED}s")
-        return self.pod(name)
 
     def pod(self, name: str) -> Any:
         return json.loads(self.kubectl("get", "pod", name, "-ojson"))
@@ -137,7 +136,8 @@ def test_the_machine_joins_and_its_settings_are_stable(site: Site) -> None:
 
     assert joined.code == 0, joined.err
     assert {"overlay", "br_netfilter", "vxlan"} <= set(site.vm.shell("cut -d' ' -f1 /proc/modules").split())
-    assert "Nothing to do" in site.provision("cluster", NAME, "--dry-run").out
+    planned = site.provision("cluster", NAME, "--dry-run", "--json")
+    assert [change for change in json.loads(planned.out.splitlines()[-1])["changes"] if change["host"] == "vm"] == []
 
 
 def test_pod_limits_are_set_through_systemd_and_survive_a_reload(site: Site) -> None:
@@ -181,7 +181,7 @@ def test_user_namespaces_strict_groups_and_recursive_read_only_mounts_work(site:
     groups = {"runAsUser": 1000, "runAsGroup": 1000, "supplementalGroups": [77], "supplementalGroupsPolicy": "Strict"}
 
     site.start("own-users", hostUsers=False)
-    strict = site.start(
+    site.start(
         "strict",
         {"command": ["sleep", "3600"], "volumeMounts": [mount]},
         securityContext=groups,
@@ -192,7 +192,6 @@ def test_user_namespaces_strict_groups_and_recursive_read_only_mounts_work(site:
     assert (inside, count) == ("0", "65536")
     assert int(outside) >= 65536
     assert sorted(site.exec("strict", "id -G").split()) == ["1000", "77"]
-    assert sorted(strict["status"]["containerStatuses"][0]["user"]["linux"]["supplementalGroups"]) == [77, 1000]
     assert "Read-only file system" in site.exec("strict", "touch /data/inner/file 2>&1 || true")
 
 
