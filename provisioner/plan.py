@@ -194,8 +194,8 @@ def needing_files(spec: ClusterSpec, observed: Observed) -> list[HostSpec]:
     return [
         host
         for host in spec.hosts
-        if not observed.of(host).laid_down
-        or observed.recorded.get(host.name) != (observed.wanted_inputs.get(host.name, ""), observed.of(host).laid_down)
+        if not observed.of(host).files_hash
+        or observed.recorded.get(host.name) != (observed.wanted_inputs.get(host.name, ""), observed.of(host).files_hash)
     ]
 
 
@@ -207,7 +207,7 @@ def units_to_start(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> li
 def units_to_restart(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> list[str]:
     """Return the running units whose inputs have changed or that report an error."""
     running = {unit: facts.unit(unit) for unit in units if unit in units_of(host) and facts.unit(unit).active}
-    return [unit for unit, known in running.items() if known.stale or known.fault]
+    return [unit for unit, known in running.items() if known.stale or known.error]
 
 
 def units_to_stop(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> list[str]:

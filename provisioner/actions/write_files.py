@@ -23,7 +23,7 @@ def are_written(run: Run, hosts: Sequence[HostSpec]) -> bool:
     recorded = read_recorded(run.home)
     for release, some in _by_release(run, hosts):
         inputs = wanted_inputs(with_etcd_as_it_runs(run), release)
-        if any(recorded.get(host.name) != (inputs[host.name], run.facts_of(host).laid_down) for host in some):
+        if any(recorded.get(host.name) != (inputs[host.name], run.facts_of(host).files_hash) for host in some):
             return False
     return True
 

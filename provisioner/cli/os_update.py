@@ -2,7 +2,7 @@
 
 import click
 
-from provisioner.actions.os_update.apply import find_lacking, update_os
+from provisioner.actions.os_update.apply import find_updates, update_os
 from provisioner.actions.os_update.plan import plan_os_update
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
@@ -57,7 +57,7 @@ async def _update(
     run: Run, reboot: bool, batch: int, drain_timeout: float, digest: str, *, dry_run: bool, as_json: bool
 ) -> ActionPlan | None:
     with run.progress.phase("Inspect the current state"):
-        found = await find_lacking(run, dry=dry_run)
+        found = await find_updates(run, dry=dry_run)
     plan = plan_os_update(run.spec, found, reboot=reboot, batch_percent=batch)
     if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
         return None

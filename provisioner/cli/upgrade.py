@@ -34,7 +34,7 @@ from provisioner.cli.frame import (
 )
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.execution.actions import ActionPlan
-from provisioner.phases.gather_facts import find_releases, releases_everywhere
+from provisioner.phases.gather_facts import find_releases, releases_on_all_hosts
 from provisioner.phases.push_bundle import architectures_of
 from provisioner.releases import earlier_release, find_bundle, read_kept
 from provisioner.run import Run
@@ -142,7 +142,7 @@ async def _upgrade(
     with run.progress.phase("Inspect the current state"):
         await find_releases(run)
         if release:
-            bundle = find_bundle(run.home, release, releases_everywhere(run), run.spec.components)
+            bundle = find_bundle(run.home, release, releases_on_all_hosts(run), run.spec.components)
         else:
             architectures = architectures_of(run, run.spec.hosts)
             bundle = await asyncio.to_thread(

@@ -314,7 +314,7 @@ def main() -> None:
             for name in unpacked
         },
         "records_format": records_format(),
-        "laid_down": installed_files_hash(),
+        "files_hash": installed_files_hash(),
         "certificates": certificates(),
         "units": units(request["units"]) if has_systemd else {},
     }

@@ -82,7 +82,7 @@ class UnitFacts:
     """Start time in microseconds on the host's monotonic clock."""
     ended: str = ""
     """When the unit stopped, in RFC 3339; empty if it is running or has not run since boot."""
-    fault: str = ""
+    error: str = ""
     """The error that a running service reports in its systemd status."""
 
 
@@ -126,7 +126,7 @@ class HostFacts:
     """The release that the etcd member runs. It differs from `release` until an upgrade reaches etcd."""
     releases: Mapping[str, ReleaseVersions] = field(default_factory=dict)
     """The component versions of each unpacked release, by digest."""
-    laid_down: str = ""
+    files_hash: str = ""
     """Hash of all files that the roles installed; empty if there are none."""
     certificates: Mapping[str, str] = field(default_factory=dict)
     """The PEM of each certificate that has a key, by path; empty if the key does not match."""
@@ -175,7 +175,7 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
             inputs=unit["running_inputs"],
             started=int(unit["started"] or 0),
             ended=unit.get("ended", ""),
-            fault=failure_reason(unit.get("status", "")),
+            error=failure_reason(unit.get("status", "")),
         )
         for name, unit in data["units"].items()
     }
@@ -202,7 +202,7 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
         release=data["release"],
         etcd_release=data["etcd_release"] or data["release"],
         releases={digest: versions_in(release, packages) for digest, (release, packages) in data["releases"].items()},
-        laid_down=data["laid_down"],
+        files_hash=data["files_hash"],
         certificates=data["certificates"],
         units=units,
     )

@@ -32,7 +32,7 @@ async def clean_hosts(run: Run, wanted: Sequence[HostSpec]) -> list[ProvisionErr
 
         async def stop(host: HostSpec) -> None:
             # A host that failed preflight has none of the cluster's units, but may run another containerd or etcd.
-            if run.facts_of(host).laid_down:
+            if run.facts_of(host).files_hash:
                 await stop_units(run.transport(host), tuple(reversed(units_of(host))))
                 if host.has(Role.ETCD):
                     await stop_units(run.transport(host), (host_snapshots.UNIT,))  # also clears a failed state

@@ -133,7 +133,7 @@ async def configure_hosts(
     """Run the playbook, then remember what was written. In check mode nothing changes anywhere."""
     if not check:
         ensure_revocations(run.home.pki, dt.datetime.now(dt.UTC))  # clusters of earlier releases have no list
-    fresh = {host.name for host in hosts if not run.facts_of(host).laid_down}
+    fresh = {host.name for host in hosts if not run.facts_of(host).files_hash}
 
     def tell(host: str, text: str) -> None:
         if host in fresh and not check:  # of a host that had files, each that changed is told below
@@ -149,7 +149,7 @@ async def configure_hosts(
         await gather_facts(run, laid)
         inputs = wanted_inputs(run, release)
         recorded = read_recorded(run.home)
-        recorded |= {host.name: (inputs[host.name], run.facts_of(host).laid_down) for host in laid}
+        recorded |= {host.name: (inputs[host.name], run.facts_of(host).files_hash) for host in laid}
         write_stored(_record(run.home), INSTALLED_FILES, {"hosts": recorded})
     raise_failed(results)
     return results
@@ -206,6 +206,6 @@ def _roles_digest() -> str:
 
 def has_files(run: Run, host: HostSpec, digest: str) -> bool:
     """Whether its files are those of this release, as they were laid down. Facts of all hosts are known."""
-    laid_down = run.facts_of(host).laid_down
+    files_hash = run.facts_of(host).files_hash
     wanted = wanted_inputs(run, digest)[host.name]
-    return bool(laid_down) and read_recorded(run.home).get(host.name) == (wanted, laid_down)
+    return bool(files_hash) and read_recorded(run.home).get(host.name) == (wanted, files_hash)

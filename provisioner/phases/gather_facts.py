@@ -29,7 +29,7 @@ async def find_releases(run: Run) -> None:
     await gather_facts(run, run.spec.hosts)
 
 
-def releases_everywhere(run: Run) -> dict[str, ReleaseVersions]:
+def releases_on_all_hosts(run: Run) -> dict[str, ReleaseVersions]:
     """Return the component versions of the releases that are unpacked on every host, by digest."""
     found = [run.facts_of(host).releases for host in run.spec.hosts]
     return {digest: versions for digest, versions in found[0].items() if all(digest in other for other in found)}

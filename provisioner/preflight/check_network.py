@@ -27,14 +27,14 @@ _FOREIGN_LINKS = ("cni0", "flannel", "cali", "cilium", "weave", "antrea", "kube-
 def _address(subject: Subject) -> Iterator[str]:
     for address in subject.host.addresses:
         if address not in subject.facts.addresses:
-            has = ", ".join(subject.facts.addresses) or "none"
-            yield f"no interface has the address {address}; the host has {has}"
+            addresses = ", ".join(subject.facts.addresses) or "none"
+            yield f"no interface has the address {address}; the host has {addresses}"
 
 
 def _interface(subject: Subject) -> Iterator[str]:
-    wanted, holds = subject.host.interface, subject.facts.addresses.get(subject.host.address)
-    if wanted and holds and wanted != holds:
-        yield f"{subject.host.address} is on {holds}, but the inventory specifies {wanted}"
+    wanted, actual = subject.host.interface, subject.facts.addresses.get(subject.host.address)
+    if wanted and actual and wanted != actual:
+        yield f"{subject.host.address} is on {actual}, but the inventory specifies {wanted}"
 
 
 def foreign_ports(subject: Subject) -> list[tuple[int, str, str]]:

@@ -60,15 +60,15 @@ def _fsync(subject: Subject) -> float | None:
 
 
 def _slow_fsync(subject: Subject) -> Iterator[str]:
-    took = _fsync(subject)
-    if took is not None and SLOW_FSYNC < took <= UNUSABLE_FSYNC:
-        yield f"fsync in /var/lib/etcd takes {took * 1000:.0f} ms; etcd recommends 10 ms"
+    seconds = _fsync(subject)
+    if seconds is not None and SLOW_FSYNC < seconds <= UNUSABLE_FSYNC:
+        yield f"fsync in /var/lib/etcd takes {seconds * 1000:.0f} ms; etcd recommends 10 ms"
 
 
 def _unusable_fsync(subject: Subject) -> Iterator[str]:
-    took = _fsync(subject)
-    if took is not None and took > UNUSABLE_FSYNC:
-        yield f"fsync in /var/lib/etcd takes {took:.1f} s; etcd would keep losing its leader"
+    seconds = _fsync(subject)
+    if seconds is not None and seconds > UNUSABLE_FSYNC:
+        yield f"fsync in /var/lib/etcd takes {seconds:.1f} s; etcd would keep losing its leader"
 
 
 def _not_written(subject: Subject) -> Iterator[str]:

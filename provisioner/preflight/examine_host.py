@@ -145,17 +145,17 @@ def fsync_seconds(folder: str) -> "float | None":
         return None
     try:
         os.unlink(path)
-        took = []
+        durations = []
         for _ in range(FSYNCS):
             os.write(handle, b"\0" * 2300)
             started = time.monotonic()
             os.fdatasync(handle)
-            took.append(time.monotonic() - started)
+            durations.append(time.monotonic() - started)
     except OSError:
         return None
     finally:
         os.close(handle)
-    return sorted(took)[-2]
+    return sorted(durations)[-2]
 
 
 def attribute(kind: int, value: bytes) -> bytes:

@@ -45,7 +45,7 @@ class Subject:
     @property
     def is_installed(self) -> bool:
         """Whether the host is already part of the cluster, so that the files and services on it are expected."""
-        return bool(self.facts.laid_down)
+        return bool(self.facts.files_hash)
 
 
 @dataclass(frozen=True, slots=True)

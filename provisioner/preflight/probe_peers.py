@@ -107,7 +107,7 @@ def call(request: "dict[str, Any]") -> "list[dict[str, Any]]":
         closed = [port for port in target["ports"] if not reaches(target["address"], port, end)]
         small = ping(target["address"], 84, 3)
         large = ping(target["address"], target["size"], 3)
-        results[index] = {"closed": closed, "seconds": small, "whole": large is not None}
+        results[index] = {"closed": closed, "seconds": small, "full_mtu": large is not None}
 
     threads = [threading.Thread(target=probe, args=(index,)) for index in range(len(results))]
     for thread in threads:

@@ -54,13 +54,13 @@ async def _examine(run: Run, host: HostSpec) -> Examined:
     transport, facts = run.transport(host), run.facts_of(host)
     started = time.monotonic()
     await transport.run(["true"])
-    took = time.monotonic() - started
+    seconds = time.monotonic() - started
     request = {
         "fsync": ["/var/lib/etcd"],
         "interface": facts.addresses.get(host.address, ""),
         "resolv_conf": facts.resolv_conf,
     }
-    return Examined(await _run_script(transport, _EXAMINE, json.dumps(request)), took)
+    return Examined(await _run_script(transport, _EXAMINE, json.dumps(request)), seconds)
 
 
 async def _run_script(transport: Transport, source: bytes, *arguments: str) -> Any:
@@ -123,7 +123,7 @@ async def _probe(run: Run, host: HostSpec, targets: Sequence[Subject]) -> list[R
             target.host.name,
             tuple(result["closed"]),
             result["seconds"] is None,
-            result["whole"],
+            result["full_mtu"],
             result["seconds"] or 0.0,
         )
         for target, result in zip(targets, results, strict=True)

@@ -81,7 +81,7 @@ class StubHost:
         if source == _CALL and arguments[0] == "listen":
             await asyncio.sleep(query["seconds"])
             return None
-        return [{"closed": [], "seconds": 0.001, "whole": True} for _ in query["targets"]]
+        return [{"closed": [], "seconds": 0.001, "full_mtu": True} for _ in query["targets"]]
 
     def _facts(self) -> dict[str, Any]:
         folders = ("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/etcd")
@@ -91,7 +91,8 @@ class StubHost:
             "architecture": "x86_64", "cgroup_version": 2, "systemd": True,
             "memory": 4 * GIB, "swap": False, "free": dict.fromkeys(folders, 20 * GIB), "time": time.time(),
             "listening": {}, "addresses": {self.address: "lo"}, "mtu": {"lo": 1500}, "missing_programs": [],
-            "release": "", "etcd_release": "", "releases": {}, "laid_down": "", "records_format": 1, "certificates": {},
+            "release": "", "etcd_release": "", "releases": {}, "files_hash": "", "records_format": 1,
+            "certificates": {},
             "units": dict.fromkeys(ALL_UNITS, unit),
         }  # fmt: skip
 

@@ -233,7 +233,7 @@ def _facts(_: Sequence[str], given: bytes) -> CommandResult:
     reported: dict[str, Any] = {
         "os": {"ID": "debian"}, "architecture": "x86_64", "cgroup_version": 2,
         "systemd": True, "memory": 1 << 32, "swap": False, "free": {}, "time": time.time(), "listening": {},
-        "addresses": {}, "mtu": {}, "missing_programs": [], "release": "2" * 16, "etcd_release": "", "laid_down": "x",
+        "addresses": {}, "mtu": {}, "missing_programs": [], "release": "2" * 16, "etcd_release": "", "files_hash": "x",
         "releases": {digit * 16: [{}, {}] for digit in "123"}, "records_format": 1, "certificates": {},
         "units": dict.fromkeys(ALL_UNITS, unit),
     }  # fmt: skip

@@ -77,7 +77,7 @@ async def plan_cluster(run: Run) -> tuple[Change, ...]:
     # Hosts that already have files can be diffed, if all inputs of the files are known.
     complete = hosts_with_certificates(run.spec, run.home.pki, dt.datetime.now(dt.UTC))
     unready = needing_files(run.spec, observed)
-    if requested := [host for host in unready if observed.of(host).laid_down and host.name in complete]:
+    if requested := [host for host in unready if observed.of(host).files_hash and host.name in complete]:
         with run.progress.phase("Compare files"):
             observed = dataclasses.replace(
                 observed, file_changes=await expect_file_changes(run, bundle.digest, requested)
@@ -297,7 +297,7 @@ async def _create_machines(run: Run) -> None:
 
 async def _check_hosts(run: Run) -> None:
     """Run the full preflight on new static hosts. Machines that Hanse created need only basic validation."""
-    new = any(not run.facts_of(host).laid_down for host in run.spec.hosts)
+    new = any(not run.facts_of(host).files_hash for host in run.spec.hosts)
     if run.spec.provider is not Provider.STATIC or not new:
         validate_hosts(run.spec, run.facts, run.skipped_checks)
         return

@@ -11,7 +11,7 @@ from provisioner.execution.actions import Action, Difference
 from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import units_of
 from provisioner.phases.configure_hosts import configure_hosts, has_files
-from provisioner.phases.gather_facts import find_releases, gather_facts, releases_everywhere
+from provisioner.phases.gather_facts import find_releases, gather_facts, releases_on_all_hosts
 from provisioner.phases.join_nodes import start_node_services, start_runtime
 from provisioner.phases.push_bundle import push_bundle
 from provisioner.phases.start_monitoring import start_monitoring
@@ -28,7 +28,7 @@ async def find_release(run: Run, digest: str) -> Bundle:
     Find a release stored with the cluster, imported, or present on all hosts. Connects to them. Raises InventoryError.
     """
     await find_releases(run)
-    return find_bundle(run.home, digest, releases_everywhere(run), run.spec.components)
+    return find_bundle(run.home, digest, releases_on_all_hosts(run), run.spec.components)
 
 
 def release_actions(spec: ClusterSpec, release: str, *, stopped: tuple[str, ...], serving: str) -> tuple[Action, ...]:

@@ -180,7 +180,7 @@ class Joining:
     async def _has_files(self) -> bool:
         await self._facts()
         wanted = wanted_inputs(self._install_run, self._bundle.digest)[self._host.name]
-        now = self._run.facts_of(self._host).laid_down
+        now = self._run.facts_of(self._host).files_hash
         return bool(now) and read_recorded(self._run.home).get(self._host.name) == (wanted, now)
 
     async def _runs(self, units: Sequence[str]) -> bool:

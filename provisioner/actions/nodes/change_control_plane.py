@@ -333,7 +333,9 @@ class _Changing:
         hosts = self._reached()
         await gather_facts(self._run, hosts)
         wanted, recorded = wanted_inputs(self._then, self._bundle.digest), read_recorded(self._run.home)
-        return all(recorded.get(host.name) == (wanted[host.name], self._run.facts_of(host).laid_down) for host in hosts)
+        return all(
+            recorded.get(host.name) == (wanted[host.name], self._run.facts_of(host).files_hash) for host in hosts
+        )
 
 
 def _with_etcd(host: HostSpec, *, member: bool) -> HostSpec:

@@ -32,7 +32,7 @@ CORDONED_FOR = "hanse.io/closed-for"
 _VALUE = "os-update"
 
 
-async def find_lacking(run: Run, *, dry: bool = False) -> Mapping[str, OsState]:
+async def find_updates(run: Run, *, dry: bool = False) -> Mapping[str, OsState]:
     """
     Connect to all hosts and return their pending updates. Only the hosts' package indexes are changed.
 
@@ -65,7 +65,7 @@ async def update_os(
 
     Args:
         run: A run that is connected to all hosts.
-        found: The result of `find_lacking`.
+        found: The result of `find_updates`.
         boot: Whether to reboot hosts that require it.
         batch_percent: Percentage of the workers that are updated concurrently.
         drain_timeout: Seconds to wait for a host's Pods to be evicted.

@@ -139,7 +139,7 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
                 status.release, status.components = facts.release, _components(facts)
                 record_served_certificates(run.home.pki, host.name, facts.certificates)
                 status.idle_units = [unit for unit in units_of(host) if not facts.unit(unit).active]
-                status.node = "; ".join(f"{name}: {unit.fault}" for name, unit in facts.units.items() if unit.fault)
+                status.node = "; ".join(f"{name}: {unit.error}" for name, unit in facts.units.items() if unit.error)
                 status.since = min(filter(None, (facts.unit(unit).ended for unit in status.idle_units)), default="")
                 if host.has(Role.ETCD):
                     status.etcd = "healthy" if await etcd.is_healthy(transport) else "unhealthy"

@@ -26,7 +26,7 @@ def finished(spec: ClusterSpec) -> Observed:
         host.name: HostFacts(
             release=RELEASE,
             releases={RELEASE: ReleaseVersions("1.36.2", "3.5.16")},
-            laid_down="files",
+            files_hash="files",
             units={unit: UnitFacts(active=True) for unit in units_of(host)},
         )
         for host in spec.hosts
@@ -83,7 +83,7 @@ def test_phases_of_a_fresh_federation_end_with_its_name_servers() -> None:
 
 
 def test_files_are_reinstalled_only_on_the_modified_host(spec: ClusterSpec) -> None:
-    plan = make_plan(spec, with_facts(finished(spec), "dev-4", laid_down="changed by hand"))
+    plan = make_plan(spec, with_facts(finished(spec), "dev-4", files_hash="changed by hand"))
 
     assert [(change.phase, change.host) for change in plan] == [(INSTALL_FILES, "dev-4")]
 
@@ -104,7 +104,7 @@ def test_a_unit_that_runs_from_old_files_is_restarted_and_a_dead_one_started(spe
 
 
 def test_unit_that_reports_an_error_is_restarted(spec: ClusterSpec) -> None:
-    units = {**finished(spec).facts["dev-1"].units, "kube-proxy": UnitFacts(active=True, fault="nftables refused")}
+    units = {**finished(spec).facts["dev-1"].units, "kube-proxy": UnitFacts(active=True, error="nftables refused")}
 
     plan = make_plan(spec, with_facts(finished(spec), "dev-1", units=units))
 
@@ -125,7 +125,7 @@ def test_diffed_files_are_listed_with_the_resulting_restarts(spec: ClusterSpec) 
         "kube-proxy": UnitFacts(active=True, inputs="wanted", stale=True),
     }
     observed = dataclasses.replace(
-        with_facts(finished(spec), "dev-4", laid_down="changed by hand", units=units),
+        with_facts(finished(spec), "dev-4", files_hash="changed by hand", units=units),
         file_changes={"dev-4": FileChanges(("/etc/x", "/etc/y"), {"kubelet": "new", "kube-proxy": "wanted"})},
     )
 

@@ -188,7 +188,7 @@ def test_files_and_services_of_an_installed_host_are_not_leftovers(spec: Cluster
         "units": ["etcd", "kubelet", "chrony"],
         "udp": {"8472": "0.0.0.0"},
     }
-    assert results(spec, facts={"laid_down": "files"}, **data) == []
+    assert results(spec, facts={"files_hash": "files"}, **data) == []
 
 
 def test_cloned_hosts_are_found(spec: ClusterSpec) -> None:
@@ -270,7 +270,7 @@ def test_probes_tell_open_ports_from_closed_ones() -> None:
         (result,) = probe_peers.call({"targets": [target], "seconds": 0.4})
     listening.join()
     assert result["closed"] == [shut]
-    assert result["whole"] or result["seconds"] is None  # without permission to ping, there is no reply
+    assert result["full_mtu"] or result["seconds"] is None  # without permission to ping, there is no reply
 
 
 @pytest.mark.parametrize(

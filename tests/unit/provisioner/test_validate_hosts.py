@@ -70,7 +70,7 @@ def test_the_clusters_own_services_may_use_their_ports(spec: ClusterSpec) -> Non
 
 def test_another_program_on_a_required_port_is_an_error_on_an_installed_host_too(spec: ClusterSpec) -> None:
     facts = dataclasses.replace(
-        fit("10.89.0.11"), laid_down="files", listening={10250: "nc"}, listening_units={10250: "ssh"}
+        fit("10.89.0.11"), files_hash="files", listening={10250: "nc"}, listening_units={10250: "ssh"}
     )
 
     assert [error.why for error in unfit_hosts(spec, {"dev-1": facts})] == ["port 10250 of kubelet is in use by nc"]
@@ -154,7 +154,7 @@ def test_a_unit_is_stale_when_it_was_started_with_other_inputs() -> None:
         "systemd": True, "memory": 1, "free": {}, "time": 101.0, "listening": {"22": ["sshd", "ssh"]},
         "addresses": {}, "mtu": {},
         "swap": False, "missing_programs": [], "release": "a", "etcd_release": "",
-        "releases": {"a": [{"kubernetes": "1.36.2"}, {"etcd-server": "3.5.16-4"}]}, "laid_down": "x",
+        "releases": {"a": [{"kubernetes": "1.36.2"}, {"etcd-server": "3.5.16-4"}]}, "files_hash": "x",
         "certificates": {}, "units": {"kubelet": unit},
     }  # fmt: skip
 
