@@ -71,15 +71,15 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
             return _invalid_patch(resource, media, document, unpruned, why)
 
         try:
-            faults = rules.normalize(resource, result, call.given_empty)
+            errors = rules.normalize(resource, result, call.given_empty)
         except BadRequest as error:
             raise invalid_patch(
                 getattr(error, "converting" if media == STRATEGIC else "cause", error.message)
             ) from None
-        if len(faults) > 1 and media != STRATEGIC and not call.kind.custom:
+        if len(errors) > 1 and media != STRATEGIC and not call.kind.custom:
             unpruned = patched(media, call, copy_object(old), document)
-            faults = in_reading_order(patched_text.as_json(resource.shape, unpruned, document).encode(), faults)
-        _check_field_validation([*repeated, *faults], options, call, invalid_patch)
+            errors = in_reading_order(patched_text.as_json(resource.shape, unpruned, document).encode(), errors)
+        _check_field_validation([*repeated, *errors], options, call, invalid_patch)
         write_options.check_name(call.route.name, result)
         return result
 
@@ -90,14 +90,14 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
 
 
 def _check_field_validation(
-    faults: list[str], options: Object, call: Call, invalid_patch: Callable[[str], ApiError]
+    errors: list[str], options: Object, call: Call, invalid_patch: Callable[[str], ApiError]
 ) -> None:
     """Handle unknown and duplicate fields according to fieldValidation. For patches, Strict raises Invalid."""
     level = options.get("fieldValidation") or write_options.WARN
-    if faults and level == write_options.STRICT:
-        raise invalid_patch(f"strict decoding error: {', '.join(faults)}")
-    if faults and level == write_options.WARN:
-        call.warnings.extend(faults)
+    if errors and level == write_options.STRICT:
+        raise invalid_patch(f"strict decoding error: {', '.join(errors)}")
+    if errors and level == write_options.WARN:
+        call.warnings.extend(errors)
 
 
 def parse(media: str, data: bytes) -> tuple[Any, list[str]]:

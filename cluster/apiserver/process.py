@@ -40,8 +40,8 @@ def run(
     failed = False
     try:
         uvloop.run(app.serve(parsed, selected))
-    except* (OSError, ValueError) as faults:
+    except* (OSError, ValueError) as errors:
         failed = True
-        for fault in faults.exceptions:
-            sys.stderr.write(f"{program} cannot run: {fault}\n")
+        for error in errors.exceptions:
+            sys.stderr.write(f"{program} cannot run: {error}\n")
     return 1 if failed else 0

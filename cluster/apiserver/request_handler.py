@@ -211,9 +211,9 @@ class RequestHandler:
         except ApiError as error:
             if not call.warnings:
                 raise
-            refused = responses.error(error)
-            responses.add_warnings(refused, call.warnings)
-            return refused
+            rejected = responses.error(error)
+            responses.add_warnings(rejected, call.warnings)
+            return rejected
 
 
 def _attributes(found: Route, user: UserInfo) -> Attributes:
@@ -234,7 +234,7 @@ class Audit(Protocol):
 
     def decided(self, request: web.BaseRequest, decision: Decision) -> None: ...
 
-    def failed(self, request: web.BaseRequest, fault: Exception) -> None: ...
+    def failed(self, request: web.BaseRequest, error: Exception) -> None: ...
 
     def annotations(self, request: web.BaseRequest) -> dict[str, str]:
         """Return the mapping to which admission adds audit annotations."""

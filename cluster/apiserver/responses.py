@@ -97,30 +97,30 @@ def no_such_page(path: str) -> web.Response:
     return error(path_not_found()) if own else page_not_found()
 
 
-def as_api_error(fault: Exception) -> ApiError:
+def as_api_error(error: Exception) -> ApiError:
     """Convert any exception to an API error. Internal errors are logged with a traceback; their message is withheld."""
-    if isinstance(fault, ApiError):
-        return fault
-    if isinstance(fault, StoreError):
-        if fault.too_large:
+    if isinstance(error, ApiError):
+        return error
+    if isinstance(error, StoreError):
+        if error.too_large:
             return RequestEntityTooLarge("etcdserver: request is too large")
-        log.warning("the store failed: %s", fault)
-        if fault.full:
+        log.warning("the store failed: %s", error)
+        if error.full:
             return ServiceUnavailable(
                 "etcdserver: mvcc: database space exceeded; deletes still work, "
                 "then compact, defragment and disarm the alarm",
                 code=507,
                 reason="InternalError",
             )
-        if fault.ambiguous:
+        if error.ambiguous:
             return Timeout("Timeout: request did not complete within the allotted timeout", code=504)
         return ServiceUnavailable("the store is not available, try again", retry_after=1)
-    if isinstance(fault, web.RequestPayloadError):
+    if isinstance(error, web.RequestPayloadError):
         return BadRequest("the request body is truncated or malformed")
-    if isinstance(fault, TimeoutError):
+    if isinstance(error, TimeoutError):
         return Timeout("Timeout: request did not complete within the allotted timeout")
-    log.error("internal error while serving a request", exc_info=fault)
-    return InternalError(f"Internal error occurred: {type(fault).__name__}")
+    log.error("internal error while serving a request", exc_info=error)
+    return InternalError(f"Internal error occurred: {type(error).__name__}")
 
 
 def add_warnings(response: web.StreamResponse, warnings: Sequence[str]) -> None:

@@ -140,9 +140,9 @@ def _selector_errors(obj: Object) -> list[str]:
 
 
 def _check(resource: Resource, obj: Object) -> None:
-    if faults := validate_access_review(obj):
+    if errors := validate_access_review(obj):
         # Upstream's error has no kind here, because its internal objects have none.
-        raise invalid(resource.group, "", "", [fault.as_cause() for fault in faults])
+        raise invalid(resource.group, "", "", [error.as_cause() for error in errors])
 
 
 def _subject(obj: Object) -> UserInfo:

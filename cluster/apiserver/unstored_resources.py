@@ -47,8 +47,8 @@ class ReviewServer:
         if resource.plural not in _UNTRACKED:
             manager = manager_of(request.headers.get("User-Agent", ""))
             rules.managed_fields.on_update(resource, None, obj, manager, now_text())
-        answer = await self._reviews.handle_review(resource, obj, user, found.namespace)
-        return responses.json(answer, 201)
+        response = await self._reviews.handle_review(resource, obj, user, found.namespace)
+        return responses.json(response, 201)
 
     async def _component_statuses(self, found: Route, resource: resources.Resource, accept: str) -> web.Response:
         view = negotiate(accept)

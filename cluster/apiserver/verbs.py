@@ -119,10 +119,10 @@ class Verbs:
         decoded = decode_body(data, call.request.headers.get("Content-Type", ""), resource.kind)
         obj = decoded.obj
         unknown = rules.normalize(resource, obj, call.given_empty)
-        faults = [*decoded.duplicates, *unknown]
+        errors = [*decoded.duplicates, *unknown]
         if decoded.duplicates and unknown and data[:1] == b"{" and not isinstance(resource, CustomResource):
-            faults = json_document.in_reading_order(data, faults)
-        write_options.check_strictness(resource, options, faults, call.warnings)
+            errors = json_document.in_reading_order(data, errors)
+        write_options.check_strictness(resource, options, errors, call.warnings)
         return obj
 
     async def create(self, call: Call) -> web.Response:

@@ -126,15 +126,15 @@ def check_name(name: str, obj: Object) -> None:
         raise BadRequest(f"the name of the object ({given}) does not match the name on the URL ({name})")
 
 
-def check_strictness(resource: Resource, options: Object, faults: list[str], warnings: list[str]) -> None:
+def check_strictness(resource: Resource, options: Object, errors: list[str], warnings: list[str]) -> None:
     """Handle unknown and duplicate fields according to `fieldValidation`: ignore them, warn or raise BadRequest."""
-    if not faults:
+    if not errors:
         return
     level = options.get("fieldValidation") or WARN
     if level == STRICT:
-        kind, joined = resource.kind, ", ".join(faults)
+        kind, joined = resource.kind, ", ".join(errors)
         raise BadRequest(
             f'{kind} in version "{resource.version}" cannot be handled as a {kind}: strict decoding error: {joined}'
         )
     if level == WARN:
-        warnings.extend(faults)
+        warnings.extend(errors)

@@ -36,9 +36,9 @@ class IngressRestriction(Plugin):
             raise refuse(request, "the ingress controller can only modify objects that it created")
         if request.obj is None or request.operation == DELETE:
             return
-        fault = await (self._service_violation if is_service else self._slice_violation)(request.obj)
-        if fault:
-            raise refuse(request, f"the ingress controller can only write {fault}")
+        error = await (self._service_violation if is_service else self._slice_violation)(request.obj)
+        if error:
+            raise refuse(request, f"the ingress controller can only write {error}")
 
     async def _service_violation(self, service: Object) -> str:
         """Return the requirement that the Service violates, or an empty string."""

@@ -40,14 +40,14 @@ class LimitRanger(Plugin):
         if not _applies_to(request) or request.obj is None:
             return
         for limit_range in self._ranges(request.namespace):
-            faults: list[str] = []
+            errors: list[str] = []
             for item in spec_of(limit_range).get("limits") or ():
                 if request.resource.plural == "pods":
-                    faults.extend(_pod_errors(request.obj, item))
+                    errors.extend(_pod_errors(request.obj, item))
                 else:
-                    faults.extend(_claim_errors(request.obj, item))
-            if faults:
-                raise refuse(request, aggregate(faults))
+                    errors.extend(_claim_errors(request.obj, item))
+            if errors:
+                raise refuse(request, aggregate(errors))
 
     def _ranges(self, namespace: str) -> list[Object]:
         return sorted(self.reader.list(LIMIT_RANGES, namespace), key=lambda r: str(r["metadata"]["name"]))

@@ -21,9 +21,9 @@ class PodResizeValidator(Plugin):
             raise refuse(request, f'node "{node_name}" not found')
         allocatable = (node.get("status") or {}).get("allocatable") or {}
         if short := _exceeded_resources(request.obj or {}, allocatable):
-            refused = refuse(request, f"node didn't have enough allocatable resources: {'; '.join(short)}")
-            refused.details = {**(refused.details or {}), "causes": [{"reason": "NodeCapacity"}]}
-            raise refused
+            rejected = refuse(request, f"node didn't have enough allocatable resources: {'; '.join(short)}")
+            rejected.details = {**(rejected.details or {}), "causes": [{"reason": "NodeCapacity"}]}
+            raise rejected
 
 
 def _exceeded_resources(pod: Object, allocatable: Object) -> list[str]:

@@ -170,11 +170,11 @@ def merge_version_2(own: Document, parts: Iterable[bytes]) -> Document:
     content = orjson.loads(own.body)
     paths, definitions = content["paths"], content["definitions"]
     for part in parts:
-        theirs = _parsed(part)
-        renamed = {name: _free_name(name, one, definitions) for name, one in theirs.get("definitions", {}).items()}
-        for name, one in theirs.get("definitions", {}).items():
+        foreign = _parsed(part)
+        renamed = {name: _free_name(name, one, definitions) for name, one in foreign.get("definitions", {}).items()}
+        for name, one in foreign.get("definitions", {}).items():
             definitions.setdefault(renamed[name], _with_names(one, renamed))
-        for path, one in theirs.get("paths", {}).items():
+        for path, one in foreign.get("paths", {}).items():
             paths.setdefault(path, _with_names(one, renamed))
     content["paths"], content["definitions"] = dict(sorted(paths.items())), dict(sorted(definitions.items()))
     return Document.of(content)

@@ -107,9 +107,9 @@ class Remote:
             server_hostname=target.server_name,
             allow_redirects=False,
             timeout=aiohttp.ClientTimeout(total=DISCOVERY_SECONDS),
-        ) as answer:
-            body = b"".join([chunk async for chunk in _limited(answer.content)])
-            return answer.status, CIMultiDict(answer.headers), body
+        ) as response:
+            body = b"".join([chunk async for chunk in _limited(response.content)])
+            return response.status, CIMultiDict(response.headers), body
 
     # Connections.
 

@@ -100,11 +100,11 @@ class Recorder:
         if (trail := trail_of(request)) is not None:
             trail.decide(decision)
 
-    def failed(self, request: web.BaseRequest, fault: Exception) -> None:
+    def failed(self, request: web.BaseRequest, error: Exception) -> None:
         """Record an internal error. Storage errors and timeouts do not count."""
         trail = trail_of(request)
-        if trail is not None and not isinstance(fault, StoreError | TimeoutError):
-            trail.panic(type(fault).__name__)
+        if trail is not None and not isinstance(error, StoreError | TimeoutError):
+            trail.panic(type(error).__name__)
 
     def annotations(self, request: web.BaseRequest) -> dict[str, str]:
         trail = trail_of(request)

@@ -85,13 +85,13 @@ class Trail:
         """Set the response status explicitly, when it cannot be read from a response."""
         self._status = {"metadata": {}, "message": message, "code": code}
 
-    def panic(self, fault: str) -> None:
+    def panic(self, error: str) -> None:
         """Record an internal error by its exception type, never its message."""
-        self.panicked = fault
+        self.panicked = error
         self._status = {
             "metadata": {},
             "status": "Failure",
-            "message": f"APIServer panic'd: {fault}",
+            "message": f"APIServer panic'd: {error}",
             "reason": "InternalError",
             "code": 500,
         }

@@ -462,18 +462,18 @@ def _check_names(metadata: Object, namespace: str, name: str) -> None:
     """Check that the name and namespace in the body, if present, match the service account."""
     for field, wanted in (("name", name), ("namespace", namespace)):
         if (given := metadata.get(field) or wanted) != wanted:
-            fault = f"must match the service account {field} if specified"
-            raise invalid_from(_TOKEN_REQUESTS, name, [invalid(f"metadata.{field}", given, fault)])
+            error = f"must match the service account {field} if specified"
+            raise invalid_from(_TOKEN_REQUESTS, name, [invalid(f"metadata.{field}", given, error)])
 
 
 def _check_expiration(seconds: object) -> None:
-    fault = ""
+    error = ""
     if not isinstance(seconds, int) or isinstance(seconds, bool) or seconds < MIN_EXPIRATION:
-        fault = "may not specify a duration less than 10 minutes"
+        error = "may not specify a duration less than 10 minutes"
     elif seconds > MAX_EXPIRATION:
-        fault = "may not specify a duration larger than 2^32 seconds"
-    if fault:
-        raise invalid_from(_TOKEN_REQUESTS, "", [invalid("spec.expirationSeconds", seconds, fault)])
+        error = "may not specify a duration larger than 2^32 seconds"
+    if error:
+        raise invalid_from(_TOKEN_REQUESTS, "", [invalid("spec.expirationSeconds", seconds, error)])
 
 
 def _reference(private: Mapping[str, Any], field: str) -> tuple[str, str]:

@@ -73,23 +73,23 @@ class TokenWebhook:
             pending = self._pending[digest] = asyncio.create_task(self._review(token, audiences), name="token-review")
             pending.add_done_callback(functools.partial(self._on_review_done, digest))
         try:
-            answer = await asyncio.shield(pending)
+            response = await asyncio.shield(pending)
         except WebhookError as error:
             log.warning("the token webhook failed: %s", error)
             raise TokenRejected(f"the token webhook failed: {error}") from None
         if self._ttl:
             if len(self._cache) >= _CACHE_SIZE:
                 self._cache.clear()
-            self._cache[digest] = (self._clock() + self._ttl, answer)
-        return answer
+            self._cache[digest] = (self._clock() + self._ttl, response)
+        return response
 
     async def _review(self, token: str, audiences: Sequence[str]) -> ReviewedToken | None:
         spec: Object = {"token": token}
         if audiences:
             spec["audiences"] = list(audiences)
         review = {"kind": "TokenReview", "apiVersion": self._version, "metadata": {}, "spec": spec}
-        answer = await post_with_backoff(self._client, orjson.dumps(review), initial=self.initial_backoff)
-        status = answer.get("status")
+        response = await post_with_backoff(self._client, orjson.dumps(review), initial=self.initial_backoff)
+        status = response.get("status")
         if not isinstance(status, dict) or status.get("authenticated") is not True:
             return None
         user = _user(status.get("user"))

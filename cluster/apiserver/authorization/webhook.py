@@ -85,16 +85,16 @@ class AccessWebhook:
         """Return None if the webhook must be called, otherwise the decision. A false condition overrides errors."""
         from cluster.apiserver.authorization import webhook_conditions  # imports the CEL engine only if needed
 
-        faults = []
+        errors = []
         for expression in self.settings.conditions:
             try:
                 if webhook_conditions.value(expression, spec) is not True:
                     return Decision(False)
             except ValueError as error:
-                faults.append(str(error))
-        if not faults:
+                errors.append(str(error))
+        if not errors:
             return None
-        log.error("cannot evaluate the match conditions of the authorization webhook: %s", "; ".join(faults))
+        log.error("cannot evaluate the match conditions of the authorization webhook: %s", "; ".join(errors))
         return self._failed()
 
     def _failed(self) -> Decision:
@@ -108,8 +108,8 @@ class AccessWebhook:
             "metadata": {},
             "spec": spec if self.settings.version == "v1" else _as_v1beta1(spec),
         }
-        answer = await post_with_backoff(self._client, orjson.dumps(review), initial=self.initial_backoff)
-        status = answer.get("status")
+        response = await post_with_backoff(self._client, orjson.dumps(review), initial=self.initial_backoff)
+        status = response.get("status")
         if not isinstance(status, dict):
             raise WebhookError("the response has no status", 500)
         allowed, denied = status.get("allowed") is True, status.get("denied") is True

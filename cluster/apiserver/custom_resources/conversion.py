@@ -53,8 +53,8 @@ class Converter:
         uid = str(uuid.uuid4())
         review = conversion_review.request(self._version, uid, objects, api_version)
         try:
-            answer = await self._client.post(self._address, review, _TIMEOUT_SECONDS)
-            return conversion_review.converted(answer, self._version, uid, objects, api_version)
+            response = await self._client.post(self._address, review, _TIMEOUT_SECONDS)
+            return conversion_review.converted(response, self._version, uid, objects, api_version)
         except CallError as error:
             raise _failed(f"{what} failed: {error}") from None
         except conversion_review.BadResponseError as error:

@@ -27,16 +27,16 @@ def next_status(definition: Object, others: Iterable[Object], now: str, unenforc
     `unenforced` lists validation rules that the server cannot evaluate; they are reported in a condition.
     """
     status = copy_object(definition.get("status") or {})
-    accepted, fault = _accept(definition, others)
+    accepted, error = _accept(definition, others)
     status["acceptedNames"] = accepted
     changed: Object = {**definition, "status": status}
-    if fault is None:
+    if error is None:
         set_condition(changed, "NamesAccepted", "True", "NoConflicts", "no conflicts found", now)
     else:
-        set_condition(changed, "NamesAccepted", "False", *fault, now)
+        set_condition(changed, "NamesAccepted", "False", *error, now)
     # A CRD stays established, so that a later name conflict does not break its clients.
     if not is_true(changed, "Established"):
-        if fault is None:
+        if error is None:
             text = "the initial names have been accepted"
             set_condition(changed, "Established", "True", "InitialNamesAccepted", text, now)
         else:
@@ -69,7 +69,7 @@ def _accept(definition: Object, others: Iterable[Object]) -> tuple[Object, tuple
     kinds.discard("")
     wanted = spec["names"]
     accepted: Object = {"plural": present.get("plural") or "", "kind": present.get("kind") or ""}
-    fault = None
+    error = None
     for key, taken_names, reason in (
         ("plural", resources, "PluralConflict"),
         ("singular", resources, "SingularConflict"),
@@ -82,10 +82,10 @@ def _accept(definition: Object, others: Iterable[Object]) -> tuple[Object, tuple
         if value:
             accepted[key] = value
         if clash is not None:
-            fault = (reason, clash)
+            error = (reason, clash)
     if wanted.get("categories"):
         accepted["categories"] = wanted["categories"]
-    return accepted, fault
+    return accepted, error
 
 
 def _clash(wanted: Any, present: Any, taken: set[str]) -> str | None:

@@ -102,6 +102,6 @@ class ConvertingStream(WatchStream):
             return await kind.converter.entries_serialized(entries, kind.resource.api_version)
         return list(entries)
 
-    def _fail(self, fault: ApiError) -> None:
-        self.write_error(fault.status)
+    def _fail(self, error: ApiError) -> None:
+        self.write_error(error.status)
         self.end()

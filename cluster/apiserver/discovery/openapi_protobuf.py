@@ -105,13 +105,13 @@ def _parameter(content: Any) -> bytes:
     """Encode a parameter. Body, query, path and header parameters have different field numbers."""
     if "$ref" in content:
         return _field(2, _field(1, _text(content["$ref"])))
-    place = content.get("in")
-    if place == "body":
+    location = content.get("in")
+    if location == "body":
         return _field(1, _field(1, _message(content, _BODY, 6)))
-    if place == "query":
+    if location == "query":
         found = _field(3, _message(content, _QUERY, 23))
     else:
-        found = _field(4 if place == "path" else 1, _message(content, _PATH, 22))
+        found = _field(4 if location == "path" else 1, _message(content, _PATH, 22))
     return _field(1, _field(2, found))
 
 

@@ -300,9 +300,9 @@ class Connection(RequestHandler):
             status = 431
         log.debug("malformed HTTP request: %s", exc)
         text = f"{status} {http.HTTPStatus(status).phrase}"
-        answer = web.Response(status=status, text=text)
-        answer.force_close()
-        return answer
+        response = web.Response(status=status, text=text)
+        response.force_close()
+        return response
 
     def log_exception(self, *args: Any, **kw: Any) -> None:
         """Suppress the error that aiohttp logs if a client disconnects before its rejected body has been read."""

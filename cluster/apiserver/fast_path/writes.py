@@ -189,8 +189,8 @@ class FastWrites:
         """Clean up after the task, which may have been cancelled before it started."""
         slot.leave()
         self._deadlines.end(task)
-        if not task.cancelled() and (fault := task.exception()) is not None:
-            log.error("cannot send the response to a write", exc_info=fault)
+        if not task.cancelled() and (error := task.exception()) is not None:
+            log.error("cannot send the response to a write", exc_info=error)
 
     def _find(self, head: WriteHead) -> tuple[WriteRoute | None, str]:
         path, _, query = head.target.partition(b"?")

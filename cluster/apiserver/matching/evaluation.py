@@ -120,27 +120,25 @@ def _try(
     return work(Evaluation(known, budget, time.thread_time() + seconds, last=last))
 
 
-async def _authorize(
-    question: AuthorizationQuery, user: UserInfo, authorizer: Authorizer | None
-) -> AuthorizationResult:
+async def _authorize(query: AuthorizationQuery, user: UserInfo, authorizer: Authorizer | None) -> AuthorizationResult:
     if authorizer is None:
         return AuthorizationResult(True)
-    if question.account is not None:
-        namespace, name = question.account
+    if query.account is not None:
+        namespace, name = query.account
         groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}", "system:authenticated")
         user = UserInfo(f"system:serviceaccount:{namespace}:{name}", groups)
     attributes = Attributes(
         user=user,
-        verb=question.verb,
-        group=question.group,
-        version="*" if question.resource else "",
-        resource=question.resource,
-        subresource=question.subresource,
-        namespace=question.namespace,
-        name=question.name,
-        path=question.path,
-        label_selector=question.label_selector,
-        field_selector=question.field_selector,
+        verb=query.verb,
+        group=query.group,
+        version="*" if query.resource else "",
+        resource=query.resource,
+        subresource=query.subresource,
+        namespace=query.namespace,
+        name=query.name,
+        path=query.path,
+        label_selector=query.label_selector,
+        field_selector=query.field_selector,
     )
     try:
         decision = await authorizer.authorize(attributes)

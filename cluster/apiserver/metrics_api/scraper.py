@@ -118,8 +118,8 @@ class Scraper:
         try:
             host, port = self._kubelets.address_of(name)
             url = f"https://{f'[{host}]' if ':' in host else host}:{port}/metrics/resource"
-            async with session.get(url, ssl=self._kubelets.context(), raise_for_status=True) as answer:
-                points.add(read(await _text(answer), time.time()), since)
+            async with session.get(url, ssl=self._kubelets.context(), raise_for_status=True) as response:
+                points.add(read(await _text(response), time.time()), since)
         except (ApiError, aiohttp.ClientError, OSError, TimeoutError, ValueError) as error:
             points.clear_usage()
             if name not in self._failing:
@@ -129,10 +129,10 @@ class Scraper:
         self._failing.discard(name)
 
 
-async def _text(answer: aiohttp.ClientResponse) -> str:
+async def _text(response: aiohttp.ClientResponse) -> str:
     """Read the response body. Raises ValueError if it is too large."""
     body = bytearray()
-    async for chunk in answer.content.iter_chunked(1 << 16):
+    async for chunk in response.content.iter_chunked(1 << 16):
         body += chunk
         if len(body) > _BODY_LIMIT:
             raise ValueError(f"the response is larger than {_BODY_LIMIT} bytes")

@@ -45,8 +45,8 @@ class Prometheus:
                 headers={"Content-Type": "application/x-www-form-urlencoded"},
                 ssl=target.tls or True,
                 timeout=aiohttp.ClientTimeout(total=_QUERY_SECONDS),
-            ) as answer:
-                body = await answer.read()
+            ) as response:
+                body = await response.read()
             return list(orjson.loads(body)["data"]["result"])
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise ServiceUnavailable(f"Prometheus at {target.authority} is unreachable: {why(error)}") from error

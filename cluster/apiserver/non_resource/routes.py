@@ -90,9 +90,9 @@ class NonResourceHandler:
             return _token_page(request, path, self._token_pages[path])
         if path == "/metrics":
             return responses.body(self._metrics.render().encode(), content_type=prometheus_text.CONTENT_TYPE)
-        answer = await self._health.serve(path, request.rel_url.raw_query_string)
-        if answer is not None:
-            return answer
+        response = await self._health.serve(path, request.rel_url.raw_query_string)
+        if response is not None:
+            return response
         if path.startswith("/openapi"):
             return self._openapi(request, path)
         if path == "/" or path.startswith("/api"):
@@ -138,17 +138,17 @@ class NonResourceHandler:
                 found = merged.version_2(own, served, others)
         if as_protobuf and found is not None:
             found = self._as_protobuf(found)
-        answer = _page(request, found)
+        response = _page(request, found)
         given = request.rel_url.query.get("hash")
         if found is None or given is None:
-            return answer
+            return response
         if f'"{given}"' != found.etag:
             # The hash is from another server or is outdated, so redirect to the current document.
             return web.Response(status=301, headers={"Location": f"{path}?hash={found.etag.strip(chr(34))}"})
-        answer.headers["Cache-Control"] = "public, immutable"
+        response.headers["Cache-Control"] = "public, immutable"
         year = datetime.now(UTC) + timedelta(days=365)
-        answer.headers["Expires"] = format_datetime(year, usegmt=True)
-        return answer
+        response.headers["Expires"] = format_datetime(year, usegmt=True)
+        return response
 
     def _as_protobuf(self, document: "Document") -> "Document":
         from cluster.apiserver.discovery import openapi_protobuf

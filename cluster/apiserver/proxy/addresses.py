@@ -23,8 +23,8 @@ def is_allowed(address: str) -> bool:
         return False
     if isinstance(ip, ipaddress.IPv6Address) and ip.ipv4_mapped is not None:
         ip = ip.ipv4_mapped
-    refused = ip.is_loopback or ip.is_link_local or ip.is_multicast or ip.is_unspecified
-    return not refused and str(ip) != "255.255.255.255"
+    rejected = ip.is_loopback or ip.is_link_local or ip.is_multicast or ip.is_unspecified
+    return not rejected and str(ip) != "255.255.255.255"
 
 
 def check(address: str) -> str:

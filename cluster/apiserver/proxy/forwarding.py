@@ -198,8 +198,8 @@ async def _stream_response(
     await response.write_eof()
 
 
-def _failed(manner: ProxyOptions, target: Target, fault: BaseException) -> web.StreamResponse:
-    failure = manner.failure(target, why(fault, target.authority))
+def _failed(manner: ProxyOptions, target: Target, error: BaseException) -> web.StreamResponse:
+    failure = manner.failure(target, why(error, target.authority))
     if isinstance(failure, ApiError):
         raise failure from None
     return failure

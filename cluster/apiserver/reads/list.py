@@ -200,9 +200,9 @@ def _is_page(options: ListOptions) -> bool:
     return not options.match and bool(options.limit) and options.resource_version not in ("", "0")
 
 
-def too_new(fault: TooNewError) -> Timeout:
+def too_new(error: TooNewError) -> Timeout:
     return Timeout(
-        f"Timeout: {fault}",
+        f"Timeout: {error}",
         details={"causes": [{"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}]},
         retry_after=1,
     )

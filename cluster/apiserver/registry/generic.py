@@ -472,9 +472,9 @@ class Writer:
                     raise not_found(resource.group, resource.plural, name) from None
 
 
-def surely_not_written(fault: Exception) -> bool:
+def surely_not_written(error: Exception) -> bool:
     """Return False if the write may have succeeded, in which case its allocations must not be released."""
-    return not (isinstance(fault, StoreError) and fault.ambiguous)
+    return not (isinstance(error, StoreError) and error.ambiguous)
 
 
 def check_namespace(kind: Kind, namespace: str, metadata: Object) -> None:

@@ -91,9 +91,9 @@ class Registry:
         found = self._others.get(resource)
         if found is None:
             kind = self.find(resource.group, resource.version, resource.plural)
-            place = kind.place if kind is not None else ""
+            location = kind.place if kind is not None else ""
             found = self._others[resource] = tuple(
-                one.resource for one in self._kinds.values() if one.place == place and one is not kind
+                one.resource for one in self._kinds.values() if one.place == location and one is not kind
             )
         return found
 

@@ -79,5 +79,5 @@ class Subresources:
         await verbs.writer.admit_subresource(
             call.kind, "token", call.route.namespace, call.route.name, request, call.context(options)
         )
-        answer = await self._issuer.create_token(request, call.route.namespace, call.route.name)
-        return responses.json(answer, 201)
+        response = await self._issuer.create_token(request, call.route.namespace, call.route.name)
+        return responses.json(response, 201)

@@ -88,14 +88,14 @@ async def _serve_websocket(
     for name in [name for name in headers if name.lower().startswith("sec-websocket-")]:
         headers.popall(name, None)
     headers["Host"] = target.authority
-    async with new_session() as session, _request_log(session, target, headers) as answer:
-        if not 200 <= answer.status <= 206:
-            raise kubelet_error(answer.status, await answer.text(errors="replace"), pod)
+    async with new_session() as session, _request_log(session, target, headers) as response:
+        if not 200 <= response.status <= 206:
+            raise kubelet_error(response.status, await response.text(errors="replace"), pod)
         socket = await watch_websocket.accept(request)
         gone = asyncio.Event()
         jobs = [
             asyncio.create_task(watch_websocket.read(socket, gone)),
-            asyncio.create_task(_copy(answer.content, socket, encoded=socket.ws_protocol == _BASE64)),
+            asyncio.create_task(_copy(response.content, socket, encoded=socket.ws_protocol == _BASE64)),
         ]
         try:
             await asyncio.wait(jobs, return_when=asyncio.FIRST_COMPLETED)
@@ -122,11 +122,13 @@ async def _request_log(
     url = URL(f"https://{target.authority}{target.path}", encoded=True)
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
     try:
-        answer = await session.get(url, headers=headers, ssl=target.tls or True, allow_redirects=False, timeout=timeout)
+        response = await session.get(
+            url, headers=headers, ssl=target.tls or True, allow_redirects=False, timeout=timeout
+        )
     except (aiohttp.ClientError, TimeoutError, OSError) as error:
         raise _unreachable(target, why(error, target.authority)) from None
-    async with answer:
-        yield answer
+    async with response:
+        yield response
 
 
 def _unreachable(target: Target, why_not: str) -> ApiError:

@@ -129,8 +129,8 @@ def _check(scale: Object, name: str) -> None:
         raise BadRequest(f"spec.replicas of a Scale must be a number, not {replicas!r}")
     if replicas < 0:
         why = f"Invalid value: {replicas}: must be greater than or equal to 0"
-        fault: Invalid = invalid("autoscaling", "Scale", name, [("FieldValueInvalid", why, "spec.replicas")])
-        raise fault
+        error: Invalid = invalid("autoscaling", "Scale", name, [("FieldValueInvalid", why, "spec.replicas")])
+        raise error
 
 
 async def _replacement(call: Call) -> tuple[Object, Change]:

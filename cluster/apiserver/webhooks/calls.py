@@ -126,9 +126,9 @@ class WebhookCaller:
         for key, value in response.annotations.items():
             request.annotations[f"{hook.name}/{key}"] = value
         if not response.allowed:
-            refusal = admission_review.rejection(hook.name, response.status)
-            self._counts.rejected(hook.name, self._webhook_type, operation, metrics.NO_ERROR, refusal.http_code)
-            raise refusal
+            rejection = admission_review.rejection(hook.name, response.status)
+            self._counts.rejected(hook.name, self._webhook_type, operation, metrics.NO_ERROR, rejection.http_code)
+            raise rejection
         return response
 
     async def _send_review(
@@ -140,8 +140,8 @@ class WebhookCaller:
             )
         uid = str(uuid.uuid4())
         review = admission_review.review(hook.review, uid, request, versioned)
-        answer = await self._client.post(hook.address, review, hook.seconds)
-        return admission_review.parse_response(answer, hook.review, uid, mutating=self._mutating)
+        response = await self._client.post(hook.address, review, hook.seconds)
+        return admission_review.parse_response(response, hook.review, uid, mutating=self._mutating)
 
 
 def _has_resource_kind(request: AdmissionRequest) -> bool:

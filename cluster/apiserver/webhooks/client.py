@@ -100,12 +100,12 @@ class WebhookClient:
         if status not in SUCCESS_STATUSES:
             raise CallError(rejection(status), status)
         try:
-            answer = orjson.loads(data)
+            response = orjson.loads(data)
         except orjson.JSONDecodeError:
-            answer = None
-        if not isinstance(answer, dict):
+            response = None
+        if not isinstance(response, dict):
             raise CallError("couldn't get version/kind; json parse error: the response is not a JSON object", status)
-        return answer
+        return response
 
     async def _exchange(self, address: Address, full_url: str, body: bytes) -> tuple[int, bytes]:
         try:
@@ -133,15 +133,15 @@ class WebhookClient:
             server_hostname=name,
             proxy=http_proxy(proxy),
             allow_redirects=False,
-        ) as answer:
-            if answer.status not in SUCCESS_STATUSES:
-                return answer.status, b""  # the body is never exposed
+        ) as response:
+            if response.status not in SUCCESS_STATUSES:
+                return response.status, b""  # the body is never exposed
             received = bytearray()
-            async for chunk in answer.content.iter_chunked(_READ):
+            async for chunk in response.content.iter_chunked(_READ):
                 received += chunk
                 if len(received) > RESPONSE_LIMIT:
-                    raise CallError(f"the response is larger than {RESPONSE_LIMIT} bytes", answer.status)
-            return answer.status, bytes(received)
+                    raise CallError(f"the response is larger than {RESPONSE_LIMIT} bytes", response.status)
+            return response.status, bytes(received)
 
     def _open(self, proxy: str) -> aiohttp.ClientSession:
         found = self._sessions.get(proxy)

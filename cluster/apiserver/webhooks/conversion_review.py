@@ -28,9 +28,9 @@ def request(version: str, uid: str, objects: Sequence[Object], api_version: str)
     }
 
 
-def converted(answer: Object, version: str, uid: str, objects: Sequence[Object], api_version: str) -> list[Object]:
+def converted(response: Object, version: str, uid: str, objects: Sequence[Object], api_version: str) -> list[Object]:
     """Return the converted objects, with their original metadata. Raises BadResponseError."""
-    found = _objects(answer, version, uid)
+    found = _objects(response, version, uid)
     if len(found) != len(objects):
         raise BadResponseError(f"returned {len(found)} objects, expected {len(objects)}")
     return [

@@ -130,9 +130,9 @@ class ValidatingDispatcher:
             for index, (hook, versioned) in enumerate(wanted)
         ]
         # Wait for all webhooks. If several deny the request, the first in order is reported.
-        for answer in await asyncio.gather(*calls, return_exceptions=True):
-            if isinstance(answer, BaseException):
-                raise answer
+        for response in await asyncio.gather(*calls, return_exceptions=True):
+            if isinstance(response, BaseException):
+                raise response
 
 
 def _keep_managed_fields(patched: Object, before: Object) -> None:

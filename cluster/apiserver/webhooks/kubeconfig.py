@@ -70,16 +70,16 @@ class KubeconfigWebhook:
         return found
 
     async def _exchange(self, body: bytes) -> bytes:
-        refused = False
+        rejected = False
         while True:
-            if self._credentials.uses_exec_plugin and await self._credentials.log_in(refused=refused):
+            if self._credentials.uses_exec_plugin and await self._credentials.log_in(refused=rejected):
                 await self.close()
             try:
                 return await self._once(body)
             except WebhookError as error:
-                if error.status != 401 or refused or not self._credentials.uses_exec_plugin:
+                if error.status != 401 or rejected or not self._credentials.uses_exec_plugin:
                     raise
-                refused = True  # exec plugin credentials can be revoked early, so refresh them once
+                rejected = True  # exec plugin credentials can be revoked early, so refresh them once
 
     async def _once(self, body: bytes) -> bytes:
         config = self._config
@@ -97,12 +97,14 @@ class KubeconfigWebhook:
             ssl=self._credentials.context() if config.servers[0].startswith("https") else True,
             server_hostname=config.tls_server_name or None,
             proxy=http_proxy(config.proxy_url),
-        ) as answer:
-            data = await _bounded(answer)
-            if not 200 <= answer.status < 300:
-                wait = answer.headers.get("Retry-After", "")
+        ) as response:
+            data = await _bounded(response)
+            if not 200 <= response.status < 300:
+                wait = response.headers.get("Retry-After", "")
                 raise WebhookError(
-                    f"the webhook returned HTTP {answer.status}", answer.status, float(wait) if wait.isdigit() else None
+                    f"the webhook returned HTTP {response.status}",
+                    response.status,
+                    float(wait) if wait.isdigit() else None,
                 )
             return data
 
@@ -112,9 +114,9 @@ class KubeconfigWebhook:
             await session.close()
 
 
-async def _bounded(answer: aiohttp.ClientResponse) -> bytes:
+async def _bounded(response: aiohttp.ClientResponse) -> bytes:
     data = bytearray()
-    async for chunk in answer.content.iter_any():
+    async for chunk in response.content.iter_any():
         data += chunk
         if len(data) > RESPONSE_LIMIT:
             raise WebhookError(f"the webhook's response is larger than {RESPONSE_LIMIT} bytes", 500)

@@ -21,8 +21,8 @@ Responder = Callable[[Any], Any]
 class WebhookServer:
     """Records requests. Tests can replace `answer`, or clear `open` to block all responses."""
 
-    def __init__(self, answer: Responder) -> None:
-        self.answer = answer
+    def __init__(self, response: Responder) -> None:
+        self.answer = response
         self.asked: list[Any] = []
         self.open = asyncio.Event()
         self.open.set()
@@ -33,10 +33,10 @@ class WebhookServer:
         given = json.loads(await request.read())
         self.asked.append(given)
         await self.open.wait()
-        answer = self.answer(given)
-        if isinstance(answer, int):
-            return web.Response(status=answer, text="no")
-        return web.json_response(answer)
+        response = self.answer(given)
+        if isinstance(response, int):
+            return web.Response(status=response, text="no")
+        return web.json_response(response)
 
     def kubeconfig(self, path: Path, authority_pem: bytes = b"") -> Path:
         """Write a kubeconfig for this server, with its CA or another one."""

@@ -38,13 +38,13 @@ async def test_event_rate_limit_and_default_pod_security_level_are_applied(etcd_
         }  # fmt: skip
         statuses = [await api.call("POST", f"{core}/events", event) for _ in range(6)]
         assert statuses[0][0] == 201
-        refused = next(answer for status, answer in statuses if status == 429)
-        assert refused["message"] == "limit reached on type Namespace for key limited"
+        rejected = next(response for status, response in statuses if status == 429)
+        assert rejected["message"] == "limit reached on type Namespace for key limited"
         spec = {"hostNetwork": True, "containers": [{"name": "a", "image": "b"}]}
         pod = {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "p"}, "spec": spec}
-        status, answer = await api.call("POST", f"{core}/pods", pod)
+        status, response = await api.call("POST", f"{core}/pods", pod)
         assert status == 403
-        assert 'violates PodSecurity "baseline:latest"' in answer["message"]
+        assert 'violates PodSecurity "baseline:latest"' in response["message"]
         *_, written = events(tmp_path, requestURI=f"{core}/pods")
         assert written["annotations"]["pod-security.kubernetes.io/enforce-policy"] == "baseline:latest"
 

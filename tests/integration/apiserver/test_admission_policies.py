@@ -111,9 +111,9 @@ async def test_validating_policy_denies_warns_and_audits(api: "Api", world: tupl
     assert (await api.call("POST", f"{path}/configmaps", config_map("kube-x", a="1", b="2", c="3")))[0] == 201
     async with api.session.post(
         api.url + f"{path}/configmaps", json=config_map("warned", a="1", b="2", c="3"), params={"dryRun": "All"}
-    ) as answer:
-        assert answer.status == 422
-        assert "with binding 'limits--warn': has 3 keys" in answer.headers["Warning"]
+    ) as response:
+        assert response.status == 422
+        assert "with binding 'limits--warn': has 3 keys" in response.headers["Warning"]
 
 
 async def test_policy_params_come_from_a_custom_resource(api: "Api", world: tuple[str, str]) -> None:

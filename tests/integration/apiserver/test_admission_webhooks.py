@@ -37,7 +37,7 @@ def label(name: str, value: str = "x") -> Handler:
     return handler
 
 
-def allow(asked: dict[str, Any]) -> ReviewResponse:
+def allow(requested: dict[str, Any]) -> ReviewResponse:
     return ALLOWED
 
 
@@ -110,24 +110,24 @@ async def test_mutating_webhooks_run_in_name_order_and_validating_webhooks_see_t
     assert (status, made["metadata"]["labels"]) == (201, {"first": "x", "second": "x"})
     assert "labels" not in hook.asked("/first")[0]["object"]["metadata"]
     assert hook.asked("/second")[0]["object"]["metadata"]["labels"] == {"first": "x"}
-    asked = hook.asked("/check")[0]
-    assert asked["object"]["metadata"]["labels"] == {"first": "x", "second": "x"}
+    requested = hook.asked("/check")[0]
+    assert requested["object"]["metadata"]["labels"] == {"first": "x", "second": "x"}
     kind = {"group": "", "version": "v1", "kind": "ConfigMap"}
     resource = {"group": "", "version": "v1", "resource": "configmaps"}
-    assert {key: asked[key] for key in asked if key not in ("uid", "object", "userInfo")} == {
+    assert {key: requested[key] for key in requested if key not in ("uid", "object", "userInfo")} == {
         "kind": kind, "resource": resource, "requestKind": kind, "requestResource": resource, "name": "a",
         "namespace": "hooks-order", "operation": "CREATE", "oldObject": None, "dryRun": False,
         "options": {"kind": "CreateOptions", "apiVersion": "meta.k8s.io/v1", "fieldManager": "me"},
     }  # fmt: skip
-    assert asked["userInfo"]["username"] == "admin"
+    assert requested["userInfo"]["username"] == "admin"
 
     await api.call("PATCH", f"{base}/configmaps/a", {"data": {"k": "w"}}, MERGE)
-    asked = hook.asked("/check")[-1]
-    assert (asked["operation"], asked["options"]["kind"]) == ("UPDATE", "UpdateOptions")
-    assert (asked["oldObject"]["data"], asked["object"]["data"]) == ({"k": "v"}, {"k": "w"})
+    requested = hook.asked("/check")[-1]
+    assert (requested["operation"], requested["options"]["kind"]) == ("UPDATE", "UpdateOptions")
+    assert (requested["oldObject"]["data"], requested["object"]["data"]) == ({"k": "v"}, {"k": "w"})
     await api.call("DELETE", f"{base}/configmaps/a")
-    asked = hook.asked("/check")[-1]
-    assert (asked["operation"], asked["object"], asked["oldObject"]["data"]) == ("DELETE", None, {"k": "w"})
+    requested = hook.asked("/check")[-1]
+    assert (requested["operation"], requested["object"], requested["oldObject"]["data"]) == ("DELETE", None, {"k": "w"})
     _, metrics = await api.call("GET", "/metrics")
     line = 'apiserver_admission_webhook_admission_duration_seconds_count{name="one.hooks.example.com",type="validating"'
     assert f'{line},operation="CREATE",rejected="false"}} 1' in metrics
@@ -154,9 +154,9 @@ async def test_denial_reaches_the_client_and_nothing_is_stored(
     }
     await configured.add("validating", "deny", webhook(hook.client("/deny"), "default"))
 
-    found, refused = await api.call("POST", f"{base}/configmaps", config_map("denied"))
-    assert (found, refused.get("reason")) == (code, reason)
-    assert refused["message"] == f'admission webhook "one.hooks.example.com" {message}'
+    found, rejected = await api.call("POST", f"{base}/configmaps", config_map("denied"))
+    assert (found, rejected.get("reason")) == (code, reason)
+    assert rejected["message"] == f'admission webhook "one.hooks.example.com" {message}'
     assert (await api.call("GET", f"{base}/configmaps/denied"))[0] == 404
     assert len(hook.asked("/deny")) == 1
 
@@ -180,8 +180,8 @@ async def test_webhook_timeout_affects_only_matching_requests(
     assert status == 201
     wanting = config_map("b")
     wanting["metadata"]["labels"] = {"need": "it"}
-    status, refused = await api.call("POST", f"{base}/configmaps", wanting)
-    assert (status, refused["reason"], refused["message"]) == (
+    status, rejected = await api.call("POST", f"{base}/configmaps", wanting)
+    assert (status, rejected["reason"], rejected["message"]) == (
         500,
         "InternalError",
         'Internal error occurred: failed calling webhook "needed.hooks.example.com": failed to call webhook: '
@@ -268,8 +268,8 @@ async def test_match_condition_error_rejects_the_request(
     broken = [{"name": "broken", "expression": "object.data.none == '1'"}]
     await configured.add("validating", "broken", webhook(hook.client("/never"), "hooks-broken", matchConditions=broken))
 
-    status, refused = await api.call("POST", f"{base}/configmaps", config_map(data={}))
-    assert (status, refused["reason"]) == (403, "Forbidden")
+    status, rejected = await api.call("POST", f"{base}/configmaps", config_map(data={}))
+    assert (status, rejected["reason"]) == (403, "Forbidden")
     assert hook.asked("/never") == []
 
 
@@ -308,8 +308,8 @@ async def test_connect_requests_and_subresources_are_admitted_with_their_own_kin
     await configured.add("validating", "parts", webhook(hook.client("/validate"), "hooks-parts", rules=[parts]))
     await configured.add("mutating", "parts", webhook(hook.client("/halve"), "hooks-parts", rules=[parts]))
 
-    status, refused = await api.call("POST", f"{base}/pods/p/exec?command=sh&command=-c&stdout=true&container=c")
-    assert (status, refused["message"]) == (
+    status, rejected = await api.call("POST", f"{base}/pods/p/exec?command=sh&command=-c&stdout=true&container=c")
+    assert (status, rejected["message"]) == (
         403,
         'admission webhook "one.hooks.example.com" denied the request: no shells',
     )
@@ -400,8 +400,8 @@ async def test_webhook_cannot_change_server_managed_fields(
     side = made["spec"]["containers"][1]
     assert (side["name"], side["terminationMessagePolicy"]) == ("side", "File")
     assert side["volumeMounts"], "the service account's token is mounted into what a webhook has added, too"
-    status, refused = await api.call("PATCH", f"{base}/pods/p", {"metadata": {"labels": {"a": "b"}}}, MERGE)
-    assert (status, refused["details"]["causes"][0]["field"]) == (422, "metadata.uid")
+    status, rejected = await api.call("PATCH", f"{base}/pods/p", {"metadata": {"labels": {"a": "b"}}}, MERGE)
+    assert (status, rejected["details"]["causes"][0]["field"]) == (422, "metadata.uid")
     uid = made["metadata"]["uid"]
     status, changed = await api.call("PATCH", f"{base}/pods/p", {"metadata": {"labels": {"a": "b"}}}, MERGE)
     assert (status, changed["metadata"]["uid"]) == (200, uid)
@@ -427,8 +427,8 @@ async def test_invalid_response_fails_closed(
     hook.handlers["/odd"] = handler
     await configured.add("mutating", "odd", webhook(hook.client("/odd"), "default"))
 
-    status, refused = await api.call("POST", f"{base}/configmaps", config_map("odd"))
-    assert (status, refused["reason"], why in refused["message"]) == (500, "InternalError", True), refused
+    status, rejected = await api.call("POST", f"{base}/configmaps", config_map("odd"))
+    assert (status, rejected["reason"], why in rejected["message"]) == (500, "InternalError", True), rejected
     assert (await api.call("GET", f"{base}/configmaps/odd"))[0] == 404
 
 
@@ -451,8 +451,8 @@ async def test_webhook_service_is_resolved_and_fails_closed_when_deleted(
     assert len(hook.asked("/named")) == 1
     await api.call("DELETE", f"{base}/services/hook")
     await api.server.cache.catch_up()
-    status, refused = await api.call("POST", f"{base}/configmaps", config_map("b"))
-    assert (status, refused["message"]) == (
+    status, rejected = await api.call("POST", f"{base}/configmaps", config_map("b"))
+    assert (status, rejected["message"]) == (
         500,
         'Internal error occurred: failed calling webhook "one.hooks.example.com": failed to call webhook: '
         f'Post "https://hook.hooks.svc:{hook.port}/named?timeout=5s": service "hook" not found',
@@ -472,9 +472,9 @@ async def test_webhook_certificate_from_another_ca_is_rejected(
         stranger = {**hook.client("/tls"), "caBundle": other.ca_bundle}
     await configured.add("validating", "tls", webhook(stranger, "default"))
 
-    status, refused = await api.call("POST", "/api/v1/namespaces/default/configmaps", config_map("tls"))
+    status, rejected = await api.call("POST", "/api/v1/namespaces/default/configmaps", config_map("tls"))
     assert status == 500
-    assert refused["message"].endswith(
+    assert rejected["message"].endswith(
         "tls: failed to verify certificate: x509: certificate signed by unknown authority"
     )
     assert hook.asked("/tls") == []
@@ -492,9 +492,9 @@ async def test_webhook_redirects_are_not_followed_and_error_bodies_are_not_expos
     hook.handlers |= {"/elsewhere": elsewhere, "/canary": allow}
     await configured.add("validating", "elsewhere", webhook(hook.client("/elsewhere"), "default"))
 
-    found, refused = await api.call("POST", "/api/v1/namespaces/default/configmaps", config_map("elsewhere"))
+    found, rejected = await api.call("POST", "/api/v1/namespaces/default/configmaps", config_map("elsewhere"))
     assert found == 500
-    assert canary not in json.dumps(refused)
+    assert canary not in json.dumps(rejected)
     assert hook.asked("/canary") == []
 
 

@@ -44,13 +44,13 @@ class Extended:
     async def register(self, authorities: str | None = None, **spec: Any) -> None:
         given = self.authorities if authorities is None else authorities
         wanted = api_service(self.server, self.namespace, given, **spec)
-        status, answer = await self.api.call("POST", SERVICES, wanted)
-        assert status == 201, answer
+        status, response = await self.api.call("POST", SERVICES, wanted)
+        assert status == 201, response
 
     async def connect(self, host: str, port: int) -> None:
         for path, obj in service_objects(self.namespace, host, port):
-            status, answer = await self.api.call("POST", path, obj)
-            assert status == 201, answer
+            status, response = await self.api.call("POST", path, obj)
+            assert status == 201, response
 
     async def until(self, reason: str) -> dict[str, Any]:
         """Wait until the Available condition has this reason, and return it."""
@@ -119,18 +119,18 @@ async def test_requests_are_proxied_with_the_user_identity(ready: Extended) -> N
     rules = [{"apiGroups": [ready.server.group], "resources": ["ships"], "verbs": ["update"]}]
     await let(ready.api, "jane", ready.namespace, rules)
 
-    status, heard = await ready.api.call("PUT", path, {"a": 1}, **sent)
+    status, received = await ready.api.call("PUT", path, {"a": 1}, **sent)
 
-    assert (status, heard["method"], heard["path"], heard["body"]) == (200, "PUT", path, 8), heard
-    assert {k.lower(): sorted(v) for k, v in heard["user"].items()} == {
+    assert (status, received["method"], received["path"], received["body"]) == (200, "PUT", path, 8), received
+    assert {k.lower(): sorted(v) for k, v in received["user"].items()} == {
         "x-remote-user": ["jane"],
         "x-remote-uid": ["u1"],
         "x-remote-group": ["crew", "system:authenticated"],
         "x-remote-extra-scopes.example.com%2fa": ["read"],
     }
-    assert heard["headers"]["X-Own"] == "kept"
-    assert heard["headers"]["X-Forwarded-For"] == "127.0.0.1"
-    assert not {"Authorization", "Impersonate-User"} & set(heard["headers"])
+    assert received["headers"]["X-Own"] == "kept"
+    assert received["headers"]["X-Forwarded-For"] == "127.0.0.1"
+    assert not {"Authorization", "Impersonate-User"} & set(received["headers"])
 
 
 async def let(api: Api, user: str, name: str, rules: list[dict[str, Any]]) -> None:
@@ -149,17 +149,17 @@ async def let(api: Api, user: str, name: str, rules: list[dict[str, Any]]) -> No
 async def test_unauthorized_requests_are_not_proxied(ready: Extended) -> None:
     before = len(ready.server.asked)
 
-    status, refusal = await ready.api.call("GET", f"{ready.server.root}/ships", **{"Impersonate-User": "nobody"})
+    status, rejection = await ready.api.call("GET", f"{ready.server.root}/ships", **{"Impersonate-User": "nobody"})
 
     assert status == 403
-    assert f'cannot list resource "ships" in API group "{ready.server.group}"' in refusal["message"]
+    assert f'cannot list resource "ships" in API group "{ready.server.group}"' in rejection["message"]
     assert not [one for one in ready.server.asked[before:] if "ships" in one[1]]
 
 
 async def test_watches_are_streamed_and_upgrades_are_tunneled(ready: Extended) -> None:
     url = ready.api.url + ready.server.root
-    async with ready.api.session.get(f"{url}/ships?watch=true") as answer:
-        events = [json.loads(line) async for line in answer.content]
+    async with ready.api.session.get(f"{url}/ships?watch=true") as response:
+        events = [json.loads(line) async for line in response.content]
     assert [event["object"]["number"] for event in events] == [0, 1, 2]
 
     async with ready.api.session.ws_connect(f"{url}/namespaces/a/ships/b/chat") as chat:
@@ -172,16 +172,16 @@ async def test_redirects_are_rejected(ready: Extended) -> None:
     status, text = await ready.api.call("GET", f"{ready.server.root}/namespaces/a/ships/away")
     assert (status, text) == (502, "the backend attempted to redirect this request, which is not permitted")
 
-    with pytest.raises(aiohttp.WSServerHandshakeError) as refused:
+    with pytest.raises(aiohttp.WSServerHandshakeError) as rejected:
         await ready.api.session.ws_connect(f"{ready.api.url}{ready.server.root}/namespaces/a/ships/b/away")
-    assert refused.value.status == 502
+    assert rejected.value.status == 502
 
 
 async def test_ambiguous_path_is_rejected(ready: Extended) -> None:
     before = len(ready.server.asked)
     for path in ("namespaces/a/ships/../../b", "namespaces/a/ships/x/sub/..%2f..%2fy", "namespaces/a%2f..%2fb/ships/x"):
-        status, answer = await ready.api.call("GET", f"{ready.server.root}/{path}")
-        assert status == 400, answer
+        status, response = await ready.api.call("GET", f"{ready.server.root}/{path}")
+        assert status == 400, response
     assert not [one for one in ready.server.asked[before:] if ".." in one[1]]
 
 
@@ -334,11 +334,11 @@ async def test_proxied_request_does_not_hold_a_seat(ready: Extended) -> None:
         return any("ships/slow" in path for _, path, _ in ready.server.asked)
 
     await until(has_arrived)
-    _, told = await ready.api.call("GET", "/metrics")
+    _, reported = await ready.api.call("GET", "/metrics")
     waiting.cancel()
     await asyncio.gather(waiting, return_exceptions=True)
 
-    seats = re.findall(r"^apiserver_flowcontrol_current_executing_seats.* (\d+)$", told, re.MULTILINE)
+    seats = re.findall(r"^apiserver_flowcontrol_current_executing_seats.* (\d+)$", reported, re.MULTILINE)
     assert sum(map(int, seats)) == 1, "only the metrics request holds a seat"
 
 

@@ -40,9 +40,9 @@ async def test_event_records_user_request_and_result(etcd_url: str, tmp_path: Pa
             api.url + url,
             json=config_map("one"),
             headers={"Audit-ID": "chosen", "User-Agent": "test/1", "X-Forwarded-For": "192.0.2.7"},
-        ) as answer:
-            assert (answer.status, answer.headers["Audit-Id"]) == (201, "chosen")
-            created = await answer.json()
+        ) as response:
+            assert (response.status, response.headers["Audit-Id"]) == (201, "chosen")
+            created = await response.json()
         received, complete = events(tmp_path, auditID="chosen")
         assert (received["stage"], complete["stage"]) == ("RequestReceived", "ResponseComplete")
         assert "responseStatus" not in received
@@ -116,12 +116,12 @@ async def test_watch_is_audited_at_start_and_end(etcd_url: str, tmp_path: Path) 
     async with serving(etcd_url, tmp_path, *flags(tmp_path, EVERYTHING)) as api:
         core = await api.namespace("watched")
         path = f"{core}/configmaps?watch=true&timeoutSeconds=60"
-        async with api.session.get(api.url + path) as answer:
-            assert answer.headers["Audit-Id"]
-            stages = [event["stage"] for event in events(tmp_path, verb="watch", auditID=answer.headers["Audit-Id"])]
+        async with api.session.get(api.url + path) as response:
+            assert response.headers["Audit-Id"]
+            stages = [event["stage"] for event in events(tmp_path, verb="watch", auditID=response.headers["Audit-Id"])]
             assert stages == ["RequestReceived", "ResponseStarted"]
-            identity = answer.headers["Audit-Id"]
-            answer.close()
+            identity = response.headers["Audit-Id"]
+            response.close()
         for _ in range(2500):
             stages = [event["stage"] for event in events(tmp_path, auditID=identity)]
             if len(stages) == 3:
@@ -162,16 +162,16 @@ async def test_webhook_receives_batches_and_does_not_block_requests(etcd_url: st
                 assert (await api.call("GET", "/version"))[0] == 200
             await until(lambda: len(hook.asked) == 1)
             assert (await api.call("GET", "/version"))[0] == 200  # the webhook has not responded yet
-            answers = iter([503, 429, {}])
-            hook.answer = lambda given: next(answers, {})
+            responses = iter([503, 429, {}])
+            hook.answer = lambda given: next(responses, {})
             hook.open.set()
             await until(lambda: len(hook.asked) >= 3)
             assert hook.asked[0] == hook.asked[1] == hook.asked[2]  # retried until accepted
             first = hook.asked[0]
             assert (first["kind"], first["apiVersion"]) == ("EventList", "audit.k8s.io/v1")
             assert {item["stage"] for item in first["items"]} <= {"RequestReceived", "ResponseComplete"}
-        told = {(item["auditID"], item["stage"]) for batch in hook.asked for item in batch["items"]}
-        assert len([stage for _, stage in told if stage == "ResponseComplete"]) >= 4  # shutdown flushes the queue
+        reported = {(item["auditID"], item["stage"]) for batch in hook.asked for item in batch["items"]}
+        assert len([stage for _, stage in reported if stage == "ResponseComplete"]) >= 4  # shutdown flushes the queue
 
 
 async def test_strict_backend_failure_rejects_the_request(etcd_url: str, tmp_path: Path) -> None:
@@ -179,8 +179,8 @@ async def test_strict_backend_failure_rejects_the_request(etcd_url: str, tmp_pat
     policy = f"{HEAD}rules:\n- {{level: Metadata, resources: [{{group: '', resources: [secrets]}}]}}\n"
     strict = flags(tmp_path, policy, "--audit-log-mode=blocking-strict")
     async with serving(etcd_url, tmp_path, *strict) as api:
-        status, answer = await api.call("GET", "/api/v1/secrets")
-        assert (status, answer["message"]) == (500, "Internal error occurred: failed to store audit event")
+        status, response = await api.call("GET", "/api/v1/secrets")
+        assert (status, response["message"]) == (500, "Internal error occurred: failed to store audit event")
         assert (await api.call("GET", "/api/v1/configmaps"))[0] == 200
         assert "apiserver_audit_error_total 2" in (await api.call("GET", "/metrics"))[1]
     lax = flags(tmp_path, policy)
@@ -189,6 +189,6 @@ async def test_strict_backend_failure_rejects_the_request(etcd_url: str, tmp_pat
 
 
 async def test_auditing_is_disabled_without_a_policy(api: Api) -> None:
-    async with api.session.get(f"{api.url}/version") as answer:
-        assert "Audit-Id" not in answer.headers
+    async with api.session.get(f"{api.url}/version") as response:
+        assert "Audit-Id" not in response.headers
     assert api.server.audit is None

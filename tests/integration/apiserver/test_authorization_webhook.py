@@ -25,19 +25,19 @@ def flags(directory: Path, hook: WebhookServer, **change: Any) -> list[str]:
 
 
 async def get(api: Api, path: str) -> tuple[int, str]:
-    status, answer = await api.call("GET", path, Authorization="Bearer alice-token")
-    return status, answer.get("message", "") if isinstance(answer, dict) else ""
+    status, response = await api.call("GET", path, Authorization="Bearer alice-token")
+    return status, response.get("message", "") if isinstance(response, dict) else ""
 
 
-def decide(asked: dict[str, Any]) -> Any:
-    attributes = asked["spec"].get("resourceAttributes", {})
+def decide(requested: dict[str, Any]) -> Any:
+    attributes = requested["spec"].get("resourceAttributes", {})
     if attributes.get("resource") == "nodes":
-        return {**asked, "status": {"allowed": True, "reason": "likes nodes"}}
+        return {**requested, "status": {"allowed": True, "reason": "likes nodes"}}
     if attributes.get("resource") == "secrets":
-        return {**asked, "status": {"allowed": False, "denied": True, "reason": "never secrets"}}
+        return {**requested, "status": {"allowed": False, "denied": True, "reason": "never secrets"}}
     if attributes.get("resource") == "pods":
-        return {**asked, "status": {"allowed": True, "denied": True}}
-    return {**asked, "status": {"allowed": False}}
+        return {**requested, "status": {"allowed": True, "denied": True}}
+    return {**requested, "status": {"allowed": False}}
 
 
 async def test_webhook_allows_denies_or_has_no_opinion(etcd_url: str, tmp_path: Path) -> None:
@@ -57,9 +57,9 @@ async def test_webhook_allows_denies_or_has_no_opinion(etcd_url: str, tmp_path: 
             "spec": {"namespace": "default"},
         }
         path = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews"
-        answer = (await api.call("POST", path, review))[1]["status"]
-        assert answer["incomplete"]
-        assert "webhook authorizer does not support user rule resolution" in answer["evaluationError"]
+        response = (await api.call("POST", path, review))[1]["status"]
+        assert response["incomplete"]
+        assert "webhook authorizer does not support user rule resolution" in response["evaluationError"]
 
 
 async def test_failing_webhook_follows_the_failure_policy(etcd_url: str, tmp_path: Path) -> None:

@@ -55,11 +55,11 @@ async def test_continue_token_expires_with_its_revision_and_offers_a_new_token(
             assert (await api.call("POST", path, {"metadata": {"name": name}, "template": {"spec": pod}}))[0] == 201
         first = (await api.call("GET", f"{path}?limit=1"))[1]["metadata"]
         async with asyncio.timeout(TIMEOUT):
-            while (answer := await api.call("GET", f"{path}?limit=1&continue={first['continue']}"))[0] == 200:  # noqa: ASYNC110
+            while (response := await api.call("GET", f"{path}?limit=1&continue={first['continue']}"))[0] == 200:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
-        assert answer[0] == 410
-        assert answer[1]["reason"] == "Expired"
-        inconsistent = answer[1]["metadata"]["continue"]
+        assert response[0] == 410
+        assert response[1]["reason"] == "Expired"
+        inconsistent = response[1]["metadata"]["continue"]
         status, rest = await api.call("GET", f"{path}?limit=1&continue={inconsistent}")
         assert status == 200
         assert [one["metadata"]["name"] for one in rest["items"]] == ["b"]
@@ -68,5 +68,5 @@ async def test_continue_token_expires_with_its_revision_and_offers_a_new_token(
 
 
 def _compacted(caplog: pytest.LogCaptureFixture) -> list[int]:
-    told = [record.getMessage() for record in caplog.records if record.name == compaction.__name__]
-    return [int(text.rpartition(" ")[2]) for text in told if text.startswith("compacted to revision ")]
+    reported = [record.getMessage() for record in caplog.records if record.name == compaction.__name__]
+    return [int(text.rpartition(" ")[2]) for text in reported if text.startswith("compacted to revision ")]

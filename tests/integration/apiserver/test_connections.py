@@ -138,21 +138,21 @@ async def test_fast_path_and_handler_return_identical_responses(api: Api, fast_p
         ("/apis/rbac.authorization.k8s.io/v1/clusterroles/system:node", []),
     ]
     async with wire(api.server) as client:
-        for question, headers in questions:
+        for query, headers in questions:
             for _ in range(3):  # built, built and cached, served from the cache
                 before = len(fast_path_calls)
-                here = await client.ask(question, *headers)
-                assert len(fast_path_calls) == before + 1, question
-                there = await client.ask(question, *headers, BYPASS_FAST_PATH)
+                here = await client.ask(query, *headers)
+                assert len(fast_path_calls) == before + 1, query
+                existing = await client.ask(query, *headers, BYPASS_FAST_PATH)
                 assert len(fast_path_calls) == before + 1
-                assert (here.status, here.body) == (200, there.body), question
-                assert without_date(here.head) == without_date(there.head)
+                assert (here.status, here.body) == (200, existing.body), query
+                assert without_date(here.head) == without_date(existing.head)
 
 
 async def test_requests_unsupported_by_the_fast_path_go_to_the_handler(api: Api, fast_path_calls: list[str]) -> None:
     path = await fill(api, "behind", 1)
     async with wire(api.server) as client:
-        for question, headers, status in [
+        for query, headers, status in [
             (f"{path}/none", [], 404),
             (f"{path}/c0?resourceVersion=x", [], 500),
             (f"{path}?labelSelector=%3D", [], 400),
@@ -163,7 +163,7 @@ async def test_requests_unsupported_by_the_fast_path_go_to_the_handler(api: Api,
             (f"{path}/%2e%2e", [], 400),
             ("/api/v1/nothing/x", [], 404),
         ]:
-            assert (await client.ask(question, *headers)).status == status, question
+            assert (await client.ask(query, *headers)).status == status, query
         callback = await client.ask(f"{path}/c0?timeout=soon")
         assert b"invalid timeout specified in the request URL" in callback.body
         assert (await client.ask(f"{path}/c0", token="wrong")).status == 401
@@ -283,8 +283,8 @@ async def test_fast_path_accepts_service_account_token_until_the_account_is_dele
         account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "door"}}
         client.writer.write(request(accounts, method="POST", body=json.dumps(account).encode()))
         assert (await client.answer()).status == 201
-        asked = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
-        client.writer.write(request(f"{accounts}/door/token", method="POST", body=json.dumps(asked).encode()))
+        requested = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
+        client.writer.write(request(f"{accounts}/door/token", method="POST", body=json.dumps(requested).encode()))
         token = json.loads((await client.answer()).body)["status"]["token"]
         assert [(await client.ask(accounts, token=token)).status for _ in range(3)] == [200] * 3
         assert len(fast_path_calls) == 2
@@ -298,8 +298,8 @@ async def test_slow_reader_receives_a_complete_large_list(api: Api, fast_path_ca
         client.writer.write(request(f"{path}?resourceVersion=0"))
         await asyncio.sleep(0.5)
         client.writer.write(request(f"{path}/c1"))
-        answer = await client.answer()
-        assert len(json.loads(answer.body)["items"]) == 60
+        response = await client.answer()
+        assert len(json.loads(response.body)["items"]) == 60
         assert json.loads((await client.answer()).body)["metadata"]["name"] == "c1"
         assert len(fast_path_calls) == 2
 
@@ -330,9 +330,9 @@ async def test_incomplete_body_gets_504(etcd_url: str, tmp_path: Path) -> None:
     async with server.run(), wire(server) as client:
         whole = request("/api/v1/namespaces", method="POST", body=b"{" + b" " * 99)
         client.writer.write(whole[:-50])
-        answer = await client.answer()
-        assert answer.status == 504
-        callback = json.loads(answer.body)
+        response = await client.answer()
+        assert response.status == 504
+        callback = json.loads(response.body)
         assert callback["reason"] == "Timeout"
         assert callback["message"] == "Timeout: request did not complete within the allotted timeout"
         assert await client.ends() == b""
@@ -352,9 +352,9 @@ async def test_malformed_request_gets_a_one_line_error(api: Api) -> None:
     ]:
         async with wire(api.server) as client:
             client.writer.write(data)
-            answer = await client.answer()
-            assert answer.status == status, data[:60]
-            assert len(answer.body) < 100
+            response = await client.answer()
+            assert response.status == status, data[:60]
+            assert len(response.body) < 100
             assert await client.ends() == b""
 
 

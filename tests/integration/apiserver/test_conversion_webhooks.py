@@ -21,9 +21,9 @@ CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
 
-def convert(asked: dict[str, Any]) -> ReviewResponse:
+def convert(requested: dict[str, Any]) -> ReviewResponse:
     """Convert between v1 (`spec.hostPort: "host:port"`) and v2 (separate host and port)."""
-    return {"result": {"status": "Success"}, "convertedObjects": [one(o, asked) for o in asked["objects"]]}
+    return {"result": {"status": "Success"}, "convertedObjects": [one(o, requested) for o in requested["objects"]]}
 
 
 def one(obj: dict[str, Any], asked: dict[str, Any]) -> dict[str, Any]:
@@ -111,8 +111,8 @@ async def test_objects_are_read_and_written_in_a_non_storage_version(api: "Api",
     put["spec"]["host"] = "www"
     status, put = await api.call("PUT", f"{v2}/a", put)
     assert (status, put["spec"]) == (200, {"host": "www", "port": "81"})
-    _, told = await api.call("PATCH", f"{v2}/a/status", {"status": {"open": True}}, MERGE)
-    assert (told["status"], told["spec"]["host"]) == ({"open": True}, "www")
+    _, reported = await api.call("PATCH", f"{v2}/a/status", {"status": {"open": True}}, MERGE)
+    assert (reported["status"], reported["spec"]["host"]) == ({"open": True}, "www")
     _, found = await api.call("GET", f"{v1}/a")
     assert (found["spec"], found["status"]) == ({"hostPort": "www:81"}, {"open": True})
 
@@ -152,7 +152,7 @@ async def test_one_call_converts_many_objects_of_a_list(api: "Api", hook: Webhoo
     assert hook.asked("/convert") == []
     _, listed = await api.call("GET", base(group, "v2"))
     assert [item["spec"]["host"] for item in listed["items"]] == [f"h{number}" for number in range(120)]
-    assert [len(asked["objects"]) for asked in hook.asked("/convert")] == [100, 20]
+    assert [len(requested["objects"]) for requested in hook.asked("/convert")] == [100, 20]
     await api.call("DELETE", f"{CRDS}/doors.{group}")
 
 
@@ -168,15 +168,15 @@ async def test_watches_see_converted_events_in_order(api: "Api", hook: WebhookSe
         return convert(asked)
 
     hook.handlers["/convert"] = slow
-    async with api.session.get(f"{api.url}{v2}?{query}", timeout=None) as answer:
-        events = [json.loads(await answer.content.readline())]
+    async with api.session.get(f"{api.url}{v2}?{query}", timeout=None) as response:
+        events = [json.loads(await response.content.readline())]
         await api.call("POST", v2, door(group, "second", "v2", host="web", port="0"))
         for port in range(1, 6):
             await api.call("PATCH", f"{v1}/first", {"spec": {"hostPort": f"web:{port}"}}, MERGE)
         await api.call("PATCH", f"{v1}/second", {"spec": {"hostPort": "db:0"}}, MERGE)
         await api.call("DELETE", f"{v1}/first")
         while len(events) < 9:
-            events.append(json.loads(await answer.content.readline()))
+            events.append(json.loads(await response.content.readline()))
     seen = [(e["type"], e["object"]["metadata"]["name"], e["object"]["spec"]) for e in events]
     assert seen == [
         ("ADDED", "first", {"host": "web", "port": "0"}),
@@ -226,8 +226,8 @@ async def test_storage_version_can_change_while_old_objects_remain(
     later = Apiserver(server_options(etcd_url, tmp_path / "later"))
     async with later.run():
         url = f"https://127.0.0.1:{later.port}{v1}"
-        async with api.session.get(url, ssl=False) as answer:
-            listed = await answer.json()
+        async with api.session.get(url, ssl=False) as response:
+            listed = await response.json()
     assert [item["spec"]["hostPort"] for item in listed["items"]] == ["db:1", "web:80"]
     await api.call("DELETE", f"{CRDS}/doors.{group}")
 
@@ -245,12 +245,12 @@ async def test_unreachable_webhook_fails_only_requests_that_need_conversion(api:
         f"dial tcp 127.0.0.1:{port}: connect: connection refused"
     )
     for path in (f"{v2}/a", v2):
-        status, refused = await api.call("GET", path)
-        assert (status, refused["message"]) == (500, why)
-    status, refused = await api.call("POST", v2, door(group, "b", "v2", host="db", port="1"))
-    assert (status, refused["message"]) == (500, why.replace("/v1, Kind", "/v2, Kind"))
-    async with api.session.get(f"{api.url}{v2}?watch=1&timeoutSeconds=3") as answer:
-        event = json.loads(await answer.content.readline())
+        status, rejected = await api.call("GET", path)
+        assert (status, rejected["message"]) == (500, why)
+    status, rejected = await api.call("POST", v2, door(group, "b", "v2", host="db", port="1"))
+    assert (status, rejected["message"]) == (500, why.replace("/v1, Kind", "/v2, Kind"))
+    async with api.session.get(f"{api.url}{v2}?watch=1&timeoutSeconds=3") as response:
+        event = json.loads(await response.content.readline())
     assert (event["type"], event["object"]["code"], event["object"]["message"]) == ("ERROR", 500, why)
     assert (await api.call("GET", f"{v1}/a"))[0] == 200
     assert (await api.call("GET", "/api/v1/namespaces"))[0] == 200
@@ -260,18 +260,18 @@ async def test_unreachable_webhook_fails_only_requests_that_need_conversion(api:
     await api.call("DELETE", f"{CRDS}/doors.{group}")
 
 
-def renamed(asked: dict[str, Any]) -> ReviewResponse:
-    answer = convert(asked)
-    for obj in answer["convertedObjects"]:
+def renamed(requested: dict[str, Any]) -> ReviewResponse:
+    response = convert(requested)
+    for obj in response["convertedObjects"]:
         obj["metadata"] = {**obj["metadata"], "name": "other"}
-    return answer
+    return response
 
 
-def labelled(asked: dict[str, Any]) -> ReviewResponse:
-    answer = convert(asked)
-    for obj in answer["convertedObjects"]:
+def labelled(requested: dict[str, Any]) -> ReviewResponse:
+    response = convert(requested)
+    for obj in response["convertedObjects"]:
         obj["metadata"] = {**obj["metadata"], "labels": {"by": "hook"}, "finalizers": ["hook.example.com/own"]}
-    return answer
+    return response
 
 
 @pytest.mark.parametrize(
@@ -292,8 +292,10 @@ async def test_invalid_conversion_response_is_rejected(api: "Api", hook: Webhook
     await define(api, definition(group, hook))
     await api.call("POST", base(group, "v1"), door(group, "a", hostPort="web:80"))
     hook.handlers["/convert"] = handler
-    status, refused = await api.call("GET", f"{base(group, 'v2')}/a")
-    assert (status, f"conversion webhook for {group}/v1, Kind=Door {why}" in refused["message"]) == (500, True), refused
+    status, rejected = await api.call("GET", f"{base(group, 'v2')}/a")
+    assert (status, f"conversion webhook for {group}/v1, Kind=Door {why}" in rejected["message"]) == (500, True), (
+        rejected
+    )
     await api.call("DELETE", f"{CRDS}/doors.{group}")
     for _ in range(2500):
         if (await api.call("GET", f"{CRDS}/doors.{group}"))[0] == 404:

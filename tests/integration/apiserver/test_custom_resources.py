@@ -109,10 +109,10 @@ async def test_custom_resources_are_pruned_defaulted_and_validated(api: "Api") -
     base = f"/apis/{group}/v1/namespaces/default/ships"
     status, made = await api.call("POST", base, ship(group, "a", flag="red", odd=1))
     assert (status, made["spec"], made["metadata"]["generation"]) == (201, {"flag": "red", "crew": 3}, 1)
-    status, refused = await api.call("POST", f"{base}?fieldValidation=Strict", ship(group, "b", flag="red", odd=1))
-    assert (status, "spec.odd" in refused["message"]) == (400, True)
-    status, refused = await api.call("POST", base, ship(group, "b", flag="green", crew=0))
-    fields = [cause["field"] for cause in refused["details"]["causes"]]
+    status, rejected = await api.call("POST", f"{base}?fieldValidation=Strict", ship(group, "b", flag="red", odd=1))
+    assert (status, "spec.odd" in rejected["message"]) == (400, True)
+    status, rejected = await api.call("POST", base, ship(group, "b", flag="green", crew=0))
+    fields = [cause["field"] for cause in rejected["details"]["causes"]]
     assert (status, sorted(fields)) == (422, ["spec.crew", "spec.flag"])
     # A pattern that causes catastrophic backtracking.
     async with asyncio.timeout(TIMEOUT):
@@ -120,8 +120,8 @@ async def test_custom_resources_are_pruned_defaulted_and_validated(api: "Api") -
     assert status == 422
     _, same = await api.call("PATCH", f"{base}/a", {"status": {"n": 1}}, MERGE)
     assert same["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
-    _, told = await api.call("PATCH", f"{base}/a/status", {"status": {"n": 1}, "spec": {"flag": "blue"}}, MERGE)
-    assert (told["status"], told["spec"]["flag"], told["metadata"]["generation"]) == ({"n": 1}, "red", 1)
+    _, reported = await api.call("PATCH", f"{base}/a/status", {"status": {"n": 1}, "spec": {"flag": "blue"}}, MERGE)
+    assert (reported["status"], reported["spec"]["flag"], reported["metadata"]["generation"]) == ({"n": 1}, "red", 1)
     strategic = "application/strategic-merge-patch+json"
     assert (await api.call("PATCH", f"{base}/a", {"spec": {}}, strategic))[0] == 415
     await api.call("DELETE", f"{CRDS}/ships.{group}")
@@ -183,8 +183,8 @@ async def test_finalizer_blocks_deletion_of_custom_resource_and_crd(api: "Api") 
             break
         await asyncio.sleep(0.02)
     assert instance["metadata"]["deletionTimestamp"]
-    status, refused = await api.call("POST", base, ship(group, "b", flag="red"))
-    assert (status, refused["message"]) == (
+    status, rejected = await api.call("POST", base, ship(group, "b", flag="red"))
+    assert (status, rejected["message"]) == (
         405,
         "create not allowed while custom resource definition is terminating",
     )
@@ -214,11 +214,11 @@ async def test_watch_ends_when_the_crd_changes(api: "Api") -> None:
     group = "watch.example.com"
     await define(api, definition(group))
     base = f"/apis/{group}/v1/namespaces/default/ships"
-    async with api.session.get(f"{api.url}{base}?watch=1&timeoutSeconds=300") as answer:
+    async with api.session.get(f"{api.url}{base}?watch=1&timeoutSeconds=300") as response:
         await api.call("POST", base, ship(group, "a", flag="red"))
         await api.call("DELETE", f"{CRDS}/ships.{group}")
         async with asyncio.timeout(60):
-            events = [json.loads(line) async for line in answer.content]
+            events = [json.loads(line) async for line in response.content]
     assert events[0]["type"] == "ADDED"
 
 
@@ -304,9 +304,9 @@ async def test_generated_schemas_are_accepted_and_enforced(api: "Api") -> None:
         ({"source": {"git": "nowhere"}}, "spec.source"),
         ({"conditions": [{"type": "Ready"}]}, "spec.conditions[0].status"),
     ):
-        status, refused = await api.call("POST", base, ship(group, "b", **wrong))
-        assert status == 422, (wrong, refused)
-        assert field in [cause["field"] for cause in refused["details"]["causes"]]
+        status, rejected = await api.call("POST", base, ship(group, "b", **wrong))
+        assert status == 422, (wrong, rejected)
+        assert field in [cause["field"] for cause in rejected["details"]["causes"]]
     await api.call("DELETE", f"{CRDS}/ships.{group}")
 
 
@@ -321,9 +321,9 @@ async def test_generated_schemas_are_accepted_and_enforced(api: "Api") -> None:
 async def test_invalid_crd_is_rejected(api: "Api", change: dict[str, Any], field: str) -> None:
     wanted = definition("bad.example.com")
     wanted["spec"] |= change
-    status, refused = await api.call("POST", CRDS, wanted)
+    status, rejected = await api.call("POST", CRDS, wanted)
     assert status == 422
-    assert field in [cause["field"] for cause in refused["details"]["causes"]]
+    assert field in [cause["field"] for cause in rejected["details"]["causes"]]
 
 
 async def test_apply_merges_lists_by_the_schema_list_map_keys(api: "Api") -> None:

@@ -32,8 +32,8 @@ def secretbox(*keys: tuple[str, int]) -> str:
 
 
 async def stored(api: Api, key_name: str) -> bytes:
-    answer = await api.server.backend.range(f"/registry/{key_name}".encode())
-    return bytes(answer.kvs[0].value)
+    response = await api.server.backend.range(f"/registry/{key_name}".encode())
+    return bytes(response.kvs[0].value)
 
 
 def a_secret(name: str) -> dict[str, object]:
@@ -52,8 +52,8 @@ async def test_secrets_are_encrypted_in_etcd_and_decrypted_for_clients(
         raw = await stored(api, "secrets/sealed/login")
         assert raw.startswith(b"k8s:enc:secretbox:v1:one:")
         # Key rotation waits for this hash on every server.
-        told = f'hash="sha256:{hashlib.sha256(config.read_bytes()).hexdigest()}"'
-        assert any(told in line for line in api.server.encryption.lines())
+        reported = f'hash="sha256:{hashlib.sha256(config.read_bytes()).hexdigest()}"'
+        assert any(reported in line for line in api.server.encryption.lines())
         assert PASSWORD.encode() not in raw
         assert base64.b64encode(PASSWORD.encode()) not in raw
         status, found = await api.call("GET", f"{core}/secrets/login")
@@ -125,8 +125,8 @@ async def test_lost_key_makes_only_its_objects_unreadable(etcd_url: str, tmp_pat
             ("GET", f"{core}/secrets?watch=true"),
             ("DELETE", f"{core}/secrets/login"),
         ):
-            status, answer = await api.call(method, path)
-            assert (status, answer["message"]) == (500, why), path
+            status, response = await api.call(method, path)
+            assert (status, response["message"]) == (500, why), path
         assert (await api.call("POST", f"{core}/secrets", a_secret("login")))[0] == 409
         assert (await api.call("GET", f"{other}/secrets"))[0] == 200
         assert (await api.call("POST", f"{core}/secrets", a_secret("fresh")))[0] == 201
@@ -148,9 +148,9 @@ async def test_without_configuration_an_encrypted_value_fails_only_that_object(e
         core = await api.namespace("unsealed")
         key_name = b"/registry/secrets/unsealed/box"
         await api.server.backend.txn([], [backend.put(key_name, b"k8s:enc:secretbox:v1:k:xxx")])
-        status, answer = await api.call("GET", f"{core}/secrets/box")
+        status, response = await api.call("GET", f"{core}/secrets/box")
         assert status == 500
-        assert "identity transformer tried to read encrypted data" in answer["message"]
+        assert "identity transformer tried to read encrypted data" in response["message"]
         assert (await api.call("GET", f"{core}/configmaps"))[0] == 200
         await api.server.backend.delete(key_name)
         assert (await api.call("GET", f"{core}/secrets"))[0] == 200

@@ -47,8 +47,8 @@ def tokens(directory: Path) -> Path:
 
 
 async def create(api: Api, path: str, obj: dict[str, Any]) -> None:
-    status, answer = await api.call("POST", path, obj)
-    assert status == 201, answer
+    status, response = await api.call("POST", path, obj)
+    assert status == 201, response
 
 
 async def prepare(api: Api) -> None:
@@ -73,8 +73,8 @@ async def prepare(api: Api) -> None:
     await create(
         api, "/apis/certificates.k8s.io/v1/certificatesigningrequests", {**victim, "metadata": {"name": "victim"}}
     )
-    mine = {**signing_request("dev", "example.com/mine"), "metadata": {"name": "mine"}}
-    await create(api, "/apis/certificates.k8s.io/v1/certificatesigningrequests", mine)
+    own = {**signing_request("dev", "example.com/mine"), "metadata": {"name": "mine"}}
+    await create(api, "/apis/certificates.k8s.io/v1/certificatesigningrequests", own)
     await create(api, "/api/v1/nodes", {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "n1"}})
     account = {"kind": "ServiceAccount", "apiVersion": "v1", "metadata": {"name": "default"}}
     await api.call("POST", "/api/v1/namespaces/kube-system/serviceaccounts", account)
@@ -98,8 +98,8 @@ async def attempt(api: Api, who: str, given: dict[str, Any], audit_id: str) -> t
     text = None if body is None else json.dumps(body).replace("{me}", who).encode()
     headers = {"Authorization": f"Bearer token-of-{who.rpartition(':')[2]}", "Audit-ID": audit_id}
     path = given["path"].replace("{ns}", NAMESPACE)
-    status, answer = await api.call(method, path, text, kind, **headers, **given.get("headers", {}))
-    return status, answer["message"] if isinstance(answer, dict) and "message" in answer else str(answer)[:200]
+    status, response = await api.call(method, path, text, kind, **headers, **given.get("headers", {}))
+    return status, response["message"] if isinstance(response, dict) and "message" in response else str(response)[:200]
 
 
 def has_upstream_wording(message: str) -> bool:

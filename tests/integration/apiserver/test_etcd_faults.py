@@ -138,12 +138,12 @@ async def test_server_with_many_watches_and_idle_connections_stops_promptly(etcd
         running = serving(server_options(etcd.urls, tmp_path))
         server = await running.__aenter__()
         session = await stack.enter_async_context(client(server))
-        path, patience = f"{CONFIG_MAPS}?watch=1&timeoutSeconds=300", aiohttp.ClientTimeout(total=None)
-        watches = [await stack.enter_async_context(session.get(path, timeout=patience)) for _ in range(50)]
+        path, timeout = f"{CONFIG_MAPS}?watch=1&timeoutSeconds=300", aiohttp.ClientTimeout(total=None)
+        watches = [await stack.enter_async_context(session.get(path, timeout=timeout)) for _ in range(50)]
         others = [await stack.enter_async_context(client(server)) for _ in range(10)]
         for other in others:
-            async with other.get("/version") as answer:
-                await answer.read()
+            async with other.get("/version") as response:
+                await response.read()
         began = time.monotonic()
         await running.__aexit__(None, None, None)
         assert time.monotonic() - began < 10.0
@@ -162,8 +162,8 @@ async def test_three_servers_start_concurrently_and_a_crashed_one_leaves_the_end
         )
 
     async def addresses(session: aiohttp.ClientSession) -> list[str]:
-        async with session.get("/api/v1/namespaces/default/endpoints/kubernetes") as answer:
-            found = await answer.json()
+        async with session.get("/api/v1/namespaces/default/endpoints/kubernetes") as response:
+            found = await response.json()
         return [address["ip"] for subset in found.get("subsets") or [] for address in subset["addresses"]]
 
     async with contextlib.AsyncExitStack() as stack:
@@ -186,8 +186,8 @@ async def test_three_servers_start_concurrently_and_a_crashed_one_leaves_the_end
         session = await stack.enter_async_context(client(servers[0]))
         all_addresses = ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
         await until_equal(lambda: addresses(session), all_addresses)
-        async with session.get("/apis/rbac.authorization.k8s.io/v1/clusterroles/cluster-admin") as answer:
-            assert answer.status == 200
+        async with session.get("/apis/rbac.authorization.k8s.io/v1/clusterroles/cluster-admin") as response:
+            assert response.status == 200
         # The server crashes: its key is not renewed, and the expiry is noticed immediately.
         doomed.kill()
         await doomed.wait()

@@ -25,8 +25,8 @@ SELF = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 async def authenticated_name(api: Api, token: str) -> str:
     """Return the authenticated user's name, or the HTTP status on failure."""
     review = {"kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1"}
-    status, answer = await api.call("POST", SELF, review, Authorization=f"Bearer {token}")
-    return answer["status"]["userInfo"]["username"] if status == 201 else str(status)
+    status, response = await api.call("POST", SELF, review, Authorization=f"Bearer {token}")
+    return response["status"]["userInfo"]["username"] if status == 201 else str(status)
 
 
 def config(directory: Path, given: Issuer, **change: Any) -> str:
@@ -283,12 +283,12 @@ async def test_service_account_keys_are_published(etcd_url: str, tmp_path: Path)
         status, document = await api.call("GET", "/.well-known/openid-configuration")
         assert (status, document["issuer"]) == (200, name)
         assert document["jwks_uri"].endswith("/openid/v1/jwks")
-        async with api.session.get(f"{api.url}/openid/v1/jwks") as answer:
-            assert answer.headers["Content-Type"] == "application/jwk-set+json"
-            assert answer.headers["Cache-Control"] == "public, max-age=3600"
-            tag, keys = answer.headers["ETag"], json.loads(await answer.read())["keys"]
-        async with api.session.get(f"{api.url}/openid/v1/jwks", headers={"If-None-Match": tag}) as answer:
-            assert (answer.status, await answer.read()) == (304, b"")
+        async with api.session.get(f"{api.url}/openid/v1/jwks") as response:
+            assert response.headers["Content-Type"] == "application/jwk-set+json"
+            assert response.headers["Cache-Control"] == "public, max-age=3600"
+            tag, keys = response.headers["ETag"], json.loads(await response.read())["keys"]
+        async with api.session.get(f"{api.url}/openid/v1/jwks", headers={"If-None-Match": tag}) as response:
+            assert (response.status, await response.read()) == (304, b"")
         request = {"kind": "TokenRequest", "apiVersion": "authentication.k8s.io/v1", "spec": {}}
         token = (await api.call("POST", f"{core}/serviceaccounts/default/token", request))[1]["status"]["token"]
         claims = jwt.decode(token, jwt.PyJWK(keys[0]), audience=name)

@@ -50,10 +50,10 @@ async def send(client: RawConnection, *pieces: bytes) -> RawResponse:
     return await client.answer()
 
 
-def normalized(answer: RawResponse) -> tuple[bytes, bytes]:
+def normalized(response: RawResponse) -> tuple[bytes, bytes]:
     """Return the head and body without the values that differ between writes."""
-    head = re.sub(rb"(Date|Content-Length): [^\r]*", rb"\1:", answer.head)
-    body = re.sub(rb'"(resourceVersion|creationTimestamp|lastTransitionTime|time)":"[^"]*"', rb'"\1":""', answer.body)
+    head = re.sub(rb"(Date|Content-Length): [^\r]*", rb"\1:", response.head)
+    body = re.sub(rb'"(resourceVersion|creationTimestamp|lastTransitionTime|time)":"[^"]*"', rb'"\1":""', response.body)
     return head, re.sub(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", b"UID", body)
 
 
@@ -86,18 +86,18 @@ async def test_fast_path_and_handler_writes_return_identical_responses(api: Api,
         ("DELETE", f"{path}/yaml", b"", "application/json", 200),
         ("DELETE", f"{path}/w", b"", "application/json", 404),
     ]  # fmt: skip
-    told: dict[bool, list[tuple[bytes, bytes]]] = {}
+    reported: dict[bool, list[tuple[bytes, bytes]]] = {}
     async with wire(api.server) as client:
         for behind in (False, True):
-            before, told[behind] = len(fast_path_calls), []
+            before, reported[behind] = len(fast_path_calls), []
             for method, target, body, media, status in steps:
                 headers = [BYPASS_FAST_PATH] if behind else []
-                answer = await send(client, message(method, target, body, *headers, media=media))
-                assert answer.status == status, (method, target, answer.body)
-                told[behind].append(normalized(answer))
+                response = await send(client, message(method, target, body, *headers, media=media))
+                assert response.status == status, (method, target, response.body)
+                reported[behind].append(normalized(response))
             assert len(fast_path_calls) - before == (0 if behind else len(steps))
-    for step, here, there in zip(steps, told[False], told[True], strict=True):
-        assert here == there, step
+    for step, here, existing in zip(steps, reported[False], reported[True], strict=True):
+        assert here == existing, step
 
 
 async def test_fast_path_and_handler_write_bindings_and_statuses_identically(
@@ -118,19 +118,19 @@ async def test_fast_path_and_handler_write_bindings_and_statuses_identically(
         ("PATCH", f"{path}/status", phase, MERGE, 404),
         ("DELETE", f"{path}/p", {"gracePeriodSeconds": 0}, "application/json", 200),
     ]
-    told: dict[bool, list[tuple[bytes, bytes]]] = {False: [], True: []}
+    reported: dict[bool, list[tuple[bytes, bytes]]] = {False: [], True: []}
     async with wire(api.server) as client:
-        for behind, answers in told.items():
+        for behind, responses in reported.items():
             fast_path_calls.clear()
             for method, target, body, media, status in steps:
                 headers = [BYPASS_FAST_PATH] if behind else []
-                answer = await send(client, message(method, target, json.dumps(body).encode(), *headers, media=media))
-                assert answer.status == status, (method, target, answer.body)
-                answers.append(normalized(answer))
+                response = await send(client, message(method, target, json.dumps(body).encode(), *headers, media=media))
+                assert response.status == status, (method, target, response.body)
+                responses.append(normalized(response))
             # A Pod that has the name of a subresource goes to the handler.
             assert len(fast_path_calls) == (0 if behind else len(steps) - 1)
-    for step, here, there in zip(steps, told[False], told[True], strict=True):
-        assert here == there, step
+    for step, here, existing in zip(steps, reported[False], reported[True], strict=True):
+        assert here == existing, step
 
 
 async def test_write_with_a_delayed_body_runs_once(

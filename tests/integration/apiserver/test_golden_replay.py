@@ -60,8 +60,8 @@ async def wait_for_flow_schema_conditions(url: str, ca_file: str) -> None:
     connector = aiohttp.TCPConnector(ssl=tls)
     async with asyncio.timeout(TIMEOUT), aiohttp.ClientSession(connector=connector, headers=headers) as session:
         while True:
-            async with session.get(f"{url}/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas") as answer:
-                schemas = (await answer.json())["items"]
+            async with session.get(f"{url}/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas") as response:
+                schemas = (await response.json())["items"]
             if schemas and all("conditions" in schema.get("status", {}) for schema in schemas):
                 return
             await asyncio.sleep(0.1)

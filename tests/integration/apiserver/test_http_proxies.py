@@ -90,8 +90,8 @@ async def pod(api: "Api", backend: Backend) -> str:
 
 async def set_pod_ip(api: "Api", pod: str, address: str) -> None:
     status = {"status": {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]}}
-    code, answer = await api.call("PATCH", f"{pod}/status", status, "application/merge-patch+json")
-    assert code == 200, answer
+    code, response = await api.call("PATCH", f"{pod}/status", status, "application/merge-patch+json")
+    assert code == 200, response
 
 
 async def make_service(api: "Api", base: str, slice_: dict[str, Any], name: str = "s") -> None:
@@ -101,8 +101,8 @@ async def make_service(api: "Api", base: str, slice_: dict[str, Any], name: str 
     metadata = {"name": name, "labels": {"kubernetes.io/service-name": name}}
     made = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4", "metadata": metadata}
     path = base.replace("/api/v1", "/apis/discovery.k8s.io/v1")
-    code, answer = await api.call("POST", f"{path}/endpointslices", {**made, **slice_})
-    assert code == 201, answer
+    code, response = await api.call("POST", f"{path}/endpointslices", {**made, **slice_})
+    assert code == 201, response
 
 
 @pytest.mark.parametrize("method", ["GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
@@ -115,25 +115,25 @@ async def test_every_method_reaches_a_pod_with_its_path_and_query(
 
 
 async def test_response_without_a_body_stays_empty(api: "Api", pod: str, backend: Backend) -> None:
-    async with api.session.head(f"{api.url}{pod}/proxy/x") as answer:
-        assert (answer.status, answer.headers["Content-Length"], await answer.read()) == (200, "9", b"")
-    async with api.session.get(f"{api.url}{pod}/proxy/nothing") as answer:
-        assert (answer.status, await answer.read()) == (204, b"")
+    async with api.session.head(f"{api.url}{pod}/proxy/x") as response:
+        assert (response.status, response.headers["Content-Length"], await response.read()) == (200, "9", b"")
+    async with api.session.get(f"{api.url}{pod}/proxy/nothing") as response:
+        assert (response.status, await response.read()) == (204, b"")
 
 
 async def test_truncated_response_does_not_look_complete(api: "Api", pod: str, backend: Backend) -> None:
     with pytest.raises(aiohttp.ClientError):
-        async with api.session.get(f"{api.url}{pod}/proxy/half") as answer:
-            await answer.read()
+        async with api.session.get(f"{api.url}{pod}/proxy/half") as response:
+            await response.read()
 
 
 async def test_credentials_and_hop_by_hop_headers_are_dropped_and_client_address_is_added(
     api: "Api", pod: str, backend: Backend
 ) -> None:
-    asked = {"X-Own": "1", "Connection": "X-Hop", "X-Hop": "1", "Proxy-Authorization": "secret"}
-    async with api.session.get(f"{api.url}{pod}:web/proxy/x", headers=asked) as answer:
-        assert answer.headers["X-Kept"] == "yes"
-        assert not {"Access-Control-Allow-Origin", "X-Dropped"} & set(answer.headers)
+    requested = {"X-Own": "1", "Connection": "X-Hop", "X-Hop": "1", "Proxy-Authorization": "secret"}
+    async with api.session.get(f"{api.url}{pod}:web/proxy/x", headers=requested) as response:
+        assert response.headers["X-Kept"] == "yes"
+        assert not {"Access-Control-Allow-Origin", "X-Dropped"} & set(response.headers)
 
     seen = backend.seen[-1].headers
     assert seen["X-Own"] == "1"
@@ -148,8 +148,8 @@ async def test_large_body_is_streamed(api: "Api", pod: str, backend: Backend) ->
         for _ in range(64):
             yield bytes(1 << 20)
 
-    async with api.session.post(f"{api.url}{pod}/proxy/up", data=pieces()) as answer:
-        assert await answer.text() == f"POST /up {64 << 20}"
+    async with api.session.post(f"{api.url}{pod}/proxy/up", data=pieces()) as response:
+        assert await response.text() == f"POST /up {64 << 20}"
 
 
 async def test_links_and_redirects_are_rewritten(api: "Api", pod: str, backend: Backend) -> None:
@@ -158,14 +158,14 @@ async def test_links_and_redirects_are_rewritten(api: "Api", pod: str, backend: 
     assert f'<body background="{prefix}/b.png">' in page
     assert f'<a href="{prefix}/next?x=1">n</a> <a href="far">f</a> &amp; <img src="//o/i"></body>' in page
 
-    async with api.session.get(f"{api.url}{prefix}/away", allow_redirects=False) as answer:
-        assert (answer.status, answer.headers["Location"]) == (302, f"{prefix}/here?y=2")
+    async with api.session.get(f"{api.url}{prefix}/away", allow_redirects=False) as response:
+        assert (response.status, response.headers["Location"]) == (302, f"{prefix}/here?y=2")
     assert [request.rel_url.path for request in backend.seen] == ["/page", "/away"], "redirects are not followed"
 
 
 async def test_reads_are_redirected_to_add_a_trailing_slash(api: "Api", pod: str, backend: Backend) -> None:
-    async with api.session.get(f"{api.url}{pod}/proxy?a=b", allow_redirects=False) as answer:
-        assert (answer.status, answer.headers["Location"]) == (301, f"{pod}/proxy/?a=b")
+    async with api.session.get(f"{api.url}{pod}/proxy?a=b", allow_redirects=False) as response:
+        assert (response.status, response.headers["Location"]) == (301, f"{pod}/proxy/?a=b")
     assert await api.call("POST", f"{pod}/proxy?a=b") == (200, "POST /?a=b 0")
 
 
@@ -173,14 +173,14 @@ async def test_websocket_is_tunneled_and_its_connection_is_released(api: "Api", 
     async with api.session.ws_connect(f"{api.url}{pod}:web/proxy/chat") as chat:
         await chat.send_str("hello")
         assert await chat.receive_str(timeout=TIMEOUT) == "HELLO"
-    async with api.session.get(f"{api.url}{pod}:web/proxy/still") as answer:
-        assert answer.status == 200
+    async with api.session.get(f"{api.url}{pod}:web/proxy/still") as response:
+        assert response.status == 200
 
 
 async def test_rejected_upgrade_is_relayed(api: "Api", pod: str, backend: Backend) -> None:
-    with pytest.raises(aiohttp.WSServerHandshakeError) as refused:
+    with pytest.raises(aiohttp.WSServerHandshakeError) as rejected:
         await api.session.ws_connect(f"{api.url}{pod}:web/proxy/plain")
-    assert refused.value.status == 200
+    assert rejected.value.status == 200
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "169.254.169.254", "0.0.0.0", "224.0.0.1", "::1"])
@@ -189,17 +189,17 @@ async def test_loopback_and_link_local_addresses_are_rejected(
 ) -> None:
     await set_pod_ip(api, pod, address)
 
-    status, refusal = await api.call("GET", f"{pod}:{backend.port}/proxy/")
+    status, rejection = await api.call("GET", f"{pod}:{backend.port}/proxy/")
 
-    assert (status, refusal["message"]) == (400, "address not allowed")
+    assert (status, rejection["message"]) == (400, "address not allowed")
     assert not backend.seen
 
 
 async def test_closed_pod_port_returns_service_unavailable(api: "Api", pod: str, backend: Backend) -> None:
-    status, refusal = await api.call("GET", f"{pod}:1/proxy/")
+    status, rejection = await api.call("GET", f"{pod}:1/proxy/")
 
-    assert (status, refusal["reason"]) == (503, "ServiceUnavailable")
-    assert refusal["message"] == (
+    assert (status, rejection["reason"]) == (503, "ServiceUnavailable")
+    assert rejection["message"] == (
         f"error trying to reach service: dial tcp {backend.host}:1: connect: connection refused"
     )
 
@@ -212,8 +212,8 @@ async def test_service_proxy_reaches_one_of_its_pods(api: "Api", pod: str, backe
 
     for port in ("web", "81"):
         assert await api.call("GET", f"{base}/services/http:s:{port}/proxy/a?b") == (200, "GET /a?b 0")
-    status, refusal = await api.call("GET", f"{base}/services/s:82/proxy/")
-    assert (status, refusal["message"]) == (503, 'no service port 82 found for service "s"')
+    status, rejection = await api.call("GET", f"{base}/services/s:82/proxy/")
+    assert (status, rejection["message"]) == (503, 'no service port 82 found for service "s"')
 
 
 async def test_endpoint_that_is_not_a_pod_in_the_namespace_is_not_used(api: "Api", pod: str, backend: Backend) -> None:
@@ -221,9 +221,9 @@ async def test_endpoint_that_is_not_a_pod_in_the_namespace_is_not_used(api: "Api
     endpoint = {"addresses": [backend.host], "conditions": {"ready": True}}
     await make_service(api, base, {"endpoints": [endpoint], "ports": [{"name": "web", "port": backend.port}]})
 
-    status, refusal = await api.call("GET", f"{base}/services/s:web/proxy/")
+    status, rejection = await api.call("GET", f"{base}/services/s:web/proxy/")
 
-    assert (status, refusal["message"]) == (503, 'no endpoints available for service "s:web"')
+    assert (status, rejection["message"]) == (503, 'no endpoints available for service "s:web"')
     assert not backend.seen
 
 
@@ -233,12 +233,12 @@ async def test_other_node_ports_are_proxied_unless_the_address_is_loopback(api: 
         status = {"addresses": [{"type": "InternalIP", "address": address}]}
         node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "status": status}
         assert (await api.call("POST", "/api/v1/nodes", node))[0] == 201
-        code, answer = await api.call("GET", f"/api/v1/nodes/{name}:{backend.port}/proxy/x")
-        assert code == wanted, answer
+        code, response = await api.call("GET", f"/api/v1/nodes/{name}:{backend.port}/proxy/x")
+        assert code == wanted, response
 
 
 @pytest.mark.parametrize("name", ["ftp:p:1", "a:b:c:d", ":1"])
 async def test_malformed_proxy_name_is_rejected(api: "Api", pod: str, name: str) -> None:
-    status, refusal = await api.call("GET", f"{pod.removesuffix('p')}{name}/proxy/")
+    status, rejection = await api.call("GET", f"{pod.removesuffix('p')}{name}/proxy/")
 
-    assert (status, refusal["message"]) == (400, f'invalid pod request "{name}"')
+    assert (status, rejection["message"]) == (400, f'invalid pod request "{name}"')

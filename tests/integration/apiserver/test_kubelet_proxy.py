@@ -58,8 +58,8 @@ async def test_logs_come_from_the_kubelet_of_the_pods_node(api: "Api", pod: str)
 
 
 async def test_error_names_the_missing_container(api: "Api", pod: str) -> None:
-    status, refusal = await api.call("GET", f"{pod}/log?container=x")
-    assert (status, refusal["message"]) == (400, "container x is not valid for pod p")
+    status, rejection = await api.call("GET", f"{pod}/log?container=x")
+    assert (status, rejection["message"]) == (400, "container x is not valid for pod p")
 
 
 async def test_upgraded_connection_is_tunneled(api: "Api", pod: str) -> None:
@@ -98,7 +98,7 @@ async def test_get_permission_on_exec_does_not_allow_exec_over_websocket(api: "A
     assert (await api.call("POST", f"{base}/rolebindings", binding))[0] == 201
     as_reader = {"Impersonate-User": "reader"}
 
-    code, refusal = await api.call("GET", f"{pod}/exec?command=id&stdout=true", **as_reader)
+    code, rejection = await api.call("GET", f"{pod}/exec?command=id&stdout=true", **as_reader)
     assert code == 403
-    assert 'User "reader" cannot create resource "pods/exec"' in refusal["message"]
+    assert 'User "reader" cannot create resource "pods/exec"' in rejection["message"]
     assert (await api.call("GET", f"{pod}/log", **as_reader))[0] == 200

@@ -57,8 +57,8 @@ async def described(api: "Api", version: str) -> tuple[str, str]:
     assert path in new["paths"]
     kind = [{"group": GROUP, "kind": "Ship", "version": version}]
     assert all(schema["x-kubernetes-group-version-kind"] == kind for schema in schemas)
-    told = dict.fromkeys(schema["properties"]["spec"]["description"] for schema in schemas)
-    return listed["serverRelativeURL"].partition("?hash=")[2], " or ".join(told)
+    reported = dict.fromkeys(schema["properties"]["spec"]["description"] for schema in schemas)
+    return listed["serverRelativeURL"].partition("?hash=")[2], " or ".join(reported)
 
 
 async def test_openapi_tracks_crd_creation_update_and_deletion(api: "Api") -> None:
@@ -69,7 +69,7 @@ async def test_openapi_tracks_crd_creation_update_and_deletion(api: "Api") -> No
     async def wait_for_documents(wanted: dict[str, str]) -> dict[str, str]:
         for _ in range(200):
             found = {version: await described(api, version) for version in ("v1", "v2")}
-            if {version: told for version, (_, told) in found.items()} == wanted:
+            if {version: reported for version, (_, reported) in found.items()} == wanted:
                 return {version: digest for version, (digest, _) in found.items()}
         pytest.fail(f"the documents describe {found}, expected {wanted}")
 
@@ -90,23 +90,23 @@ async def test_document_requested_by_hash_is_immutable(api: "Api") -> None:
     _, index = await api.call("GET", "/openapi/v3")
     url = index["paths"]["apis/batch/v1"]["serverRelativeURL"]
 
-    async with api.session.get(api.url + url) as answer:
-        assert answer.headers["Cache-Control"] == "public, immutable"
-        assert answer.headers["Etag"] == f'"{url.partition("=")[2]}"'
-        assert "Expires" in answer.headers
-    async with api.session.get(api.url + url, headers={"If-None-Match": f'"{url.partition("=")[2]}"'}) as answer:
-        assert answer.status == 304
-    async with api.session.get(f"{api.url}{url}0", allow_redirects=False) as answer:
-        assert (answer.status, answer.headers["Location"]) == (301, url)
-    async with api.session.get(api.url + url.partition("?")[0]) as answer:
-        assert answer.headers["Cache-Control"] == "no-cache, private"
+    async with api.session.get(api.url + url) as response:
+        assert response.headers["Cache-Control"] == "public, immutable"
+        assert response.headers["Etag"] == f'"{url.partition("=")[2]}"'
+        assert "Expires" in response.headers
+    async with api.session.get(api.url + url, headers={"If-None-Match": f'"{url.partition("=")[2]}"'}) as response:
+        assert response.status == 304
+    async with api.session.get(f"{api.url}{url}0", allow_redirects=False) as response:
+        assert (response.status, response.headers["Location"]) == (301, url)
+    async with api.session.get(api.url + url.partition("?")[0]) as response:
+        assert response.headers["Cache-Control"] == "no-cache, private"
 
 
 async def test_openapi_v2_supports_etag_revalidation(api: "Api") -> None:
-    async with api.session.get(f"{api.url}/openapi/v2") as answer:
-        etag = answer.headers["Etag"]
-    async with api.session.get(f"{api.url}/openapi/v2", headers={"If-None-Match": etag}) as answer:
-        assert (answer.status, await answer.read()) == (304, b"")
+    async with api.session.get(f"{api.url}/openapi/v2") as response:
+        etag = response.headers["Etag"]
+    async with api.session.get(f"{api.url}/openapi/v2", headers={"If-None-Match": etag}) as response:
+        assert (response.status, await response.read()) == (304, b"")
 
 
 async def kubectl(api: "Api", home: Path, *arguments: str, stdin: str = "") -> str:
@@ -130,9 +130,9 @@ async def test_a_list_can_be_applied(api: "Api", tmp_path: Path) -> None:
     listed = json.dumps({"apiVersion": "v1", "kind": "List", "items": maps})
 
     # OpenAPI v3 has no List, so kubectl falls back to v2, which it accepts only as protobuf.
-    said = await kubectl(api, tmp_path, "apply", "-f", "-", stdin=listed)
+    message = await kubectl(api, tmp_path, "apply", "-f", "-", stdin=listed)
 
-    assert said.splitlines() == ["configmap/la created", "configmap/lb created"]
+    assert message.splitlines() == ["configmap/la created", "configmap/lb created"]
 
 
 @needs_kubectl
@@ -172,18 +172,18 @@ async def test_unknown_path_returns_plain_404(api: "Api", path: str) -> None:
 
 @pytest.mark.parametrize("path", ["/apis/apps/v9", "/apis/apps/v9/x", "/api/v2", "/api/v2/pods"])
 async def test_unknown_path_under_a_known_group_returns_a_status(api: "Api", path: str) -> None:
-    status, refusal = await api.call("GET", path)
-    assert (status, refusal["message"]) == (404, "the server could not find the requested resource")
+    status, rejection = await api.call("GET", path)
+    assert (status, rejection["message"]) == (404, "the server could not find the requested resource")
 
 
 @pytest.mark.parametrize("accept", ["text/html", "application/json;as=Table"])
 async def test_discovery_is_available_only_as_json_or_yaml(api: "Api", accept: str) -> None:
     for path in ("/api", "/apis", "/apis/apps", "/apis/apps/v1"):
-        status, refusal = await api.call("GET", path, Accept=accept)
-        assert (status, refusal["reason"]) == (406, "NotAcceptable")
+        status, rejection = await api.call("GET", path, Accept=accept)
+        assert (status, rejection["reason"]) == (406, "NotAcceptable")
         assert (await api.call("GET", path, Accept=f"{accept}, */*"))[0] == 200
-    async with api.session.get(f"{api.url}/apis/apps/v1", headers={"Accept": "application/yaml"}) as answer:
-        assert (answer.content_type, (await answer.text())[:14]) == ("application/yaml", "apiVersion: v1")
+    async with api.session.get(f"{api.url}/apis/apps/v1", headers={"Accept": "application/yaml"}) as response:
+        assert (response.content_type, (await response.text())[:14]) == ("application/yaml", "apiVersion: v1")
 
 
 async def test_health_lists_its_checks_and_honors_exclude(api: "Api") -> None:

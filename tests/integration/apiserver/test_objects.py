@@ -97,8 +97,8 @@ async def test_watch_resumes_from_a_version_and_sends_each_change_once(api: "Api
     await api.call("DELETE", f"{base}/configmaps/a")
     version = made["metadata"]["resourceVersion"]
     path = f"{base}/configmaps?watch=1&timeoutSeconds=1&resourceVersion={version}"
-    async with api.session.get(api.url + path) as answer:
-        events = [json.loads(line) async for line in answer.content]
+    async with api.session.get(api.url + path) as response:
+        events = [json.loads(line) async for line in response.content]
     assert [event["type"] for event in events] == ["MODIFIED", "DELETED"]
     versions = [int(event["object"]["metadata"]["resourceVersion"]) for event in events]
     assert int(version) < versions[0] < versions[1]
@@ -107,11 +107,11 @@ async def test_watch_resumes_from_a_version_and_sends_each_change_once(api: "Api
 async def test_filtered_watch_sends_added_and_deleted_as_objects_match_and_stop_matching(api: "Api") -> None:
     base = await api.namespace("t-select")
     path = f"{base}/configmaps?watch=1&timeoutSeconds=2&labelSelector=on%3D1"
-    async with api.session.get(api.url + path) as answer:
+    async with api.session.get(api.url + path) as response:
         await api.call("POST", f"{base}/configmaps", config_map("a"))
         await api.call("PATCH", f"{base}/configmaps/a", {"metadata": {"labels": {"on": "1"}}}, MERGE)
         await api.call("PATCH", f"{base}/configmaps/a", {"metadata": {"labels": {"on": "0"}}}, MERGE)
-        events = [json.loads(line) async for line in answer.content]
+        events = [json.loads(line) async for line in response.content]
     assert [event["type"] for event in events] == ["ADDED", "DELETED"]
 
 
@@ -122,8 +122,8 @@ async def test_watch_list_ends_initial_events_with_a_bookmark(api: "Api") -> Non
         f"{base}/configmaps?watch=1&timeoutSeconds=1&sendInitialEvents=true"
         "&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
     )
-    async with api.session.get(api.url + path) as answer:
-        events = [json.loads(line) async for line in answer.content]
+    async with api.session.get(api.url + path) as response:
+        events = [json.loads(line) async for line in response.content]
     assert [event["type"] for event in events] == ["ADDED", "BOOKMARK"]
     assert events[1]["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
 
@@ -157,14 +157,14 @@ async def test_pod_is_bound_once_and_its_disruption_budget_blocks_eviction(api: 
     budget = {"metadata": {"name": "b"}, "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "p"}}}}
     path = "/apis/policy/v1/namespaces/t-pods/poddisruptionbudgets"
     assert (await api.call("POST", path, budget))[0] == 201
-    status, refused = await api.call("POST", f"{base}/pods/p/eviction", {"metadata": {"name": "p"}})
-    assert (status, refused["details"]["causes"][0]["reason"]) == (429, "DisruptionBudget")
+    status, rejected = await api.call("POST", f"{base}/pods/p/eviction", {"metadata": {"name": "p"}})
+    assert (status, rejected["details"]["causes"][0]["reason"]) == (429, "DisruptionBudget")
 
     await api.call("DELETE", f"{path}/b")
     assert (await api.call("POST", f"{base}/pods/p/eviction", {"metadata": {"name": "p"}}))[0] == 201
     _, evicted = await api.call("GET", f"{base}/pods/p")
-    told = {c["type"]: (c["status"], c.get("reason")) for c in evicted["status"]["conditions"]}
-    assert told["DisruptionTarget"] == ("True", "EvictionByEvictionAPI"), "a Job's failure policy can ask for it"
+    reported = {c["type"]: (c["status"], c.get("reason")) for c in evicted["status"]["conditions"]}
+    assert reported["DisruptionTarget"] == ("True", "EvictionByEvictionAPI"), "a Job's failure policy can ask for it"
     assert evicted["metadata"]["deletionTimestamp"]
 
 
@@ -204,10 +204,10 @@ async def test_rejected_or_raced_service_update_leaks_no_cluster_ip(api: "Api") 
     change = {"spec": {"type": "ClusterIP", "externalName": None}}
     paths = [f"{base}/services/s?dryRun=All", *[f"{base}/services/s"] * 8]
     labelled = [{**change, "metadata": {"labels": {"n": str(number)}}} for number in range(len(paths))]
-    answers = await asyncio.gather(
+    responses = await asyncio.gather(
         *(api.call("PATCH", path, patch, MERGE) for path, patch in zip(paths, labelled, strict=True))
     )
-    assert {status for status, _ in answers} == {200}
+    assert {status for status, _ in responses} == {200}
     _, service = await api.call("GET", f"{base}/services/s")
     _, taken = await api.call("GET", "/apis/networking.k8s.io/v1/ipaddresses")
     allocated = [a["metadata"]["name"] for a in taken["items"] if a["spec"]["parentRef"]["namespace"] == "t-undo"]
@@ -218,5 +218,5 @@ async def test_single_stack_cluster_rejects_dual_stack_service(api: "Api") -> No
     base = await api.namespace("t-stack")
     spec = {"ipFamilyPolicy": "RequireDualStack", "ports": [{"port": 80}]}
     made = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec}
-    status, refusal = await api.call("POST", f"{base}/services", made)
-    assert (status, refusal["details"]["causes"][0]["field"]) == (422, "spec.ipFamilyPolicy")
+    status, rejection = await api.call("POST", f"{base}/services", made)
+    assert (status, rejection["details"]["causes"][0]["field"]) == (422, "spec.ipFamilyPolicy")

@@ -32,9 +32,9 @@ class Server:
     async def call(self, token: str, method: str, path: str, body: object = None) -> aiohttp.ClientResponse:
         url = f"https://127.0.0.1:{self.server.port}{path}"
         headers = {"Authorization": f"Bearer {token}"}
-        answer = await self.session.request(method, url, json=body, headers=headers, ssl=self.context)
-        await answer.read()
-        return answer
+        response = await self.session.request(method, url, json=body, headers=headers, ssl=self.context)
+        await response.read()
+        return response
 
     async def hold(self, token: str) -> asyncio.StreamWriter:
         """Start a create without sending its body, which holds a seat until the connection closes."""
@@ -47,8 +47,8 @@ class Server:
         return writer
 
     async def metric(self, name: str) -> float:
-        answer = await self.call(TOKEN, "GET", "/metrics")
-        text = await answer.text()
+        response = await self.call(TOKEN, "GET", "/metrics")
+        text = await response.text()
         return next((float(line.rpartition(" ")[2]) for line in text.splitlines() if line.startswith(name)), 0.0)
 
     async def until(self, name: str, least: float) -> None:
@@ -86,10 +86,10 @@ async def test_heavy_user_is_rejected_and_other_users_are_served(small: Server) 
     held = [await small.hold(GREEDY) for _ in range(6)]
     try:
         await small.until(running, 2)
-        refused = await small.call(GREEDY, "GET", "/api/v1/namespaces/default/configmaps/none?timeout=400ms")
-        assert refused.status == 429
-        assert refused.headers["Retry-After"] == "1"
-        assert (await refused.json())["reason"] == "TooManyRequests"
+        rejected = await small.call(GREEDY, "GET", "/api/v1/namespaces/default/configmaps/none?timeout=400ms")
+        assert rejected.status == 429
+        assert rejected.headers["Retry-After"] == "1"
+        assert (await rejected.json())["reason"] == "TooManyRequests"
         served = await small.call(MODEST, "GET", "/api/v1/namespaces/default")
         assert served.status == 200
         assert (await small.call(TOKEN, "GET", "/api/v1/namespaces/default")).status == 200
@@ -109,8 +109,8 @@ async def test_fast_path_and_handler_return_classification_headers(small: Server
     level = await small.call(TOKEN, "GET", "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations/exempt")
     uids = [(await one.json())["metadata"]["uid"] for one in (flow, level)]
     for path in ("/api/v1/namespaces/default", "/api/v1/namespaces/default?pretty=false", "/version"):
-        answer = await small.call(TOKEN, "GET", path)
-        assert [answer.headers[name] for name in names] == uids, path
+        response = await small.call(TOKEN, "GET", path)
+        assert [response.headers[name] for name in names] == uids, path
 
 
 async def test_new_flow_schema_takes_effect(small: Server) -> None:
@@ -135,8 +135,8 @@ async def test_new_flow_schema_takes_effect(small: Server) -> None:
     uid = (await made.json())["metadata"]["uid"]
     async with asyncio.timeout(TIMEOUT):
         while True:
-            answer = await small.call(GREEDY, "GET", "/version")
-            if answer.headers.get("X-Kubernetes-PF-FlowSchema-UID") == uid:
+            response = await small.call(GREEDY, "GET", "/version")
+            if response.headers.get("X-Kubernetes-PF-FlowSchema-UID") == uid:
                 break
             await asyncio.sleep(0.02)
     assert (await small.call(TOKEN, "DELETE", f"{path}/mine")).status == 200

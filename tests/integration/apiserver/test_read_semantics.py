@@ -36,10 +36,10 @@ def names(listed: Any) -> list[str]:
 
 
 async def events(api: "Api", path: str, **headers: str) -> list[dict[str, Any]]:
-    async with api.session.get(api.url + path, headers=headers) as answer:
-        assert answer.status == 200, await answer.text()
-        assert answer.content_type == "application/json"
-        return [json.loads(line) async for line in answer.content]
+    async with api.session.get(api.url + path, headers=headers) as response:
+        assert response.status == 200, await response.text()
+        assert response.content_type == "application/json"
+        return [json.loads(line) async for line in response.content]
 
 
 FORBIDDEN = "resourceVersionMatch: Forbidden: "
@@ -80,10 +80,10 @@ INVALID_LIST_OPTIONS = {
 
 @pytest.mark.parametrize(("query", "text"), INVALID_LIST_OPTIONS.items())
 async def test_conflicting_parameters_are_rejected(api: "Api", query: str, text: str) -> None:
-    status, refusal = await api.call("GET", f"/api/v1/namespaces/default/configmaps?{query}")
+    status, rejection = await api.call("GET", f"/api/v1/namespaces/default/configmaps?{query}")
 
-    assert (status, refusal["reason"]) == (422, "Invalid")
-    assert refusal["message"] == f'ListOptions.meta.k8s.io "" is invalid: {text}'
+    assert (status, rejection["reason"]) == (422, "Invalid")
+    assert rejection["message"] == f'ListOptions.meta.k8s.io "" is invalid: {text}'
 
 
 @pytest.mark.parametrize(
@@ -121,10 +121,10 @@ async def test_conflicting_parameters_are_rejected(api: "Api", query: str, text:
     ],
 )
 async def test_malformed_parameters_are_rejected(api: "Api", query: str, code: int, text: str | None) -> None:
-    status, refusal = await api.call("GET", f"/api/v1/namespaces/default/configmaps?{query}")
+    status, rejection = await api.call("GET", f"/api/v1/namespaces/default/configmaps?{query}")
 
-    assert status == code, refusal
-    assert text is None or refusal["message"] == text
+    assert status == code, rejection
+    assert text is None or rejection["message"] == text
 
 
 async def test_resource_version_selects_the_returned_state(api: "Api") -> None:
@@ -155,20 +155,20 @@ async def test_future_resource_version_is_awaited_and_then_rejected(api: "Api") 
     path, _ = await three_maps(api, "r-future")
     far = "9000000000000"
 
-    async def ask(url: str) -> None:
-        async with api.session.get(api.url + url) as answer:
-            refusal = await answer.json()
-            assert (answer.status, answer.headers["Retry-After"]) == (504, "1"), url
-            assert refusal["reason"] == "Timeout"
-            assert refusal["message"].startswith(f"Timeout: Too large resource version: {far}, current: ")
+    async def query(url: str) -> None:
+        async with api.session.get(api.url + url) as response:
+            rejection = await response.json()
+            assert (response.status, response.headers["Retry-After"]) == (504, "1"), url
+            assert rejection["reason"] == "Timeout"
+            assert rejection["message"].startswith(f"Timeout: Too large resource version: {far}, current: ")
             cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
-            assert refusal["details"] == {"causes": [cause], "retryAfterSeconds": 1}
+            assert rejection["details"] == {"causes": [cause], "retryAfterSeconds": 1}
 
     await asyncio.gather(
-        ask(f"{path}?resourceVersion={far}"),
-        ask(f"{path}/a?resourceVersion={far}"),
-        ask(f"{path}?{WATCH_LIST}&resourceVersion={far}"),
-        ask(f"{path}?resourceVersion={far}&resourceVersionMatch=Exact"),
+        query(f"{path}?resourceVersion={far}"),
+        query(f"{path}/a?resourceVersion={far}"),
+        query(f"{path}?{WATCH_LIST}&resourceVersion={far}"),
+        query(f"{path}?resourceVersion={far}&resourceVersionMatch=Exact"),
     )
 
 
@@ -248,10 +248,10 @@ async def test_writes_respond_in_the_requested_format(api: "Api") -> None:
             ("GET", f"{path}/{name}", None, ""),
         ]
         for method, url, body, content_type in calls:
-            status, answer = await api.call(method, url, body, content_type, Accept=accept)
-            assert (status // 100, answer["kind"]) == (2, kind), (method, answer)
-        status, answer = await api.call("DELETE", f"{path}/{name}", Accept=accept)
-        assert (status, answer["kind"], answer["status"]) == (200, "Status", "Success")
+            status, response = await api.call(method, url, body, content_type, Accept=accept)
+            assert (status // 100, response["kind"]) == (2, kind), (method, response)
+        status, response = await api.call("DELETE", f"{path}/{name}", Accept=accept)
+        assert (status, response["kind"], response["status"]) == (200, "Status", "Success")
 
 
 async def test_table_rows_honor_include_object(api: "Api") -> None:
@@ -267,8 +267,8 @@ async def test_table_rows_honor_include_object(api: "Api") -> None:
     _, table = await api.call("GET", f"{path}?includeObject=None", Accept=TABLE)
     assert [row["object"] for row in table["rows"]] == [None] * 3
 
-    status, refusal = await api.call("GET", f"{path}?includeObject=All", Accept=TABLE)
-    assert (status, refusal["message"]) == (
+    status, rejection = await api.call("GET", f"{path}?includeObject=All", Accept=TABLE)
+    assert (status, rejection["message"]) == (
         400,
         'Unable to convert to Table as requested: includeObject: Invalid value: "All": '
         "must be 'Metadata', 'Object', 'None', or empty",
@@ -310,6 +310,6 @@ async def test_upstream_field_selectors_are_supported(api: "Api", path: str) -> 
     for field in SELECTABLE[path].split():
         status, listed = await api.call("GET", f"{path}?fieldSelector={quote(field + '!=x,' + field + '=x')}")
         assert (status, listed.get("items", listed)) == (200, []), field
-    status, refusal = await api.call("GET", f"{path}?fieldSelector=spec.nothing%3Dx")
+    status, rejection = await api.call("GET", f"{path}?fieldSelector=spec.nothing%3Dx")
     assert status == 400
-    assert "spec.nothing" in refusal["message"]
+    assert "spec.nothing" in rejection["message"]

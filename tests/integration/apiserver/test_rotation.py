@@ -57,9 +57,9 @@ async def status_with_certificate(server: Apiserver, directory: Path, stem: str)
     try:
         async with (
             aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context)) as session,
-            session.get(url) as answer,
+            session.get(url) as response,
         ):
-            return answer.status
+            return response.status
     except aiohttp.ClientError:
         return 0
 
@@ -99,9 +99,9 @@ async def test_new_connections_see_the_new_serving_certificate(api: Api) -> None
     headers = {"Authorization": f"Bearer {TOKEN}"}
     async with (
         aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context), headers=headers) as session,
-        session.get(f"{api.url}/version") as answer,
+        session.get(f"{api.url}/version") as response,
     ):
-        assert answer.status == 200
+        assert response.status == 200
     assert (await api.call("GET", "/version"))[0] == 200  # the open connection keeps working
 
 

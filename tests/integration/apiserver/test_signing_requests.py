@@ -16,8 +16,8 @@ REQUESTS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 def request(name: str, **spec: Any) -> dict[str, Any]:
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "visitor")])
     key = ec.generate_private_key(ec.SECP256R1())
-    asked = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
-    pem = base64.b64encode(asked.public_bytes(serialization.Encoding.PEM)).decode()
+    requested = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
+    pem = base64.b64encode(requested.public_bytes(serialization.Encoding.PEM)).decode()
     made = {"request": pem, "signerName": "example.com/signer", "usages": ["client auth"], **spec}
     return {"metadata": {"name": name}, "spec": made}
 
@@ -62,15 +62,15 @@ async def test_signer_cannot_add_or_remove_an_approval(api: Api) -> None:
     await api.call("POST", REQUESTS, request("signed"))
     merge = "application/merge-patch+json"
     sneaked = {"status": {"conditions": [decision("Approved"), decision("Failed")]}}
-    status, refused = await api.call("PATCH", f"{REQUESTS}/signed/status", sneaked, merge)
-    assert (status, refused["details"]["causes"][0]["message"]) == (
+    status, rejected = await api.call("PATCH", f"{REQUESTS}/signed/status", sneaked, merge)
+    assert (status, rejected["details"]["causes"][0]["message"]) == (
         422,
         'Forbidden: updates may not add a condition of type "Approved"',
     )
 
     await api.call("PATCH", f"{REQUESTS}/signed/approval", {"status": {"conditions": [decision("Approved")]}}, merge)
-    status, refused = await api.call("PATCH", f"{REQUESTS}/signed/status", {"status": {"conditions": None}}, merge)
-    assert (status, refused["details"]["causes"][0]["message"]) == (
+    status, rejected = await api.call("PATCH", f"{REQUESTS}/signed/status", {"status": {"conditions": None}}, merge)
+    assert (status, rejected["details"]["causes"][0]["message"]) == (
         422,
         'Forbidden: updates may not remove a condition of type "Approved"',
     )

@@ -39,8 +39,8 @@ async def test_node_cannot_evict_or_get_tokens_for_pods_on_another_node(etcd_url
             node_one = {"Impersonate-User": "system:node:one", "Impersonate-Group": "system:nodes"}
 
             async def as_node(path: str, body: object) -> tuple[int, str]:
-                status, answer = await api.call("POST", f"{base}{path}", body, **node_one)
-                return status, answer.get("message", "")
+                status, response = await api.call("POST", f"{base}{path}", body, **node_one)
+                return status, response.get("message", "")
 
             eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "on-two"}}
             status, why = await as_node("/pods/on-two/eviction", eviction)

@@ -84,19 +84,19 @@ async def replay(server: Apiserver, row: dict[str, Any]) -> tuple[int, Any, list
     text = body if isinstance(body, str) else json.dumps(body, separators=(",", ":"), ensure_ascii=False)
     data = b"" if body is None else text.encode()
     headers = {"Content-Type": "application/json", "User-Agent": "", **row.get("headers", {})}
-    asked, warnings = RecordedRequest(data, headers), list[str]()
+    requested, warnings = RecordedRequest(data, headers), list[str]()
     try:
         if kind is None:
             reviews = ReviewServer(server.security.reviews, server.backend)
-            response = await reviews.serve(asked, found, ADMIN)  # type: ignore[arg-type]
+            response = await reviews.serve(requested, found, ADMIN)  # type: ignore[arg-type]
         else:
             if not kind.resource.namespaced:
                 found = replace(found, namespace="")
-            call = Call(asked, found, ADMIN, kind, warnings=warnings)
+            call = Call(requested, found, ADMIN, kind, warnings=warnings)
             response = await (same_object(server.verbs, call) if found.subresource else server.verbs.serve(call))
     except Exception as error:
-        refusal = error if isinstance(error, ApiError) else responses.as_api_error(error)
-        return refusal.http_code, refusal.status, warnings
+        rejection = error if isinstance(error, ApiError) else responses.as_api_error(error)
+        return rejection.http_code, rejection.status, warnings
     return response.status, json.loads(response.body), warnings  # type: ignore[union-attr]
 
 
@@ -113,7 +113,7 @@ async def test_every_field_is_validated_and_defaulted_as_upstream(
 ) -> None:
     monkeypatch.setattr(store, "REQUEST_TIMEOUT", 600.0)  # a slow disk on a busy machine must not fail the test
     rows = json.loads(lzma.decompress((SCENARIOS / answers).read_bytes()))
-    asked, wrong = 0, []
+    requested, wrong = 0, []
     while rows:
         # Each part was recorded on an empty server.
         end = rows.index(None)
@@ -125,12 +125,12 @@ async def test_every_field_is_validated_and_defaulted_as_upstream(
         )
         async with server.run():
             for row in part:
-                status, answer, warnings = await replay(server, row)
-                asked += 1
+                status, response, warnings = await replay(server, row)
+                requested += 1
                 # Some requests only set up later ones, and their responses depend on background work.
-                if status != row["status"] or ("answer" in row and normalized(answer) != normalized(row["answer"])):
-                    wrong.append((row["method"], row["path"], row.get("body"), row.get("answer"), normalized(answer)))
+                if status != row["status"] or ("answer" in row and normalized(response) != normalized(row["answer"])):
+                    wrong.append((row["method"], row["path"], row.get("body"), row.get("answer"), normalized(response)))
                 if "warnings" in row:
                     assert sorted({*warnings}) == row["warnings"], row
-    assert asked > 200
-    assert not wrong, f"{len(wrong)} of {asked}, the first: {json.dumps(wrong[0])[:6000]}"
+    assert requested > 200
+    assert not wrong, f"{len(wrong)} of {requested}, the first: {json.dumps(wrong[0])[:6000]}"

@@ -61,16 +61,16 @@ async def test_token_is_accepted_as_a_subprotocol(api: Api) -> None:
             assert socket.protocol == PROTOCOL
             await api.call("POST", f"{path}/configmaps", config("new"))
             assert (await event(socket))["object"]["metadata"]["name"] == "new"
-        with pytest.raises(aiohttp.WSServerHandshakeError) as refused:
+        with pytest.raises(aiohttp.WSServerHandshakeError) as rejected:
             await browser.ws_connect(url, protocols=[PROTOCOL, TOKEN_PROTOCOL[:-4] + "AAAA"])
-        assert refused.value.status == 401
+        assert rejected.value.status == 401
 
 
 async def test_cross_origin_page_cannot_use_browser_credentials(api: Api) -> None:
     url = watched(api, "/api/v1/namespaces")
-    with pytest.raises(aiohttp.WSServerHandshakeError) as refused:
+    with pytest.raises(aiohttp.WSServerHandshakeError) as rejected:
         await api.session.ws_connect(url, headers={"Origin": "https://evil.example.com"})
-    assert refused.value.status == 403
+    assert rejected.value.status == 403
     for near in (api.url, "http://localhost", "http://127.0.0.1:8001"):
         async with api.session.ws_connect(url, headers={"Origin": near}) as socket:
             assert (await event(socket))["type"] == "ADDED"
@@ -83,17 +83,17 @@ async def test_expired_version_sends_an_error_and_closes_the_socket(api: Api, et
         serving(etcd_url, tmp_path / "later") as later,  # this server has no earlier history
         later.session.ws_connect(f"{watched(later, '/api/v1/configmaps')}&resourceVersion=1") as socket,
     ):
-        told = await event(socket)
-        assert (told["type"], told["object"]["code"]) == ("ERROR", 410)
+        reported = await event(socket)
+        assert (reported["type"], reported["object"]["code"]) == ("ERROR", 410)
         assert (await socket.receive(timeout=TIMEOUT)).type in (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSED)
 
 
 async def test_watch_ends_on_timeout_or_client_disconnect(api: Api) -> None:
     path = await api.namespace("ending")
     async with api.session.ws_connect(f"{watched(api, f'{path}/configmaps')}&timeoutSeconds=1") as socket:
-        while (told := await socket.receive(timeout=TIMEOUT)).type == aiohttp.WSMsgType.TEXT:
-            assert json.loads(told.data)["type"] == "BOOKMARK"
-        assert told.type == aiohttp.WSMsgType.CLOSE
+        while (reported := await socket.receive(timeout=TIMEOUT)).type == aiohttp.WSMsgType.TEXT:
+            assert json.loads(reported.data)["type"] == "BOOKMARK"
+        assert reported.type == aiohttp.WSMsgType.CLOSE
     watcher = api.server.watcher
     async with api.session.ws_connect(watched(api, f"{path}/configmaps")) as socket:
         await socket.send_str("this message is ignored")

@@ -39,15 +39,15 @@ class WebhookServer:
 
     async def handle(self, request: web.Request) -> web.Response:
         review = await request.json()
-        asked = review["request"]
-        self.requests.setdefault(request.path, []).append(asked)
+        requested = review["request"]
+        self.requests.setdefault(request.path, []).append(requested)
         handler = self.handlers[request.path]
-        answer = handler(asked)
+        answer = handler(requested)
         if not isinstance(answer, dict | web.Response):
             answer = await answer
         if isinstance(answer, web.Response):
             return answer
-        response = {"uid": asked["uid"], **answer}
+        response = {"uid": requested["uid"], **answer}
         return web.json_response({"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response})
 
 

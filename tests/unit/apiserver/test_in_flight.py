@@ -44,11 +44,11 @@ async def test_ended_and_ended_with_record_the_same_metrics() -> None:
     InFlight(one, 1, 1).ended(found, 200, 0.01)
     InFlight(other, 1, 1).ended_with(found, 200)(0.01)
 
-    def told(metrics: RequestMetrics) -> list[str]:
+    def reported(metrics: RequestMetrics) -> list[str]:
         return [line for line in metrics.render().splitlines() if line.startswith("apiserver_request")]
 
-    assert told(one) == told(other)
-    assert any("apiserver_request_total" in line for line in told(one))
+    assert reported(one) == reported(other)
+    assert any("apiserver_request_total" in line for line in reported(one))
 
 
 async def test_sli_histogram_has_all_buckets_and_duration_histogram_has_few() -> None:

@@ -19,8 +19,8 @@ def test_node_targets_use_http_sd_format_and_omit_nodes_without_an_address() -> 
             raise InternalError("no preferred addresses found")
         return addresses[name]
 
-    told = json.loads(node_targets([{"metadata": {"name": name}} for name in "abc"], address_of))
-    assert told == [
+    reported = json.loads(node_targets([{"metadata": {"name": name}} for name in "abc"], address_of))
+    assert reported == [
         {"targets": ["192.0.2.1:10250"], "labels": {"instance": "a", "node": "a"}},
         {"targets": ["[fd00::2]:10251"], "labels": {"instance": "b", "node": "b"}},
     ]
@@ -36,26 +36,26 @@ def pod(name: str, annotations: dict[str, str], ports: list[int], **status: str)
 
 
 def test_pod_targets_follow_the_scrape_annotations() -> None:
-    asked = {"scrape": "true"}
-    told = json.loads(
+    requested = {"scrape": "true"}
+    reported = json.loads(
         pod_targets(
             [
-                pod("plain", asked, [8080, 9090]),
-                pod("told", {**asked, "port": "9102", "path": "/m", "scheme": "https"}, []),
+                pod("plain", requested, [8080, 9090]),
+                pod("told", {**requested, "port": "9102", "path": "/m", "scheme": "https"}, []),
                 pod("silent", {}, [8080]),
-                pod("without-port", asked, []),
-                pod("strange-port", {**asked, "port": "80/../"}, []),
-                pod("no-port-at-all", {**asked, "port": "²"}, []),
-                pod("done", asked, [8080], phase="Succeeded"),
-                pod("young", asked, [8080], podIP=""),
+                pod("without-port", requested, []),
+                pod("strange-port", {**requested, "port": "80/../"}, []),
+                pod("no-port-at-all", {**requested, "port": "²"}, []),
+                pod("done", requested, [8080], phase="Succeeded"),
+                pod("young", requested, [8080], podIP=""),
             ]
         )
     )
-    assert [(one["targets"], one["labels"]["pod"]) for one in told] == [
+    assert [(one["targets"], one["labels"]["pod"]) for one in reported] == [
         (["10.244.1.2:8080"], "plain"),
         (["10.244.1.2:9102"], "told"),
     ]
-    assert (told[1]["labels"]["__metrics_path__"], told[1]["labels"]["__scheme__"]) == ("/m", "https")
+    assert (reported[1]["labels"]["__metrics_path__"], reported[1]["labels"]["__scheme__"]) == ("/m", "https")
 
 
 def test_metric_matches_a_series_or_a_counter_rate() -> None:
@@ -75,8 +75,8 @@ def test_metric_matches_a_series_or_a_counter_rate() -> None:
 
 def test_external_metrics_exclude_other_namespaces() -> None:
     assert external_query("q_total", "a-b", Selector()) == 'rate({__name__="q_total",namespace=~"a\\\\-b|"}[2m])'
-    asked = external_query("q_total", "a", Selector.parse("namespace=b"))
-    assert 'namespace=~"a|",namespace=~"b"' in asked, "both matchers apply, so nothing matches"
+    requested = external_query("q_total", "a", Selector.parse("namespace=b"))
+    assert 'namespace=~"a|",namespace=~"b"' in requested, "both matchers apply, so nothing matches"
 
 
 @pytest.mark.parametrize("selector", ["a.b/c=1", "a>1"])

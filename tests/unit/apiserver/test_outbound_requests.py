@@ -54,7 +54,7 @@ async def proxied_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Asy
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(tmp_path / "pair")
 
-    async def answer(request: web.BaseRequest) -> web.Response:
+    async def response(request: web.BaseRequest) -> web.Response:
         found.authorized.append(request.headers.get("Authorization", ""))
         documents = {
             "/.well-known/openid-configuration": {"issuer": f"https://{HOST}", "jwks_uri": f"https://{HOST}/keys"},
@@ -62,7 +62,7 @@ async def proxied_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Asy
         }
         return web.json_response(documents.get(request.path, {"kind": "Review"}), status=found.status)
 
-    runner = web.ServerRunner(web.Server(answer), shutdown_timeout=0.1)
+    runner = web.ServerRunner(web.Server(response), shutdown_timeout=0.1)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
     port = runner.addresses[0][1]
@@ -116,11 +116,11 @@ async def test_webhook_kubeconfig_supports_standard_kubeconfig_features(
     proxied_server: ProxiedServer, tmp_path: Path
 ) -> None:
     plugin = tmp_path / "plugin"
-    answer = {"kind": "ExecCredential", "apiVersion": "client.authentication.k8s.io/v1", "status": {"token": "given"}}
-    plugin.write_text(f"#!/bin/sh\necho run >> {tmp_path}/runs\necho '{json.dumps(answer)}'\n")
+    response = {"kind": "ExecCredential", "apiVersion": "client.authentication.k8s.io/v1", "status": {"token": "given"}}
+    plugin.write_text(f"#!/bin/sh\necho run >> {tmp_path}/runs\necho '{json.dumps(response)}'\n")
     plugin.chmod(plugin.stat().st_mode | stat.S_IXUSR)
-    how = {"apiVersion": answer["apiVersion"], "command": "./plugin", "interactiveMode": "Never"}
-    for server, more, asked in (
+    how = {"apiVersion": response["apiVersion"], "command": "./plugin", "interactiveMode": "Never"}
+    for server, more, requested in (
         (f"https://{HOST}/hook", {}, [f"{HOST}:443"]),
         (f"https://127.0.0.1:{proxied_server.port}", {"tls-server-name": HOST}, []),
         (
@@ -133,7 +133,7 @@ async def test_webhook_kubeconfig_supports_standard_kubeconfig_features(
         hook = KubeconfigWebhook(load_config(kubeconfig(tmp_path, server, {"exec": how}, **more)))
         assert await hook.post(b"{}") == {"kind": "Review"}
         await hook.close()
-        assert (proxied_server.authorized[-1], proxied_server.proxy.asked) == ("Bearer given", asked)
+        assert (proxied_server.authorized[-1], proxied_server.proxy.asked) == ("Bearer given", requested)
     proxied_server.status = 401
     before = len((tmp_path / "runs").read_text().split())
     hook = KubeconfigWebhook(load_config(kubeconfig(tmp_path, f"https://{HOST}/hook", {"exec": how})))

@@ -90,10 +90,10 @@ async def test_review_status(kind: str, spec: Any, status: dict[str, Any]) -> No
 
 
 async def test_self_subject_rules_review() -> None:
-    answer = await review("SelfSubjectRulesReview", {"namespace": "default"}, UserInfo("bob"))
+    response = await review("SelfSubjectRulesReview", {"namespace": "default"}, UserInfo("bob"))
 
-    assert (answer["metadata"], answer["spec"]) == ({}, {})
-    assert answer["status"] == {
+    assert (response["metadata"], response["spec"]) == ({}, {})
+    assert response["status"] == {
         "resourceRules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}],
         "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/healthz"]}],
         "incomplete": False,

@@ -37,19 +37,21 @@ def test_every_language_has_the_same_keys_and_placeholders() -> None:
 def test_every_key_used_by_the_page_is_translated() -> None:
     known = words("en").keys()
     source = "\n".join(file.read_text() for file in UI.iterdir() if file.suffix in (".js", ".html"))
-    asked = set(re.findall(r'(?:\bt|phrase)\("([\w.]+)"', source)) | set(re.findall(r'data-t[\w-]*="([\w.]+)"', source))
-    asked |= set(re.findall(r'"(cause\.\w+)"', source))
-    asked |= {f"state.{word}" for word in re.findall(r'word: "(\w+)"', source)}
-    assert asked <= known
+    requested = set(re.findall(r'(?:\bt|phrase)\("([\w.]+)"', source)) | set(
+        re.findall(r'data-t[\w-]*="([\w.]+)"', source)
+    )
+    requested |= set(re.findall(r'"(cause\.\w+)"', source))
+    requested |= {f"state.{word}" for word in re.findall(r'word: "(\w+)"', source)}
+    assert requested <= known
 
 
 @pytest.mark.parametrize(
     ("path", "status"), [("/ui", 308), ("/ui/", 200), ("/ui/api.js", 200), ("/ui/static_pages.py", 404)]
 )
 def test_pages_are_found_below_their_root(path: str, status: int) -> None:
-    answer = cluster_pages().find(make_mocked_request("GET", path))
-    assert answer is not None
-    assert answer.status == status
+    response = cluster_pages().find(make_mocked_request("GET", path))
+    assert response is not None
+    assert response.status == status
 
 
 def test_all_modules_are_preloaded_and_compressed() -> None:
@@ -61,11 +63,11 @@ def test_all_modules_are_preloaded_and_compressed() -> None:
     assert sorted(modules) == sorted(file.name for folder in (BASE, UI) for file in folder.glob("*.js"))
     size = 0
     for name in ("", "base.css", "ui.css", *modules):
-        answer = pages.find(make_mocked_request("GET", f"/ui/{name}", headers=given))
-        assert isinstance(answer, web.Response)
-        assert isinstance(answer.body, bytes)
-        assert answer.headers["Content-Encoding"] == "gzip"
-        size += len(answer.body)
+        response = pages.find(make_mocked_request("GET", f"/ui/{name}", headers=given))
+        assert isinstance(response, web.Response)
+        assert isinstance(response.body, bytes)
+        assert response.headers["Content-Encoding"] == "gzip"
+        size += len(response.body)
     assert size < MAX_BYTES
 
 

@@ -92,18 +92,18 @@ class PodSecurity(Plugin):
     def _namespace(self, request: AdmissionRequest, namespace: Object) -> None:
         labels = metadata_of(request).get("labels") or {}
         old_labels = ((request.old or {}).get("metadata") or {}).get("labels") or {}
-        faults = []
+        errors = []
         for mode in MODES:
             key = LABEL_PREFIX + mode
             level = labels.get(key)
             if level is not None and level not in LEVELS and level != old_labels.get(key):
                 # As upstream, the field path has the label key in brackets.
-                faults.append(invalid(f"metadata.labels[{key}]", level, f"must be one of {', '.join(LEVELS)}"))
+                errors.append(invalid(f"metadata.labels[{key}]", level, f"must be one of {', '.join(LEVELS)}"))
             version = labels.get(key + "-version")
             if version is not None and not _is_version(version) and version != old_labels.get(key + "-version"):
-                faults.append(invalid(f"metadata.labels[{key}-version]", version, 'must be "latest" or "v1.x"'))
-        if faults:
-            raise invalid_from(request.resource, str(namespace["metadata"].get("name") or ""), faults)
+                errors.append(invalid(f"metadata.labels[{key}-version]", version, 'must be "latest" or "v1.x"'))
+        if errors:
+            raise invalid_from(request.resource, str(namespace["metadata"].get("name") or ""), errors)
         if str(namespace["metadata"].get("name") or "") in self._settings.namespaces:
             return
         defaults = self._settings.defaults
@@ -124,10 +124,10 @@ class PodSecurity(Plugin):
             f'existing pods in namespace "{namespace}" violate the new PodSecurity enforce level'
             f' "{policy[0]}:{policy[1]}"'
         )
-        for fault, pods in sorted(by_violation.items())[:MAX_REPORTED_PODS]:
+        for error, pods in sorted(by_violation.items())[:MAX_REPORTED_PODS]:
             first, more = sorted(pods)[0], len(pods) - 1
             others = "" if not more else f" (and {more} other pod{'' if more == 1 else 's'})"
-            request.warnings.append(f"{first}{others}: {fault}")
+            request.warnings.append(f"{first}{others}: {error}")
 
     def _policy(self, namespace: str) -> dict[str, tuple[str, str]]:
         found = self.reader.get(resources.NAMESPACES, "", namespace)

@@ -68,14 +68,14 @@ async def admit(bound: BoundPolicies, authorizer: Authorizer | None, request: Ad
     state: _ReinvocationState = reinvocation.state.setdefault(_STATE_KEY, _ReinvocationState())
     if reinvocation.second and state.output != request.obj:
         state.require_all()
-    faults: list[_PolicyError] = []
+    errors: list[_PolicyError] = []
     for one in found:
         if isinstance(one, Misconfigured):
-            faults.append(_PolicyError(one.policy, one.binding, one.message))
+            errors.append(_PolicyError(one.policy, one.binding, one.message))
             continue
-        faults += await _invoke(bound, authorizer, request, one, state, reinvocation)
+        errors += await _invoke(bound, authorizer, request, one, state, reinvocation)
     state.output = copy_object(request.obj) if request.obj is not None else None
-    fatal = [fault for fault in faults if fault.policy.fails]
+    fatal = [error for error in errors if error.policy.fails]
     if fatal:
         raise _forbidden(request, fatal)
 
@@ -101,7 +101,7 @@ async def _invoke(
         if not matched.matches:
             return []
     before = copy_object(request.obj) if request.obj is not None else None
-    faults = []
+    errors = []
     for mutation in policy.mutations:
         try:
             value = await evaluation.evaluate(
@@ -109,7 +109,7 @@ async def _invoke(
             )
             await _apply(bound, request, inputs, invocation.resource, mutation, value)
         except (CelError, PatchError) as error:
-            faults.append(_PolicyError(policy, invocation.binding, str(error), "Invalid"))
+            errors.append(_PolicyError(policy, invocation.binding, str(error), "Invalid"))
         inputs = await bound.inputs(request, invocation)  # the next mutation sees the result of this one
     if request.obj != before:
         request.changed = True
@@ -117,7 +117,7 @@ async def _invoke(
         reinvocation.wanted = True
     if policy.reinvoke:
         state.invoked.add(_key(invocation))
-    return faults
+    return errors
 
 
 def _matched(policy: Policy, inputs: Inputs, current: Evaluation) -> Match:
@@ -154,9 +154,9 @@ def _key(invocation: Invocation) -> _Key:
     return invocation.policy.name, invocation.binding.name, metadata.get("namespace", ""), metadata.get("name", "")
 
 
-def _forbidden(request: AdmissionRequest, faults: Sequence[_PolicyError]) -> Forbidden:
+def _forbidden(request: AdmissionRequest, errors: Sequence[_PolicyError]) -> Forbidden:
     plain = refuse(request, "admission request denied by policy")
-    causes = [{"message": str(fault)} for fault in faults]
-    reason = faults[0].reason or plain.status_reason
+    causes = [{"message": str(error)} for error in errors]
+    reason = errors[0].reason or plain.status_reason
     # Upstream changes the reason and keeps the code of a Forbidden.
-    return Forbidden(str(faults[0]), details={**(plain.details or {}), "causes": causes}, reason=reason)
+    return Forbidden(str(errors[0]), details={**(plain.details or {}), "causes": causes}, reason=reason)

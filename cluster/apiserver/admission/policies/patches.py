@@ -44,11 +44,11 @@ def patched(resource: Resource, obj: Object, patch_type: str, value: Any, *, has
         return changed
     changed = copy_object(changed)
     try:
-        faults = rules.normalize(resource, changed)
+        errors = rules.normalize(resource, changed)
     except ApiError as error:
         raise PatchError(f"error applying patch: {error.message}") from None
-    if faults:
-        raise PatchError(f"error applying patch: {', '.join(faults)}")
+    if errors:
+        raise PatchError(f"error applying patch: {', '.join(errors)}")
     rules.apply_defaults(resource, changed)
     return changed
 

@@ -93,8 +93,8 @@ class KeySet:
 
     def _on_fetch_done(self, task: asyncio.Task[None]) -> None:
         self._fetching = None
-        if not task.cancelled() and (fault := task.exception()) is not None:
-            log.error("internal error while fetching OIDC keys", exc_info=fault)
+        if not task.cancelled() and (error := task.exception()) is not None:
+            log.error("internal error while fetching OIDC keys", exc_info=error)
 
     async def _fetch(self) -> None:
         url = self._settings.url
@@ -127,12 +127,12 @@ async def _fetch_json(url: str, tls: ssl.SSLContext) -> Mapping[str, Any]:
     proxy = proxy_for(url, os.environ)
     async with (
         aiohttp.ClientSession(connector=connector_through(proxy, ssl=tls)) as session,
-        session.get(url, allow_redirects=False, proxy=http_proxy(proxy)) as answer,
+        session.get(url, allow_redirects=False, proxy=http_proxy(proxy)) as response,
     ):
-        if answer.status != 200:
-            raise ValueError(f"{url} returned HTTP {answer.status}")
+        if response.status != 200:
+            raise ValueError(f"{url} returned HTTP {response.status}")
         data = bytearray()
-        async for chunk in answer.content.iter_any():
+        async for chunk in response.content.iter_any():
             data += chunk
             if len(data) > _RESPONSE_LIMIT:
                 raise ValueError(f"{url} returned more than {_RESPONSE_LIMIT} bytes")

@@ -58,24 +58,24 @@ def request(
     )
 
 
-async def admit(objects: FakeObjects, asked: AdmissionRequest, *enabled: str) -> AdmissionRequest:
+async def admit(objects: FakeObjects, requested: AdmissionRequest, *enabled: str) -> AdmissionRequest:
     admission = chain(objects, *enabled)
-    await admission.mutate(asked)
-    await admission.validate(asked)
-    return asked
+    await admission.mutate(requested)
+    await admission.validate(requested)
+    return requested
 
 
-async def refused(objects: FakeObjects, asked: AdmissionRequest, *enabled: str) -> str:
+async def refused(objects: FakeObjects, requested: AdmissionRequest, *enabled: str) -> str:
     with pytest.raises(ApiError) as caught:
-        await admit(objects, asked, *enabled)
+        await admit(objects, requested, *enabled)
     return caught.value.message
 
 
 async def test_pod_gets_account_token_priority_and_tolerations() -> None:
-    asked = await admit(world(), request(pod()))
+    requested = await admit(world(), request(pod()))
 
-    assert asked.obj is not None
-    spec = asked.obj["spec"]
+    assert requested.obj is not None
+    spec = requested.obj["spec"]
     assert spec["serviceAccountName"] == spec["serviceAccount"] == "default"
     assert spec["imagePullSecrets"] == [{"name": "pull"}]
     assert (spec["priority"], spec["preemptionPolicy"]) == (0, "PreemptLowerPriority")
@@ -100,10 +100,10 @@ async def test_pod_gets_account_token_priority_and_tolerations() -> None:
     ("account", "spec"), [({"automountServiceAccountToken": False}, {}), ({}, {"automountServiceAccountToken": False})]
 )
 async def test_pod_without_automount_gets_no_token(account: Object, spec: Object) -> None:
-    asked = await admit(world(named("ServiceAccount", "default", "ns", **account)), request(pod(**spec)))
+    requested = await admit(world(named("ServiceAccount", "default", "ns", **account)), request(pod(**spec)))
 
-    assert asked.obj is not None
-    assert "volumes" not in asked.obj["spec"]
+    assert requested.obj is not None
+    assert "volumes" not in requested.obj["spec"]
 
 
 async def test_admission_is_idempotent() -> None:
@@ -154,19 +154,19 @@ async def test_missing_namespace_is_not_found_and_new_namespace_is_read_consiste
 
 @pytest.mark.parametrize("name", ["default", "kube-system", "kube-public"])
 async def test_system_namespaces_cannot_be_deleted(name: str) -> None:
-    asked = request(None, "DELETE", resource="namespaces", old=named("Namespace", name))
+    requested = request(None, "DELETE", resource="namespaces", old=named("Namespace", name))
 
-    assert await refused(world(), asked) == f'namespaces "{name}" is forbidden: this namespace may not be deleted'
+    assert await refused(world(), requested) == f'namespaces "{name}" is forbidden: this namespace may not be deleted'
 
 
 CRITICAL = named("PriorityClass", "high", api_version="scheduling.k8s.io/v1", value=1000, preemptionPolicy="Never")
 
 
 async def test_priority_comes_from_the_class() -> None:
-    asked = await admit(world(CRITICAL), request(pod(priorityClassName="high")))
+    requested = await admit(world(CRITICAL), request(pod(priorityClassName="high")))
 
-    assert asked.obj is not None
-    assert (asked.obj["spec"]["priority"], asked.obj["spec"]["preemptionPolicy"]) == (1000, "Never")
+    assert requested.obj is not None
+    assert (requested.obj["spec"]["priority"], requested.obj["spec"]["preemptionPolicy"]) == (1000, "Never")
     assert await refused(world(), request(pod(priorityClassName="none"))) == (
         'pods "x1" is forbidden: no PriorityClass with name none was found'
     )
@@ -191,18 +191,18 @@ async def test_claim_gets_the_newest_default_class_and_a_finalizer() -> None:
     claim = named("PersistentVolumeClaim", "p", "ns", spec={})
     objects = world(storage_class("a", "2026-01-01T00:00:00Z"), storage_class("b", "2026-02-01T00:00:00Z"))
 
-    asked = await admit(objects, request(claim, resource="persistentvolumeclaims"))
+    requested = await admit(objects, request(claim, resource="persistentvolumeclaims"))
 
-    assert asked.obj is not None
-    assert asked.obj["spec"] == {"storageClassName": "b"}
-    assert asked.obj["metadata"]["finalizers"] == ["kubernetes.io/pvc-protection"]
+    assert requested.obj is not None
+    assert requested.obj["spec"] == {"storageClassName": "b"}
+    assert requested.obj["metadata"]["finalizers"] == ["kubernetes.io/pvc-protection"]
 
 
 async def test_new_node_is_tainted() -> None:
-    asked = await admit(world(), request(named("Node", "n2"), resource="nodes"))
+    requested = await admit(world(), request(named("Node", "n2"), resource="nodes"))
 
-    assert asked.obj is not None
-    assert asked.obj["spec"]["taints"] == [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]
+    assert requested.obj is not None
+    assert requested.obj["spec"]["taints"] == [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]
 
 
 MIRROR = {
@@ -312,14 +312,14 @@ RANGE = named(
 
 
 async def test_limit_range_sets_defaults() -> None:
-    asked = await admit(world(RANGE), request(pod()))
+    requested = await admit(world(RANGE), request(pod()))
 
-    assert asked.obj is not None
-    assert asked.obj["spec"]["containers"][0]["resources"] == {
+    assert requested.obj is not None
+    assert requested.obj["spec"]["containers"][0]["resources"] == {
         "requests": {"cpu": "100m", "memory": "64Mi"},
         "limits": {"cpu": "500m"},
     }
-    assert asked.obj["metadata"]["annotations"]["kubernetes.io/limit-ranger"] == (
+    assert requested.obj["metadata"]["annotations"]["kubernetes.io/limit-ranger"] == (
         "LimitRanger plugin set: cpu, memory request for container c; cpu limit for container c"
     )
 
@@ -357,10 +357,10 @@ async def test_compute_quota_requires_requests_and_limits() -> None:
 
 async def test_dry_run_does_not_charge_quota() -> None:
     objects = world(quota(pods="1"))
-    asked = request(pod())
-    asked.dry_run = True
+    requested = request(pod())
+    requested.dry_run = True
 
-    await admit(objects, asked)
+    await admit(objects, requested)
 
     assert objects.writes == []
 
@@ -375,9 +375,9 @@ async def test_roles_cannot_grant_permissions_their_author_lacks() -> None:
         rules=[{"verbs": ["get", "list"], "apiGroups": [""], "resources": ["secrets"]}],
     )
 
-    said = await refused(world(), request(role, resource="roles.rbac.authorization.k8s.io", user=user))
+    message = await refused(world(), request(role, resource="roles.rbac.authorization.k8s.io", user=user))
 
-    assert said == (
+    assert message == (
         'roles.rbac.authorization.k8s.io "r" is forbidden: user "bob" (groups=["dev"]) is attempting to grant RBAC'
         ' permissions not currently held:\n{APIGroups:[""], Resources:["secrets"], Verbs:["get" "list"]}'
     )
@@ -399,21 +399,21 @@ async def test_resource_claim_status_requires_binding_and_driver_permissions() -
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "r"}
     binding = named("ClusterRoleBinding", "b", "", rbac, roleRef=role, subjects=[{"kind": "User", "name": "driver"}])
 
-    def asked() -> AdmissionRequest:
+    def requested() -> AdmissionRequest:
         return request(
             new, "UPDATE", resource=f"resourceclaims.{group}", old=old, user=user, subresource="status", name="c"
         )
 
-    said = await refused(world(named("ClusterRole", "r", "", rbac, rules=rules[:1]), binding), asked())
-    assert said == (
+    message = await refused(world(named("ClusterRole", "r", "", rbac, rules=rules[:1]), binding), requested())
+    assert message == (
         'ResourceClaim.resource.k8s.io "c" is invalid: status.devices: Forbidden: changing status.devices requires '
         'resource="resourceclaims/driver", verb="[arbitrary-node:update]" permission: resourceclaims.resource.k8s.io '
         '"d.example.com" is forbidden: User "driver" cannot arbitrary-node:update resource "resourceclaims/driver" '
         'in API group "resource.k8s.io" in the namespace "ns"'
     )
-    said = await refused(world(named("ClusterRole", "r", "", rbac, rules=rules[1:]), binding), asked())
-    assert "status.allocation: Forbidden: changing status.allocation or status.reservedFor requires" in said
-    await admit(world(named("ClusterRole", "r", "", rbac, rules=rules), binding), asked())
+    message = await refused(world(named("ClusterRole", "r", "", rbac, rules=rules[1:]), binding), requested())
+    assert "status.allocation: Forbidden: changing status.allocation or status.reservedFor requires" in message
+    await admit(world(named("ClusterRole", "r", "", rbac, rules=rules), binding), requested())
 
 
 async def test_external_ips_are_rejected_when_the_plugin_is_enabled() -> None:
@@ -428,10 +428,10 @@ async def test_external_ips_are_rejected_when_the_plugin_is_enabled() -> None:
 async def test_binding_carries_the_zone_of_its_node() -> None:
     binding = named("Binding", "x1", "ns", target={"kind": "Node", "name": "n1"})
 
-    asked = await admit(world(), request(binding, subresource="binding"))
+    requested = await admit(world(), request(binding, subresource="binding"))
 
-    assert asked.obj is not None
-    assert asked.obj["metadata"]["labels"] == {"topology.kubernetes.io/zone": "z1"}
+    assert requested.obj is not None
+    assert requested.obj["metadata"]["labels"] == {"topology.kubernetes.io/zone": "z1"}
 
 
 @pytest.mark.parametrize(

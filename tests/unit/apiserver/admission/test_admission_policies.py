@@ -189,27 +189,27 @@ async def test_policy_is_evaluated_for_every_selected_param() -> None:
     limits = [config_map(f"limit-{number}", max=str(number)) for number in (3, 1)]
     for limit in limits:
         limit["metadata"]["labels"] = {"limit": "yes"}
-    told = "'at most ' + params.data.max"
-    asked = policy(
+    reported = "'at most ' + params.data.max"
+    requested = policy(
         paramKind={"apiVersion": "v1", "kind": "ConfigMap"},
-        validations=[{"expression": "object.data.size() <= int(params.data.max)", "messageExpression": told}],
+        validations=[{"expression": "object.data.size() <= int(params.data.max)", "messageExpression": reported}],
     )
     selected = {"selector": {"matchLabels": {"limit": "yes"}}, "parameterNotFoundAction": "Allow"}
-    objects = world(asked, binding(paramRef=selected), *limits)
+    objects = world(requested, binding(paramRef=selected), *limits)
     assert await refusal(objects, config_map(a="1", b="2")) == FAILED + "at most 1"
     await validated(objects, config_map(a="1"))
-    await validated(world(asked, binding(paramRef=selected)), config_map(a="1", b="2"))
+    await validated(world(requested, binding(paramRef=selected)), config_map(a="1", b="2"))
 
 
 async def test_warnings_and_audit_annotations_are_added_to_the_request() -> None:
-    asked = policy(
+    requested = policy(
         validations=[{"expression": "false", "message": "no"}],
         auditAnnotations=[
             {"key": "a", "valueExpression": "'value ' + object.data.a"},
             {"key": "none", "valueExpression": "null"},
         ],
     )
-    request = await validated(world(asked, binding(validationActions=["Warn", "Audit"])), config_map(a="x"))
+    request = await validated(world(requested, binding(validationActions=["Warn", "Audit"])), config_map(a="x"))
     assert request.warnings == ["Validation failed for ValidatingAdmissionPolicy 'p' with binding 'b': no"]
     assert request.annotations == {
         "validation.policy.admission.k8s.io/validation_failure": '[{"message":"no","policy":"p","binding":"b",'

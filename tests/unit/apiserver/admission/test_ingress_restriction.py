@@ -33,13 +33,13 @@ GATE = gate()
 GATE["metadata"]["uid"] = "2"
 
 
-async def allowed(asked: Any) -> bool:
+async def allowed(requested: Any) -> bool:
     objects = FakeObjects(named("Namespace", "shop"), named("Namespace", "kube-system"), NODE, WEB, ALL_INGRESSES, GATE)
     await objects.create(GATEWAYS, {"metadata": {"name": "gate", "namespace": "shop"}})
     try:
-        await chain(objects).validate(asked)
-    except Forbidden as refusal:
-        return "the ingress controller can only" not in str(refusal)
+        await chain(objects).validate(requested)
+    except Forbidden as rejection:
+        return "the ingress controller can only" not in str(rejection)
     return True
 
 

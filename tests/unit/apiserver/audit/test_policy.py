@@ -65,9 +65,9 @@ def test_first_matching_rule_applies_and_default_is_none() -> None:
 
 def test_user_rules_do_not_match_failed_authentication() -> None:
     found = loaded("- {level: Request, userGroups: ['system:unauthenticated']}\n- {level: Metadata}")
-    asked = Attributes(ANONYMOUS, "get", path="/")
-    assert found.decide(asked, known=True).level == Level.REQUEST
-    assert found.decide(asked, known=False).level == Level.METADATA
+    requested = Attributes(ANONYMOUS, "get", path="/")
+    assert found.decide(requested, known=True).level == Level.REQUEST
+    assert found.decide(requested, known=False).level == Level.METADATA
 
 
 def test_stages_and_managed_fields_are_omitted_by_policy_or_rule() -> None:

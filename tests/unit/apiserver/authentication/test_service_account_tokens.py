@@ -210,13 +210,13 @@ async def test_signed_token_is_bound_to_pod_and_node() -> None:
     reader = objects()
     reference = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "uid-p"}
 
-    answer = await issuer(reader).create_token({"spec": {"boundObjectRef": reference}}, "ns", "sa")
-    found = await verifier(reader).verify(answer["status"]["token"], (ISSUER,))
+    response = await issuer(reader).create_token({"spec": {"boundObjectRef": reference}}, "ns", "sa")
+    found = await verifier(reader).verify(response["status"]["token"], (ISSUER,))
 
-    assert answer["status"]["expirationTimestamp"] == dt.datetime.fromtimestamp(NOW + 3600, dt.UTC).strftime(
+    assert response["status"]["expirationTimestamp"] == dt.datetime.fromtimestamp(NOW + 3600, dt.UTC).strftime(
         "%Y-%m-%dT%H:%M:%SZ"
     )
-    assert answer["spec"]["audiences"] == [ISSUER]
+    assert response["spec"]["audiences"] == [ISSUER]
     assert found is not None
     extra = {key.removeprefix("authentication.kubernetes.io/"): value for key, value in found.user.extra.items()}
     assert extra.pop("credential-id")[0].startswith("JTI=")
@@ -335,24 +335,24 @@ async def test_token_cannot_be_bound_to_a_pod_of_another_account() -> None:
 
 
 async def test_long_lifetimes_are_capped() -> None:
-    answer = await issuer(objects(), max_expiration=7200).create_token(
+    response = await issuer(objects(), max_expiration=7200).create_token(
         {"spec": {"expirationSeconds": 99999}}, "ns", "sa"
     )
 
-    assert answer["spec"]["expirationSeconds"] == 7200
+    assert response["spec"]["expirationSeconds"] == 7200
 
 
 async def test_mounted_token_stays_valid_after_its_nominal_hour(caplog: pytest.LogCaptureFixture) -> None:
     reader = objects()
     extending = issuer(reader, extend_expiration=True)
-    answer = await extending.create_token({"spec": {"expirationSeconds": 3607}}, "ns", "sa")
-    assert answer["spec"]["expirationSeconds"] == 3607
-    assert answer["status"]["expirationTimestamp"] == "2027-01-15T09:00:07Z"
+    response = await extending.create_token({"spec": {"expirationSeconds": 3607}}, "ns", "sa")
+    assert response["spec"]["expirationSeconds"] == 3607
+    assert response["status"]["expirationTimestamp"] == "2027-01-15T09:00:07Z"
     for moment in (NOW + 3600, NOW + 4000, NOW + 5000):
-        assert await verifier(reader, moment).verify(answer["status"]["token"], (ISSUER,)) is not None
+        assert await verifier(reader, moment).verify(response["status"]["token"], (ISSUER,)) is not None
     assert caplog.text.count("stale token in use") == 2
     with pytest.raises(TokenRejected, match="expired"):
-        await verifier(reader, NOW + 366 * 24 * 3600).verify(answer["status"]["token"], (ISSUER,))
+        await verifier(reader, NOW + 366 * 24 * 3600).verify(response["status"]["token"], (ISSUER,))
     for spec in ({"expirationSeconds": 3600}, {"expirationSeconds": 3607, "audiences": ["other"]}):
         token = (await extending.create_token({"spec": spec}, "ns", "sa"))["status"]["token"]
         with pytest.raises(TokenRejected, match="expired"):

@@ -97,7 +97,7 @@ def test_invalid_chain_reports_its_errors(tmp_path: Path, authorizers: list[Any]
 
 def test_attributes_are_converted_to_a_subject_access_review() -> None:
     user = UserInfo("alice", ("dev",), "1", {"example.com/a": ("b",)})
-    asked = Attributes(
+    requested = Attributes(
         user,
         "list",
         "apps",
@@ -107,7 +107,7 @@ def test_attributes_are_converted_to_a_subject_access_review() -> None:
         label_selector="a=b,c in (d,e),!f",
         field_selector="metadata.name!=x",
     )
-    assert review_spec(asked) == {
+    assert review_spec(requested) == {
         "resourceAttributes": {
             "verb": "list", "group": "apps", "version": "v1", "resource": "deployments", "namespace": "shop",
             "labelSelector": {"requirements": [

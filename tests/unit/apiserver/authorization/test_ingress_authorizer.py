@@ -42,8 +42,8 @@ class Objects(FakeObjects):
 
 
 async def may(authorizer: NodeAuthorizer, verb: str, namespace: str, name: str, user: str = USER) -> bool:
-    asked = Attributes(UserInfo(user), verb, "", "v1", "secrets", "", namespace, name)
-    return (await authorizer.authorize(asked)).allowed
+    requested = Attributes(UserInfo(user), verb, "", "v1", "secrets", "", namespace, name)
+    return (await authorizer.authorize(requested)).allowed
 
 
 async def test_secret_is_readable_while_an_ingress_references_it() -> None:

@@ -136,8 +136,8 @@ DENIED = [
 ]
 
 
-def attributes_for(asked: tuple[str, ...], user: UserInfo = N1) -> Attributes:
-    verb, group, resource, subresource, namespace, name, selector = asked
+def attributes_for(requested: tuple[str, ...], user: UserInfo = N1) -> Attributes:
+    verb, group, resource, subresource, namespace, name, selector = requested
     return Attributes(user, verb, group, "v1", resource, subresource, namespace, name, field_selector=selector)
 
 
@@ -161,12 +161,12 @@ async def test_cached_relation_is_dropped_when_its_pod_is_deleted() -> None:
 
     objects = FakeObjects(*OBJECTS)
     authorizer = NodeAuthorizer(objects)
-    asked = attributes_for(("get", "", "secrets", "", "ns", "vol", ""))
-    assert (await authorizer.authorize(asked)).allowed
+    requested = attributes_for(("get", "", "secrets", "", "ns", "vol", ""))
+    assert (await authorizer.authorize(requested)).allowed
 
     objects.remove(PODS, "ns", "p1")
 
-    assert not (await authorizer.authorize(asked)).allowed
+    assert not (await authorizer.authorize(requested)).allowed
 
 
 async def test_mirror_pod_grants_no_access() -> None:

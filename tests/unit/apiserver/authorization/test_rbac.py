@@ -78,9 +78,9 @@ def authorizer(*rules: dict[str, Any], subject: tuple[str, str] = ("User", "bob"
 )
 async def test_rule_for_resources(given: dict[str, Any], asked: tuple[str, str, str, str], allowed: bool) -> None:
     verb, group, resource, subresource = asked
-    question = Attributes(BOB, verb, group, "v1", resource, subresource, "ns", "x")
+    query = Attributes(BOB, verb, group, "v1", resource, subresource, "ns", "x")
 
-    assert (await authorizer(given).authorize(question)).allowed is allowed
+    assert (await authorizer(given).authorize(query)).allowed is allowed
 
 
 @pytest.mark.parametrize(
@@ -95,9 +95,9 @@ async def test_rule_for_resources(given: dict[str, Any], asked: tuple[str, str, 
     ],
 )
 async def test_rule_for_urls(pattern: str, path: str, allowed: bool) -> None:
-    asked = Attributes(BOB, "get", path=path)
+    requested = Attributes(BOB, "get", path=path)
 
-    found = await authorizer({"verbs": ["get"], "nonResourceURLs": [pattern]}).authorize(asked)
+    found = await authorizer({"verbs": ["get"], "nonResourceURLs": [pattern]}).authorize(requested)
 
     assert found.allowed is allowed
 
@@ -114,9 +114,9 @@ async def test_rule_for_urls(pattern: str, path: str, allowed: bool) -> None:
     ],
 )
 async def test_subject_of_a_cluster_binding(subject: tuple[str, str], user: UserInfo, allowed: bool) -> None:
-    asked = Attributes(user, "get", "", "v1", "pods", "", "ns")
+    requested = Attributes(user, "get", "", "v1", "pods", "", "ns")
 
-    assert (await authorizer(rule("get", "core", "pods"), subject=subject).authorize(asked)).allowed is allowed
+    assert (await authorizer(rule("get", "core", "pods"), subject=subject).authorize(requested)).allowed is allowed
 
 
 async def test_role_binding_applies_only_in_its_namespace_and_gives_a_reason() -> None:
@@ -138,11 +138,11 @@ async def test_role_binding_applies_only_in_its_namespace_and_gives_a_reason() -
 async def test_role_change_takes_effect_immediately() -> None:
     objects = FakeObjects(binding("ClusterRoleBinding", "b", "ClusterRole/r", ("User", "bob")))
     rbac = RbacAuthorizer(objects)
-    asked = Attributes(BOB, "get", "", "v1", "pods", "", "ns")
+    requested = Attributes(BOB, "get", "", "v1", "pods", "", "ns")
 
-    before = await rbac.authorize(asked)
+    before = await rbac.authorize(requested)
     objects.put(role("ClusterRole", "r", rule("get", "core", "pods")))
-    after = await rbac.authorize(asked)
+    after = await rbac.authorize(requested)
 
     assert before.reason == 'RBAC: clusterrole.rbac.authorization.k8s.io "r" not found'
     assert (before.allowed, after.allowed) == (False, True)

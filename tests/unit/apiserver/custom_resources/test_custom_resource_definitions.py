@@ -47,8 +47,8 @@ def test_conflicting_names_are_rejected_and_accepted_names_are_kept() -> None:
 
 def test_unenforced_rule_is_reported_until_it_is_removed() -> None:
     one = {**definition(), "status": names.next_status(definition(), [], NOW, ["semver(x): unknown"])}
-    told = definitions.condition(one, "ValidationRulesEnforced")
-    assert (told["status"], "semver" in told["message"]) == ("False", True)
+    reported = definitions.condition(one, "ValidationRulesEnforced")
+    assert (reported["status"], "semver" in reported["message"]) == ("False", True)
     assert definitions.condition(with_status(one), "ValidationRulesEnforced")["status"] == "True"
 
 

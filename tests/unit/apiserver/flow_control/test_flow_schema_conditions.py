@@ -17,10 +17,10 @@ def test_new_schema_gets_a_dangling_condition() -> None:
 
 
 def test_unchanged_condition_is_not_rewritten_and_changed_one_gets_a_new_time() -> None:
-    said = missing_condition(schema(), exists=True)
-    assert said is not None
-    said["lastTransitionTime"] = "2020-01-01T00:00:00Z"
-    assert missing_condition(schema(said), exists=True) is None
-    turned = missing_condition(schema(said), exists=False)
+    message = missing_condition(schema(), exists=True)
+    assert message is not None
+    message["lastTransitionTime"] = "2020-01-01T00:00:00Z"
+    assert missing_condition(schema(message), exists=True) is None
+    turned = missing_condition(schema(message), exists=False)
     assert turned is not None
-    assert turned["lastTransitionTime"] != said["lastTransitionTime"]
+    assert turned["lastTransitionTime"] != message["lastTransitionTime"]

@@ -60,5 +60,5 @@ def test_mandatory_schemas_apply_without_objects() -> None:
 
 def test_schema_with_a_missing_level_is_skipped() -> None:
     ordered = schemas.in_order(FLOW_SCHEMAS, [level for level in LEVELS if level != "global-default"])
-    asked = request(ALICE, "get", "pods")
-    assert next(one for one in ordered if one.matches(asked)).name == "catch-all"
+    requested = request(ALICE, "get", "pods")
+    assert next(one for one in ordered if one.matches(requested)).name == "catch-all"

@@ -61,12 +61,12 @@ def test_rule_matching_agrees_with_upstream(given: Any, asked: AdmissionRequest,
 
 
 def test_rule_can_match_another_version() -> None:
-    asked = request("horizontalpodautoscalers.autoscaling")
+    requested = request("horizontalpodautoscalers.autoscaling")
     other = resources.by_path("autoscaling", "v1", "horizontalpodautoscalers")
     only = rule(apiVersions=["v1"])
 
-    assert asked.resource.version == "v2"
-    assert (only.matches(asked), only.matches(asked, other)) == (False, True)
+    assert requested.resource.version == "v2"
+    assert (only.matches(requested), only.matches(requested, other)) == (False, True)
 
 
 @pytest.mark.parametrize(
@@ -80,10 +80,10 @@ def test_object_selector_matches_the_old_or_new_object(labels: Object, old: Obje
 
 def test_connect_options_never_match_an_object_selector() -> None:
     selectors = Selectors.of({"objectSelector": {"matchExpressions": [{"key": "a", "operator": "DoesNotExist"}]}})
-    asked = request(operation="CONNECT", subresource="exec")
-    asked.obj = {"kind": "PodExecOptions"}
+    requested = request(operation="CONNECT", subresource="exec")
+    requested.obj = {"kind": "PodExecOptions"}
 
-    assert not selectors.match_object(asked)
+    assert not selectors.match_object(requested)
 
 
 async def test_namespace_is_matched_by_its_own_new_labels() -> None:

@@ -38,8 +38,8 @@ def test_only_data_created_without_whitespace_can_be_patched(data: dict[str, Any
     KIND.inspect_body(again, body)
     again["metadata"] |= {"resourceVersion": "7"}
 
-    refused = [str(error.field) for error in validate_update(REVISIONS, patched, old)]
+    rejected = [str(error.field) for error in validate_update(REVISIONS, patched, old)]
 
     assert orjson.loads(KIND.encode(entry))["data"] == data
     assert validate_update(REVISIONS, again, old) == []
-    assert refused == (["data"] if separators[0] == ", " and data else [])
+    assert rejected == (["data"] if separators[0] == ", " and data else [])

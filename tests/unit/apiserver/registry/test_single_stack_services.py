@@ -15,5 +15,5 @@ def test_service_with_a_cluster_ip_cannot_require_dual_stack() -> None:
 
 @pytest.mark.parametrize("spec", [{"clusterIP": "None", "clusterIPs": ["None"]}, {"type": "ExternalName"}])
 def test_selectorless_headless_and_external_name_services_can_be_dual_stack(spec: Object) -> None:
-    asked = {**spec, "ipFamilyPolicy": "RequireDualStack", "ipFamilies": ["IPv4", "IPv6"]}
-    assert init_ip_families(asked, None, ("IPv4",)) == []
+    requested = {**spec, "ipFamilyPolicy": "RequireDualStack", "ipFamilies": ["IPv4", "IPv6"]}
+    assert init_ip_families(requested, None, ("IPv4",)) == []

@@ -30,15 +30,15 @@ def test_review_uses_own_name_for_a_namespace_and_scale_kind_for_scale() -> None
     user = UserInfo("ann", ("dev",), extra={"k": ("v",)})
     namespace: Object = {"kind": "Namespace", "apiVersion": "v1", "metadata": {"name": "ns"}}
     request = AdmissionRequest("DELETE", resources.NAMESPACES, "", "", "ns", None, namespace, user, options={"a": 1})
-    asked = review("v1", "u", request, VersionedRequest(resources.NAMESPACES, None, namespace))["request"]
-    assert (asked["namespace"], asked["object"], asked["options"]["kind"]) == ("ns", None, "DeleteOptions")
-    assert asked["userInfo"] == {"username": "ann", "groups": ["dev"], "extra": {"k": ["v"]}}
+    requested = review("v1", "u", request, VersionedRequest(resources.NAMESPACES, None, namespace))["request"]
+    assert (requested["namespace"], requested["object"], requested["options"]["kind"]) == ("ns", None, "DeleteOptions")
+    assert requested["userInfo"] == {"username": "ann", "groups": ["dev"], "extra": {"k": ["v"]}}
 
     scale: Object = {"kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": {"name": "d"}}
     request = AdmissionRequest("UPDATE", resources.DEPLOYMENTS, "scale", "ns", "d", scale, scale, user)
-    asked = review("v1", "u", request, VersionedRequest(resources.DEPLOYMENTS, scale, scale))["request"]
-    assert asked["kind"] == asked["requestKind"] == {"group": "autoscaling", "version": "v1", "kind": "Scale"}
-    assert (asked["resource"]["resource"], asked["subResource"]) == ("deployments", "scale")
+    requested = review("v1", "u", request, VersionedRequest(resources.DEPLOYMENTS, scale, scale))["request"]
+    assert requested["kind"] == requested["requestKind"] == {"group": "autoscaling", "version": "v1", "kind": "Scale"}
+    assert (requested["resource"]["resource"], requested["subResource"]) == ("deployments", "scale")
 
 
 def test_patch_warnings_and_annotations_are_parsed() -> None:

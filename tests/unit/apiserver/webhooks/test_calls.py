@@ -55,33 +55,37 @@ def request(*, dry_run: bool = False) -> AdmissionRequest:
 
 
 async def test_webhook_with_side_effects_rejects_a_dry_run_without_being_called(client: WebhookClient) -> None:
-    hook, asked = Hook.of(webhook(sideEffects="Some"), "c/h/0"), request(dry_run=True)
+    hook, requested = Hook.of(webhook(sideEffects="Some"), "c/h/0"), request(dry_run=True)
 
     with pytest.raises(BadRequest) as caught:
-        await caller(client).call(hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0")
+        await caller(client).call(
+            hook, requested, VersionedRequest(requested.resource, requested.obj, None), "round_0_index_0"
+        )
 
     assert caught.value.message == 'admission webhook "h.example.com" does not support dry run'
 
 
 async def test_webhook_without_a_supported_review_version_fails(client: WebhookClient) -> None:
-    hook, asked, counts = Hook.of(webhook(admissionReviewVersions=["v9"]), "c/h/0"), request(), WebhookMetrics()
+    hook, requested, counts = Hook.of(webhook(admissionReviewVersions=["v9"]), "c/h/0"), request(), WebhookMetrics()
 
     with pytest.raises(ApiError, match="webhook does not accept known AdmissionReview versions"):
         await caller(client, counts).call(
-            hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0"
+            hook, requested, VersionedRequest(requested.resource, requested.obj, None), "round_0_index_0"
         )
 
     assert any("rejection_count" in line and 'error_type="calling_webhook_error"' in line for line in counts.lines())
 
 
 async def test_ignored_failure_adds_an_audit_annotation(client: WebhookClient) -> None:
-    hook, asked = Hook.of(webhook(failurePolicy="Ignore"), "c/h/0"), request()
+    hook, requested = Hook.of(webhook(failurePolicy="Ignore"), "c/h/0"), request()
 
     assert (
-        await caller(client).call(hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0")
+        await caller(client).call(
+            hook, requested, VersionedRequest(requested.resource, requested.obj, None), "round_0_index_0"
+        )
         is None
     )
-    assert asked.annotations == {"failed-open.validating.webhook.admission.k8s.io/round_0_index_0": "h.example.com"}
+    assert requested.annotations == {"failed-open.validating.webhook.admission.k8s.io/round_0_index_0": "h.example.com"}
 
 
 async def test_request_matches_only_webhooks_with_a_matching_rule(client: WebhookClient) -> None:
