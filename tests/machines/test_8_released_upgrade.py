@@ -117,7 +117,8 @@ def test_new_version_manages_the_cluster_on_its_old_release(old):
 
 def test_unfinished_upgrade_can_be_rolled_back(old):
     containers = old.containers()
-    old.must("upgrade", OLD, "--pause-after=canary")
+    old.must("upgrade", OLD, f"--pause-after={OLD}-2")
+    eventually(lambda: len(old.runtimes()) == 2, "some nodes run containerd 2")
 
     old.must("upgrade", OLD, "--back")
 
@@ -128,6 +129,7 @@ def test_unfinished_upgrade_can_be_rolled_back(old):
 
 
 def test_upgrade_loses_no_object_volume_or_request(old):
+    assert old.runtimes() == {"containerd://1."}
     containers = old.containers()
 
     with writing(old.kubeconfig, rate=10) as writes, requests_to_the_service(old) as requests:
