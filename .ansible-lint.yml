@@ -1,8 +1,8 @@
 ---
 profile: production
-# Where a role's module and its other half are; the same folders as in playbooks/ansible.cfg.
-# Addons are manifests of Kubernetes.
+# The same module and plugin directories as in playbooks/ansible.cfg.
+# Add-ons are Kubernetes manifests, not Ansible files.
 exclude_paths: [.venv/, inventory/examples/, playbooks/addons/, tests/]
 skip_list:
-  # Each host goes at its own pace on purpose; nothing here runs once for all.
+  # The free strategy is intended, and no task uses run_once.
   - run-once[play]

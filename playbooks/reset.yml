@@ -1,13 +1,12 @@
 ---
-# Take away every file that the roles laid down; nothing else is touched, whatever else lives on the host.
-# Runs on: all hosts, with all units stopped. Safe to run again.
+# Remove the files that the roles installed, and nothing else. All units must be stopped first. Idempotent.
 
-- name: Take the cluster's files away
+- name: Uninstall the cluster
   hosts: all
   gather_facts: false
   strategy: free
   tasks:
-    - name: Remove what the roles made
+    - name: Remove the roles' files
       hanse_files:
         state: absent
         roles:

@@ -1,17 +1,15 @@
 ---
-# Lay down every file of a cluster, or of a federation's control plane, on its hosts. Safe to run again; a second run reports no change.
-# Runs on: all hosts. Needs: the release unpacked below /opt/hanse/releases, the certificates on the operator's machine.
-# Afterwards every unit is enabled, none is started: the provisioner starts them in order and asks for their health.
-# The order between hosts does not matter, so each host goes at its own pace. Roles only say what they want; the last
-# task brings all of it to the host in one step.
+# Install all files of a cluster or of a federation's control plane. Idempotent. Requires the release in
+# /opt/hanse/releases and the certificates on the operator's machine. Units are enabled but not started: the provisioner
+# starts them in order and checks their health. The roles only declare files, and the last task installs all of them.
 
-- name: Lay down the cluster's files
+- name: Install the cluster
   hosts: all
   gather_facts: false
   strategy: free
   roles:
     - role: host_baseline
-    # Before the certificates, some of which belong to its user.
+    # Runs before the certificates role, because its user owns some of the certificates.
     - role: monitoring
       when: "'federation' not in hanse_host.roles"
     - role: certificates
@@ -28,5 +26,5 @@
     - role: federation
       when: "'federation' in hanse_host.roles"
   tasks:
-    - name: Lay down what the roles want
+    - name: Install the roles' files
       hanse_files:

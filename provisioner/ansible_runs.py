@@ -1,11 +1,8 @@
 """
-The one place that starts Ansible: a playbook in, what it changed on each host out.
+Run an Ansible playbook and collect its changes on each host. This is the only module that starts Ansible.
 
-The run's folder lies in memory where there is a tmpfs, is readable by us alone and is removed afterwards, because
-ansible-runner writes down what it is given. Secrets are not given to it at all: playbooks read them from files.
-
-Called by   provisioner.phases.
-Not here    which playbook and when (phases); what a playbook does (playbooks/).
+ansible-runner writes its inputs to disk, so the run's directory is private, on a tmpfs if possible, and deleted
+afterwards. Secrets are not passed to it; playbooks read them from files.
 """
 
 import asyncio
@@ -35,35 +32,35 @@ from provisioner.remove_tree import remove_tree
 PLAYBOOKS = Path(playbooks.__path__[0])
 
 OnLine = Callable[[str, str], None]
-"""Hears a host's name and a sentence."""
+"""Called with a host name and a message."""
 
 _PROGRAM = Path(__file__).with_name("start_ansible.py")
 _UTF8_LOCALE = "en_US.UTF-8" if sys.platform == "darwin" else "C.UTF-8"  # macOS before 15 has no C.UTF-8
 _PREFIX = "hanse-ansible-"
 _PLAIN = re.compile(r"[\w./-]+", re.ASCII)
 _SHORT = 50
-"""Characters: a socket below it has 108 at most."""
+"""The maximum length of the directory's path. A socket path is limited to 108 characters."""
 
 
 @dataclass(slots=True)
 class HostResult:
-    """What a playbook did on one host; in check mode, what it would do."""
+    """The result of a playbook on one host. In check mode, the changes that it would make."""
 
     changed: list[str] = field(default_factory=list)
-    """Paths made, changed or removed; of secrets only that there are some."""
+    """The paths that were created, changed or removed. Secret files appear only as a placeholder."""
     failed: str = ""
-    """Ansible's words for the first failure; empty when there is none."""
+    """Ansible's message for the first failure, or empty."""
     unreachable: bool = False
     diff: list[Mapping[str, str]] = field(default_factory=list)
-    """before, after, before_header, after_header for each changed file that is no secret."""
+    """The before, after, before_header and after_header of each changed file that is not secret."""
     visited: bool = False
-    """It stands in the final count of the play."""
+    """The host appears in the play recap."""
 
 
 class Ansible:
     """
-    One run of a playbook, made by `start_ansible`. It starts at once and waits for its hosts: until they answer, its
-    own start is over.
+    One run of a playbook, created by `start_ansible`. Ansible starts immediately and waits for its inventory, which
+    hides its startup time.
     """
 
     def __init__(self, playbook: str, *, check: bool, become_password: str) -> None:
@@ -82,48 +79,46 @@ class Ansible:
 
     def plain_name(self, path: Path) -> str:
         """
-        A name for a file or folder, while this runs, that says the same to OpenSSH, to Ansible's templates and to a
-        shell: each reads blanks, quotes, `%`, `$` or braces in its own way, and for some of them knows no escape.
+        Return a symlink to `path` whose name has no special characters. It is valid during the run.
+
+        OpenSSH, Ansible's templates and the shell each interpret spaces, quotes, `%`, `$` and braces differently, and
+        some of these cannot be escaped.
         """
         name = self.folder / "named" / hashlib.sha256(os.fsencode(path)).hexdigest()[:16]
-        with contextlib.suppress(FileNotFoundError):  # the run has ended already, and `run` tells how
+        with contextlib.suppress(FileNotFoundError):  # Ansible has already exited; `run` reports the error
             name.parent.mkdir(mode=0o700, exist_ok=True)
-            for more in ("", ".pub", "-cert.pub"):  # OpenSSH looks for these two beside a private key
+            for more in ("", ".pub", "-cert.pub"):  # OpenSSH looks for these two next to a private key
                 with contextlib.suppress(FileExistsError):
                     Path(f"{name}{more}").symlink_to(f"{path.absolute()}{more}")
         return str(name)
 
     async def run(self, inventory: Mapping[str, Any], on_line: OnLine | None = None) -> dict[str, HostResult]:
         """
-        Go on, once, with the hosts of an inventory in Ansible's JSON form.
+        Run the playbook on an inventory in Ansible's JSON format, and return the result for each host.
 
-        Args:
-            inventory: hosts carry their connection and `hanse_*` variables.
-            on_line: called with (host, sentence) as tasks end.
-
-        Returns: host name -> result, for every host of the inventory; see `raise_failed`.
-        Raises: ProvisionError when Ansible itself could not run, or passed a host over.
+        `on_line` is called when a task changes a host. Raises ProvisionError if Ansible itself failed or skipped a
+        host; use `raise_failed` for failed tasks.
         """
         self._on_line = on_line or self._on_line
         self._results |= {name: HostResult() for name in _host_names(inventory)}
-        whole = self.folder / "hosts.new"
-        with contextlib.suppress(FileNotFoundError):  # it has ended already; how is told below
-            whole.write_text(json.dumps(inventory))
-            whole.rename(self._inventory)
+        partial = self.folder / "hosts.new"
+        with contextlib.suppress(FileNotFoundError):  # Ansible has already exited; the error is raised below
+            partial.write_text(json.dumps(inventory))
+            partial.rename(self._inventory)
         status, output = await asyncio.shield(self._ended)
         _require_all(self._playbook, self._results, status, output)
         return self._results
 
     async def end(self) -> None:
-        """Returns when nothing of it is left, whatever it was at."""
+        """Stop Ansible and wait until it has been cleaned up."""
         self._stopped.set()
         await asyncio.wait([self._ended])
         if not self._ended.cancelled():
-            self._ended.exception()  # looked at; `run` raises it where somebody waits for the result
+            self._ended.exception()  # mark as retrieved; `run` raises it
 
     def _run(self, options: Sequence[str], become_password: str) -> tuple[str, str]:
         try:
-            with _handed_over(self.folder, become_password) as password:
+            with _password_pipe(self.folder, become_password) as password:
                 return _run(self.folder, self._playbooks, [*password, *options], self._on_event, self._stopped.is_set)
         finally:
             _end_connections(self.folder)
@@ -137,12 +132,9 @@ class Ansible:
 @contextlib.asynccontextmanager
 async def start_ansible(playbook: str, *, check: bool = False, become_password: str = "") -> AsyncIterator[Ansible]:
     """
-    Ansible for the length of the block; being cancelled ends it.
+    Start Ansible for the duration of the block. `playbook` is a file name in `playbooks/`.
 
-    Args:
-        playbook: file name in `playbooks/`, e.g. `site.yml`.
-        check: change nothing, report what would change.
-        become_password: sudo's on the hosts, if it wants one.
+    With `check`, nothing is changed. `become_password` is the password for sudo on the hosts.
     """
     ansible = Ansible(playbook, check=check, become_password=become_password)
     try:
@@ -152,10 +144,11 @@ async def start_ansible(playbook: str, *, check: bool = False, become_password: 
 
 
 @contextlib.contextmanager
-def _handed_over(folder: Path, password: str) -> Iterator[list[str]]:
+def _password_pipe(folder: Path, password: str) -> Iterator[list[str]]:
     """
-    Yields the options with which Ansible gets the password: through a pipe that has a name, read once. It is in no
-    file, argument or environment, and nothing of it is left when this process is killed.
+    Yield the options that pass the password to Ansible through a named pipe.
+
+    The password is never in a file, argument or environment variable, even if this process is killed.
     """
     if not password:
         yield []
@@ -167,56 +160,55 @@ def _handed_over(folder: Path, password: str) -> Iterator[list[str]]:
     try:
         yield [f"--become-password-file={pipe}"]
     finally:
-        unread = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)  # lets the writer go where nobody has read
+        unread = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)  # unblock the writer if Ansible did not read
         writer.join()
         os.close(unread)
 
 
 def _plain_playbooks(folder: Path) -> Path:
-    """Where they are; a copy where that has letters in its name that Ansible reads as variables, again and again."""
+    """Return the playbooks' directory, or a copy if its path has characters that Ansible would expand."""
     if _PLAIN.fullmatch(str(PLAYBOOKS)):
         return PLAYBOOKS
     return Path(shutil.copytree(PLAYBOOKS, folder / "playbooks"))
 
 
 def _scratch() -> str:
-    """A folder of few letters without any that means something: sockets and ssh's arguments have it in their names."""
-    for folder in ("/dev/shm", tempfile.gettempdir(), "/tmp"):  # noqa: S108 - mkdtemp makes 0700; the first is memory
+    """Return a directory with a short path without special characters. It appears in socket paths and ssh arguments."""
+    for folder in ("/dev/shm", tempfile.gettempdir(), "/tmp"):  # noqa: S108 - mkdtemp uses mode 0700
         if len(folder) <= _SHORT and _PLAIN.fullmatch(folder) and os.access(folder, os.W_OK):
             return folder
     return tempfile.gettempdir()
 
 
-def environment(inherited: Mapping[str, str], ours: Mapping[str, str], operators: Container[str]) -> dict[str, str]:
+def environment(
+    inherited: Mapping[str, str], overrides: Mapping[str, str], operators: Container[str]
+) -> dict[str, str]:
     """
-    What Ansible is started with. Pure.
+    Return Ansible's environment: `inherited` from ansible-runner, plus the `overrides`.
 
-    Args:
-        inherited: the environment as ansible-runner made it.
-        ours: what we have given it.
-        operators: names of Ansible's settings that the operator's shell has, which are for other playbooks.
+    The variables in `operators` are Ansible settings from the operator's shell, and are dropped.
     """
     kept = {
         name: value
         for name, value in inherited.items()
-        # Words of another encoding than UTF-8 came as surrogates, and cannot be handed on.
+        # Values that are not valid UTF-8 were decoded to surrogates and cannot be passed on.
         if name not in operators and not any("\ud800" <= letter <= "\udfff" for letter in name + value)
     }
-    # Ansible refuses to start without UTF-8, and some shells have a locale that this machine has not.
-    return {**kept, **ours, "LC_ALL": _UTF8_LOCALE, "PYTHONUTF8": "1", "PYTHONIOENCODING": "utf-8"}
+    # Ansible requires a UTF-8 locale, and the shell's locale may not be installed.
+    return {**kept, **overrides, "LC_ALL": _UTF8_LOCALE, "PYTHONUTF8": "1", "PYTHONIOENCODING": "utf-8"}
 
 
 def _remove_remains(base: str) -> None:
-    """What killed runs left."""
+    """Delete the directories of killed runs."""
     for folder in Path(base).glob(f"{_PREFIX}*"):
         process = folder.name.removeprefix(_PREFIX).partition("-")[0]
         if process.isdigit() and not psutil.pid_exists(int(process)):
             _end_connections(folder)
-            shutil.rmtree(folder, ignore_errors=True)  # another run may be at it
+            shutil.rmtree(folder, ignore_errors=True)  # another run may be deleting it too
 
 
 def _end_connections(folder: Path) -> None:
-    """Ansible's ssh stays connected for a minute; nobody comes back to these sockets."""
+    """Close Ansible's SSH control connections, which would otherwise stay open for a minute."""
     argv = ["ssh", "-O", "exit", "-o"]
     ending = [
         subprocess.Popen([*argv, f"ControlPath={path}", "host"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -233,46 +225,46 @@ def _run(
     on_event: Callable[[dict[str, Any]], bool],
     stopped: Callable[[], bool],
 ) -> tuple[str, str]:
-    """Blocks. `source` has the playbooks. Returns how it ended, and its last words."""
-    import ansible_runner  # a third of a second that only those pay who need it
+    """Run Ansible with the playbooks in `source`. Blocks. Return its status and the end of its output."""
+    import ansible_runner  # imported late because it takes 0.3 s
 
     if stopped():
         return "canceled", ""
-    # Seconds until it sees that it was stopped. As an argument it forgets them when there is no such file.
+    # The interval at which ansible-runner checks for cancellation. It ignores the argument if this file is missing.
     (folder / "env").mkdir()
     (folder / "env" / "settings").write_text('{"pexpect_timeout": 0.2}')
     own_programs = str(Path(sys.executable).parent)
     operators = {name for name in os.environ if name.startswith("ANSIBLE_")}
-    ours = {
+    overrides = {
         "ANSIBLE_CONFIG": str(source / "ansible.cfg"),
         "ANSIBLE_LOCAL_TEMP": f"{folder}/work",
         "ANSIBLE_HOME": f"{folder}/home",
         "ANSIBLE_SSH_CONTROL_PATH_DIR": f"{folder}/cp",
-        "ANSIBLE_HOST_KEY_CHECKING": "True",  # ansible-runner says False where nothing is said
+        "ANSIBLE_HOST_KEY_CHECKING": "True",  # ansible-runner's default is False
         "PATH": f"{own_programs}:{os.environ.get('PATH', '/usr/bin:/bin')}",
     }
     run = ansible_runner.interface.init_runner(
         private_data_dir=str(folder),
         binary=sys.executable,
-        # The inventory too: as `inventory`, ansible-runner takes the path of a file that is not there yet for the
-        # inventory's text, and Ansible is content with no hosts.
+        # Pass the inventory on the command line. ansible-runner treats the path of a missing file as the inventory's
+        # content, and Ansible would succeed without hosts.
         cmdline=shlex.join(["-P", str(_PROGRAM), *options]),
         project_dir=str(source),
-        envvars={**dict.fromkeys(operators, ""), **ours},
+        envvars={**dict.fromkeys(operators, ""), **overrides},
         suppress_env_files=True,
         quiet=True,
         event_handler=on_event,
         cancel_callback=stopped,
     )
-    unset = {name for name in operators if not run.config.env.get(name)}  # the others have its own words now
-    run.config.env = environment(run.config.env, ours, unset)
+    unset = {name for name in operators if not run.config.env.get(name)}  # ansible-runner has set the others itself
+    run.config.env = environment(run.config.env, overrides, unset)
     run.run()
-    with run.stdout as said:
-        return str(run.status), said.read()[-2000:]
+    with run.stdout as output:
+        return str(run.status), output.read()[-2000:]
 
 
 def _host_names(inventory: Mapping[str, Any]) -> set[str]:
-    """Every host that an inventory in Ansible's YAML/JSON shape names, in `hosts` at any depth."""
+    """Return all host names in an inventory, at any depth of groups."""
     names: set[str] = set()
     for group in inventory.values():
         if isinstance(group, Mapping):
@@ -303,25 +295,25 @@ def _collect(event: Mapping[str, Any], results: Mapping[str, HostResult], on_lin
 
 
 def _require_all(playbook: str, results: Mapping[str, HostResult], status: str, output: str) -> None:
-    """Ansible ends well without an inventory that it can read, having done nothing."""
+    """Raise if a host was skipped. Ansible exits successfully when it cannot read the inventory."""
     left_out = sorted(host for host, result in results.items() if not result.visited)
     if left_out or (status != "successful" and not any(result.failed for result in results.values())):
-        ended = f"it ended as '{status}'" + (f" without {', '.join(left_out)}" if left_out else "")
+        ended = f"its status is '{status}'" + (f" without {', '.join(left_out)}" if left_out else "")
         raise ProvisionError(
             f"Ansible could not run {playbook}",
             why=f"{ended}: {' / '.join(output.strip().splitlines()[-4:]) or 'no output'}",
-            next_step="Run again; if it stays, run `ansible-playbook --version` to see whether Ansible is whole.",
+            next_step="Run the command again. If it still fails, check the installation with `ansible-playbook --version`.",
         )
 
 
 def raise_failed(results: Mapping[str, HostResult]) -> None:
-    """Raises HostUnfitError or HostUnreachableError for the host that failed, SeveralHostsError for many."""
+    """Raise HostUnfitError or HostUnreachableError for one failed host, and SeveralHostsError for more."""
     failures = [
         (HostUnreachableError if result.unreachable else HostUnfitError)(
             "Ansible failed",
             why=result.failed,
             host=host,
-            next_step="Correct the cause, then run the same command again; finished hosts are not touched.",
+            next_step="Fix the cause, then run the same command again. Hosts that succeeded are skipped.",
         )
         for host, result in sorted(results.items())
         if result.failed

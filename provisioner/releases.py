@@ -32,7 +32,7 @@ from provisioner.state_files import read_stored, write_stored
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class ReleaseState:
     """The content of a cluster's release.json."""
 
     current: Bundle
@@ -47,7 +47,7 @@ class Kept:
     """The upgrade in progress is a rollback, so `--back` resumes it."""
 
 
-def read_kept(home: ClusterHome) -> Kept | None:
+def read_release_state(home: ClusterHome) -> ReleaseState | None:
     """Return None until the cluster has been created completely. Raise ProvisionError for a damaged file."""
     return read_stored(
         _state_file(home),
@@ -57,23 +57,23 @@ def read_kept(home: ClusterHome) -> Kept | None:
     )
 
 
-def _parse_state(content: Content, archives: Path) -> Kept:
+def _parse_state(content: Content, archives: Path) -> ReleaseState:
     earlier = Bundle.from_record(content["earlier"], archives) if content.get("earlier") else None
     current, going_to = Bundle.from_record(content["current"], archives), content.get("going_to", "")
     back = content.get("back", going_to == current.digest)
-    return Kept(current, earlier, going_to, content.get("paused", False), content.get("paused_after", ""), back)
+    return ReleaseState(current, earlier, going_to, content.get("paused", False), content.get("paused_after", ""), back)
 
 
 def keep_release(home: ClusterHome, bundle: Bundle) -> None:
     """Record that the cluster runs this release. The archives are stored before the record refers to them."""
-    state = read_kept(home)
+    state = read_release_state(home)
     if state and state.current.digest == bundle.digest and not state.going_to:
         return
     earlier = None
     if state:
         earlier = state.earlier if state.current.digest == bundle.digest else state.current
     release = _store_archives(home, bundle)
-    _write(home, Kept(release, earlier))
+    _write(home, ReleaseState(release, earlier))
     for path in _archives(home).glob("*"):
         if path.name.partition(".")[0] not in (release.digest, earlier and earlier.digest):
             path.unlink()
@@ -81,7 +81,7 @@ def keep_release(home: ClusterHome, bundle: Bundle) -> None:
 
 def begin_upgrade(home: ClusterHome, bundle: Bundle, *, back: bool = False) -> None:
     """Mark an upgrade as in progress. Other changes are rejected until `keep_release` or `end_upgrade`."""
-    if state := read_kept(home):
+    if state := read_release_state(home):
         resumed = state.going_to == bundle.digest
         paused_after, back = (state.paused_after, back or state.back) if resumed else ("", back)
         _write(home, replace(state, going_to=bundle.digest, paused=False, paused_after=paused_after, back=back))
@@ -89,19 +89,19 @@ def begin_upgrade(home: ClusterHome, bundle: Bundle, *, back: bool = False) -> N
 
 def pause_upgrade(home: ClusterHome, after: str) -> None:
     """`after` is the value of --pause-after."""
-    if state := read_kept(home):
+    if state := read_release_state(home):
         _write(home, replace(state, paused=True, paused_after=after))
 
 
 def end_upgrade(home: ClusterHome) -> None:
     """Record that every host runs the current release again."""
-    if state := read_kept(home):
-        _write(home, Kept(state.current, state.earlier))
+    if state := read_release_state(home):
+        _write(home, ReleaseState(state.current, state.earlier))
 
 
 def earlier_release(home: ClusterHome) -> str:
     """Return the digest that `--back` goes to. Raise InventoryError if there is none."""
-    state = read_kept(home)
+    state = read_release_state(home)
     if state and state.going_to:
         return state.going_to if state.back else state.current.digest
     if state is None or state.earlier is None:
@@ -113,7 +113,7 @@ def earlier_release(home: ClusterHome) -> str:
     return state.earlier.digest
 
 
-def ways_on(home: ClusterHome, state: Kept) -> str:
+def resume_options(home: ClusterHome, state: ReleaseState) -> str:
     """Describe the commands that resume an upgrade in progress and, if that is possible, revert it."""
     upgrade, current = home.command("upgrade"), state.current.digest
     revertible = state.going_to != current
@@ -124,7 +124,7 @@ def ways_on(home: ClusterHome, state: Kept) -> str:
 
 def recorded_bundle(home: ClusterHome) -> Bundle | None:
     """Return the release that hosts should run, or None for a new cluster. Raise ProvisionError during an upgrade."""
-    state = read_kept(home)
+    state = read_release_state(home)
     if state is None:
         return None
     if state.going_to:
@@ -132,7 +132,7 @@ def recorded_bundle(home: ClusterHome) -> Bundle | None:
         raise ProvisionError(
             f"{home.kind} {home.name} is partly upgraded",
             why=f"the {'rollback' if state.back else 'upgrade'} to {state.going_to} {progress}",
-            next_step=f"Run {ways_on(home, state)}.",
+            next_step=f"Run {resume_options(home, state)}.",
         )
     return state.current
 
@@ -218,7 +218,7 @@ def with_architectures(
     _link_archives(home, bundle)
     _link_archives(home, source)
     checksums = {**source.checksums, **{one: bundle.checksums[one] for one in bundle.architectures}}
-    if (state := read_kept(home)) and state.current.digest == bundle.digest:
+    if (state := read_release_state(home)) and state.current.digest == bundle.digest:
         _write(home, replace(state, current=replace(state.current, checksums=checksums)))
     return replace(bundle, directory=_archives(home), checksums=checksums)
 
@@ -231,7 +231,7 @@ def runtime_archive(home: ClusterHome, machine: str, report: Report) -> Path | N
     """
     if (architecture := architecture_of(machine)) is None:
         return None
-    state = read_kept(home)
+    state = read_release_state(home)
     candidates = [
         state.current if state else None,
         built_bundle(home.cache),
@@ -251,7 +251,7 @@ def find_bundle(
 
     `everywhere` has the versions of the releases that all hosts have. Raise InventoryError if there is no such release.
     """
-    state = read_kept(home)
+    state = read_release_state(home)
     for release in (state.current, state.earlier) if state else ():
         if release and release.digest == digest and (release.architectures or digest in everywhere):
             return replace(release, versions=everywhere.get(digest, release.versions))
@@ -305,7 +305,7 @@ def _link_or_copy(source: Path, target: Path) -> None:
     Path(out.name).replace(target)
 
 
-def _write(home: ClusterHome, state: Kept) -> None:
+def _write(home: ClusterHome, state: ReleaseState) -> None:
     content = {
         "current": state.current.to_record(),
         "earlier": state.earlier and state.earlier.to_record(),

@@ -1,8 +1,8 @@
 """
-`ansible-playbook` that starts before its hosts are known. Run by `ansible_runs` as a program.
+Start `ansible-playbook` before its inventory exists. `ansible_runs` runs this file as a program.
 
-Its imports take longer than all that it does for one host, and need none. So they come first; then the inventory is
-waited for, the file after `-i`.
+Importing Ansible takes longer than configuring a host, so the imports run first. The program then waits for the file
+that `-i` names.
 """
 
 import ctypes
@@ -27,7 +27,7 @@ _FIRST_TASK = (
     "ansible.plugins.lookup.template",
     "ansible.executor.module_common",
 )
-"""What it would import at its first task, or anew in each process that it forks."""
+"""Modules that Ansible would otherwise import at its first task, or again in each forked worker."""
 
 
 def end_with_parent() -> None:
@@ -52,14 +52,14 @@ def poll_parent() -> None:
 
 def main() -> None:
     end_with_parent()
-    os.register_at_fork(after_in_child=end_with_parent)  # each task, which would go on with its host alone
+    os.register_at_fork(after_in_child=end_with_parent)  # workers must not outlive Ansible either
     # Ansible would import paramiko for machines without the program ssh: a quarter of its start.
     sys.modules["paramiko"] = None  # type: ignore[assignment]
     from ansible.cli.playbook import main as ansible_playbook
 
     for name in _FIRST_TASK:
         importlib.import_module(name)
-    gc.freeze()  # what is there stays, so forked processes need not look through it, and copy it by that
+    gc.freeze()  # keeps the garbage collector of forked workers from touching, and so copying, these objects
     inventory = Path(sys.argv[sys.argv.index("-i") + 1])
     # The parent may have exited before `end_with_parent` was called. Then its terminal has hung up.
     while os.isatty(sys.stdin.fileno()):

@@ -1,12 +1,14 @@
 """
-The operator's half of the module `hanse_files`. A role's task says what the role wants on the host and goes nowhere;
-the last task, without a role, brings all of it there in one step. A step costs more than anything it writes.
+The action plugin for the module `hanse_files`. It runs on the operator's machine.
 
-`copies` maps a path below `copies_root` to a file on the operator's machine; `copies_owners` names who owns what, the
-first pattern that fits wins. `copies_renewed` lists pairs that the host renews by itself, without .crt and .key: they
-are its own once they lie there, until others are sent. What holds a key gets mode 0600, all else 0644; with
-`copies_mode` all have that one, and are told by their names when they change. The contents go
-to the module as secrets, in the payload that is piped over SSH: never in argv, a variable or a log.
+A role's task only records the role's files. The last task, which has no role, sends all of them to the host, because
+each remote task costs more than the files that it writes.
+
+`copies` maps a path below `copies_root` to a file on the operator's machine. `copies_owners` assigns owners; the first
+matching pattern applies. `copies_renewed` lists certificate and key pairs, without suffix, that the host renews itself;
+they are overwritten only when the operator's copy changes. Files with keys get mode 0600 and all others 0644, unless
+`copies_mode` is set, in which case changes are also reported by file name. The content is sent in the payload that is
+piped over SSH, never in argv, a variable or a log.
 """
 
 from __future__ import annotations
@@ -25,12 +27,12 @@ SECRET_NAMES = (".key", "encryption.yaml", "credentials")
 
 
 class ActionModule(ActionBase):  # type: ignore[misc]  # ansible publishes no types
-    """With `role` it remembers, without it calls the module."""
+    """Record the arguments of a task with `role`, and run the module for a task without it."""
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         result: dict[str, Any] = super().run(tmp, task_vars)
         arguments = dict(self._task.args)
-        # Each task is a process of its own; this folder is that of the whole run, and nobody else's.
+        # Each task runs in its own process. This directory is shared by all tasks of one run.
         wanted = Path(constants.DEFAULT_LOCAL_TMP, f"wanted-{(task_vars or {})['inventory_hostname']}")
         if "role" in arguments:
             with wanted.open("a") as file:
@@ -45,7 +47,7 @@ class ActionModule(ActionBase):  # type: ignore[misc]  # ansible publishes no ty
         return result
 
     def _take_copies(self, role: dict[str, Any]) -> list[tuple[str, str]]:
-        """Path on the host and base64 content of each; in their place the role gets `secrets` and `renewed`."""
+        """Return the host path and base64 content of each copy, and replace the options by `secrets` and `renewed`."""
         copies, root = role.pop("copies", None) or {}, role.pop("copies_root", "/")
         owners, renewed = role.pop("copies_owners", None) or [], role.pop("copies_renewed", None) or []
         mode = role.pop("copies_mode", None)

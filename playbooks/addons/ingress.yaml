@@ -1,17 +1,17 @@
-# What a cluster whose nodes serve Ingresses has beside them: a class, the Service with their address, rights.
+# The objects of the built-in Ingress controller: its IngressClass, the Service with its address, and its RBAC rules.
 apiVersion: networking.k8s.io/v1
 kind: IngressClass
 metadata:
   name: hanse
   labels:
-    # Which class is the default is the users' choice.
+    # Users decide which class is the default.
     addonmanager.kubernetes.io/mode: EnsureExists
   annotations:
     ingressclass.kubernetes.io/is-default-class: "true"
 spec:
   controller: hanse.io/ingress
 ---
-# Without a selector: each node adds its own HAProxy (cluster/ingress/node_endpoints.py).
+# The Service has no selector. Each node adds its own HAProxy as an endpoint (cluster/ingress/node_endpoints.py).
 apiVersion: v1
 kind: Service
 metadata:
@@ -20,7 +20,7 @@ metadata:
 spec:
   type: LoadBalancer
   ipFamilyPolicy: PreferDualStack
-  # Clients keep their addresses, and their packets stay on the node that has the Service's.
+  # Preserve the client's address, and keep packets on the node that holds the Service's address.
   externalTrafficPolicy: Local
   ports:
     - {name: http, port: 80, protocol: TCP, targetPort: 80}
@@ -31,14 +31,14 @@ kind: ClusterRole
 metadata:
   name: hanse:cluster-ingress
 rules:
-  # And of Secrets those that Ingresses and Gateways name: no role can say which, so the Node authorizer does.
-  # Of Services and EndpointSlices it writes its own alone: IngressRestriction sees to that.
+  # The Node authorizer grants access to the Secrets that Ingresses and Gateways refer to, which RBAC cannot express.
+  # The IngressRestriction admission plugin limits writes to the controller's own Services and EndpointSlices.
   - {apiGroups: [""], resources: [services, nodes, namespaces], verbs: [get, list, watch]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: [networking.k8s.io], resources: [ingresses, ingressclasses], verbs: [get, list, watch]}
   - {apiGroups: [networking.k8s.io], resources: [ingresses/status], verbs: [patch]}
   - {apiGroups: [""], resources: [events], verbs: [create, patch]}
-  # Gateways: their definitions, which may come later, statuses, and a Service with an address for each.
+  # Gateway API: read the CRDs, which may be installed later, write statuses, and create a Service for each Gateway.
   - {apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions], verbs: [get, list, watch]}
   - apiGroups: [gateway.networking.k8s.io]
     resources:
@@ -62,7 +62,7 @@ rules:
       - tcproutes/status
     verbs: [update]
   - {apiGroups: [""], resources: [services], verbs: [create, patch, delete]}
-  # Its certificate, once more.
+  # Renew the controller's certificate.
   - {apiGroups: [certificates.k8s.io], resources: [certificatesigningrequests], verbs: [create, get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -73,7 +73,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: hanse:cl
 subjects:
   - {apiGroup: rbac.authorization.k8s.io, kind: User, name: system:cluster-ingress}
 ---
-# Which node writes statuses.
+# Leader election for writing statuses.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

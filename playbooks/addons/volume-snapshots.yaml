@@ -1,10 +1,10 @@
-# Snapshots of volumes. The kinds are those of https://github.com/kubernetes-csi/external-snapshotter, for which CSI
-# drivers bring csi-snapshotter. Clusters that have them already keep theirs, with whoever looks after them.
+# The VolumeSnapshot CRDs of https://github.com/kubernetes-csi/external-snapshotter. CSI drivers bring their own
+# csi-snapshotter. A cluster that already has these CRDs keeps them and its own snapshot controller.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: volumesnapshots.snapshot.storage.k8s.io
-  # Without it the cluster's own controller leaves them to somebody else's.
+  # Without this marker, Hanse's controller leaves snapshots to another snapshot controller.
   labels: {hanse.io/snapshot-controller: "true", addonmanager.kubernetes.io/mode: EnsureExists}
   annotations: {api-approved.kubernetes.io: "https://github.com/kubernetes-csi/external-snapshotter/pull/814"}
 spec:

@@ -1,10 +1,10 @@
 #!/usr/bin/python
 """
-Bring every file of all roles on this host to its desired state, in one step, and say what differed.
+Bring the files of all roles on this host to their desired state in one task, and report the differences.
 
-All roles are one task: on five hosts that share two cores a task costs about 0.25 s a host, so forty small ones would
-cost more than everything else. Each role's record (/var/lib/hanse/files/ROLE.json) lists what it made; a file that is
-no longer wanted is removed, and `state: absent` removes all of it and nothing else.
+A task takes about 0.25 s per host when five hosts share two cores, so forty small tasks would dominate a run. Each role
+has a record of its files in /var/lib/hanse/files/ROLE.json. A file that is no longer wanted is removed, and `state:
+absent` removes exactly the recorded files.
 """
 
 from __future__ import annotations
@@ -29,58 +29,58 @@ module: hanse_files
 short_description: Bring every file of all roles to its desired state
 description:
   - Users, directories, files, links and systemd units of roles, written atomically, with a true diff in check mode.
-  - A role says what it wants with O(role) and the options below it. A task without O(role) lays all of it down.
-  - What O(contents) holds never appears in a diff or a log.
+  - A role declares its files with O(role) and the options below it. A task without O(role) installs all of them.
+  - The values of O(contents) never appear in a diff or a log.
 options:
   state:
     description: C(absent) removes what the records of O(roles) list.
     type: str
     choices: [present, absent]
     default: present
-  roles: {description: What each role wants; filled in by the action., type: list, elements: dict}
+  roles: {description: The declarations of the roles; set by the action plugin., type: list, elements: dict}
   contents: {description: Path to base64 content of files that are secret; filled in by the action., type: dict}
   role: {description: Name of the role that owns the files., type: str}
-  users: {description: System users to make., type: list, elements: dict}
+  users: {description: System users to create., type: list, elements: dict}
   directories: {description: Directories with mode, owner and group., type: list, elements: dict}
   files: {description: Files with content, mode, owner and group., type: list, elements: dict}
   copies: {description: Path below O(copies_root) to a file on the operator's machine. Secret., type: dict}
-  copies_root: {description: Where O(copies) go., type: str}
-  copies_owners: {description: Patterns of names in O(copies), and whose they are., type: list, elements: dict}
-  copies_mode: {description: Of all O(copies); they are then told by name when they change., type: str}
+  copies_root: {description: The target directory of O(copies)., type: str}
+  copies_owners: {description: Patterns of names in O(copies), and their owners., type: list, elements: dict}
+  copies_mode: {description: The mode of all O(copies). Changes are then reported by name., type: str}
   copies_renewed:
     description:
       - Pairs among O(copies), without C(.crt) and C(.key), that the host replaces by itself.
-      - They are written when others are wished than last time, or when one of the two is missing.
+      - They are written when the operator's copy has changed, or when one of the two files is missing.
     type: list
     elements: str
   links: {description: Symbolic links., type: list, elements: dict}
   units:
     description:
       - Systemd units. C(inputs) names files whose change calls for a restart.
-      - C(wanted_by) is the unit that starts it, C(multi-user.target) by default; nobody does when it is empty.
+      - C(wanted_by) is the unit that starts it, C(multi-user.target) by default; if empty, the unit is not enabled.
     type: list
     elements: dict
   release: {description: Digest of the release that the units run., type: str}
-  sysctl_file: {description: One of O(files) whose settings are applied at once., type: str}
+  sysctl_file: {description: One of O(files) whose settings are applied immediately., type: str}
   modules: {description: Kernel modules to load before O(sysctl_file) is applied., type: list, elements: str}
   relabel: {description: Directories to relabel for SELinux when the role changes., type: list, elements: str}
   reload: {description: Path to the running service of the host that is reloaded when the file changes., type: dict}
 author: [Hanse]
 """
 EXAMPLES = r"""
-- name: What the proxy needs
+- name: Declare the proxy's files
   hanse_files:
     role: proxy
     files: [{path: /etc/proxy.conf, content: "port 1", mode: "0644"}]
-- name: Lay down what the roles want
+- name: Install the roles' files
   hanse_files:
 """
 RETURN = r"""
-paths: {description: What was made, changed or removed., type: list, returned: always}
+paths: {description: The paths that were created, changed or removed., type: list, returned: always}
 """
 
 SECRETS = "certificates and keys"
-"""What stands for each secret in the list of paths."""
+"""The placeholder for a secret file in the list of changed paths."""
 NOTHING: dict[str, Any] = {
     **{name: [] for name in ("users", "directories", "files", "secrets", "renewed", "links", "units")},
     "modules": [],
@@ -91,13 +91,15 @@ NOTHING: dict[str, Any] = {
 }
 RECORDS = Path("/var/lib/hanse/files")
 FORMAT = 1
-"""Of the records. An older version refuses a newer one when it asks the host for facts: cluster.stored_formats."""
+"""
+The format of the records. An older Hanse rejects a newer format when it gathers facts; see cluster.stored_formats.
+"""
 UNIT_DIR = Path("/etc/systemd/system")
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-class Laying:
-    """One run over a role's state: compares, changes unless in check mode, and keeps the differences."""
+class Installer:
+    """Compare files with their desired state, change them unless in check mode, and collect the differences."""
 
     def __init__(self, check: bool) -> None:
         self.check = check
@@ -147,7 +149,7 @@ class Laying:
             self.owner_and_mode(path, wanted, "0644")
 
     def write(self, path: Path, content: bytes, wanted: dict[str, Any]) -> None:
-        """Never half a file, never one that is readable before it has its mode."""
+        """Write atomically. The file is not readable by others before its mode is set."""
         path.parent.mkdir(parents=True, exist_ok=True)
         descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
         try:
@@ -170,7 +172,7 @@ class Laying:
             user, group = owner_of(wanted)
         except KeyError:
             if self.check:
-                return  # the user is made by this very run
+                return  # this run would create the user
             raise
         if (status.st_mode & 0o7777) != mode or (status.st_uid, status.st_gid) != (user, group):
             had = f"{status.st_mode & 0o7777:04o} {status.st_uid}:{status.st_gid}\n"
@@ -193,8 +195,10 @@ class Laying:
 
     def unit(self, wanted: dict[str, Any], contents: dict[str, bytes], release: str) -> None:
         """
-        A unit and its link to who starts it. HANSE_INPUTS in its environment is the hash of all that it runs from: a
-        process whose environment holds another one was started before the change and needs a restart.
+        Install and enable a unit.
+
+        HANSE_INPUTS in its environment is a hash of the unit and its input files. A process with another value was
+        started before a change and needs a restart.
         """
         digest = hashlib.sha256(f"{release}\n{wanted['content']}".encode())
         for path in wanted.get("inputs", []):
@@ -219,7 +223,7 @@ class Laying:
 
 
 def wants_of(unit: dict[str, Any]) -> list[Path]:
-    """The link through which systemd starts it, if anybody does."""
+    """Return the symlink that enables the unit, if it has one."""
     starter = unit.get("wanted_by", "multi-user.target")
     return [UNIT_DIR / f"{starter}.wants" / unit["name"]] if starter else []
 
@@ -230,7 +234,7 @@ def owner_of(wanted: dict[str, Any]) -> tuple[int, int]:
 
 
 def desired_paths(params: dict[str, Any]) -> list[str]:
-    """Everything the role makes, parents before children; a removal goes the other way round."""
+    """Return all paths of a role, parents before children. Removal uses the reverse order."""
     paths = [d["path"] for d in params["directories"]]
     paths += [f["path"] for f in (*params["files"], *params["secrets"])]
     paths += [link["path"] for link in params["links"]]
@@ -243,49 +247,49 @@ def read_record(record: Path) -> list[str]:
     return list(json.loads(record.read_text())["paths"]) if record.exists() else []
 
 
-def write_files(params: dict[str, Any], laying: Laying) -> None:
+def write_files(params: dict[str, Any], installer: Installer) -> None:
     record = RECORDS / f"{params['role']}.json"
     wanted = desired_paths(params)
     earlier = read_record(record)
     if not wanted and not earlier:
-        return  # a role that has nothing here leaves no record either
-    if set(wanted) - set(earlier) and not laying.check:
-        # Written first: a run that is killed on its way leaves nothing that no record knows.
+        return  # a role without files needs no record
+    if set(wanted) - set(earlier) and not installer.check:
+        # Record new paths first, so that a killed run leaves no unrecorded files.
         paths = wanted + [p for p in earlier if p not in wanted]
-        laying.write(record, record_bytes(paths, read_sent(record)), {})
+        installer.write(record, record_bytes(paths, read_sent(record)), {})
     for user in params["users"]:
-        laying.user(user)
+        installer.user(user)
     for directory in params["directories"]:
-        laying.directory(directory)
+        installer.directory(directory)
     contents = {f["path"]: f["content"].encode() for f in params["files"]}
     for file in params["files"]:
-        laying.file(file, contents[file["path"]])
+        installer.file(file, contents[file["path"]])
     kept = kept_by_host(params, read_sent(record))
     for secret in params["secrets"]:
         if secret["path"] in kept:
-            laying.owner_and_mode(Path(secret["path"]), secret, "0644")
+            installer.owner_and_mode(Path(secret["path"]), secret, "0644")
         else:
-            laying.file(secret, base64.b64decode(secret["content"]), secret=True)
+            installer.file(secret, base64.b64decode(secret["content"]), secret=True)
     for link in params["links"]:
-        laying.link(Path(link["path"]), link["target"])
+        installer.link(Path(link["path"]), link["target"])
     for unit in params["units"]:
-        laying.unit(unit, contents, params["release"])
+        installer.unit(unit, contents, params["release"])
     for path in reversed([p for p in earlier if p not in wanted]):
-        laying.remove(Path(path))
+        installer.remove(Path(path))
     final = record_bytes(wanted, sent_pairs(params))
-    if not laying.check and (wanted or earlier) and record.read_bytes() != final:
-        laying.write(record, final, {})
+    if not installer.check and (wanted or earlier) and record.read_bytes() != final:
+        installer.write(record, final, {})
 
 
 def sent_pairs(params: dict[str, Any]) -> dict[str, str]:
-    """Path -> hash of what was sent there, for each file that the host may have replaced since."""
+    """Return, by path, the hash of the installed content of each file that the host renews itself."""
     contents = {s["path"]: base64.b64decode(s["content"]) for s in params["secrets"]}
     pairs = [f"{stem}{suffix}" for stem in params["renewed"] for suffix in (".crt", ".key")]
     return {path: hashlib.sha256(contents[path]).hexdigest() for path in pairs}
 
 
 def kept_by_host(params: dict[str, Any], sent: dict[str, str]) -> set[str]:
-    """Files that stay as the host made them: nothing else is wished than when they were sent, and both are there."""
+    """Return the renewed files to keep: both files of the pair exist, and the operator's copy is unchanged."""
     wanted = sent_pairs(params)
     kept = set()
     for stem in params["renewed"]:
@@ -303,14 +307,14 @@ def record_bytes(paths: list[str], sent: dict[str, str]) -> bytes:
     return json.dumps({"format": FORMAT, "paths": paths, **({"renewed": sent} if sent else {})}, indent=0).encode()
 
 
-def take_away(params: dict[str, Any], laying: Laying) -> None:
+def uninstall_role(params: dict[str, Any], installer: Installer) -> None:
     record = RECORDS / f"{params['role']}.json"
     paths = read_record(record)
     for path in sorted(paths, key=lambda p: -p.count("/")):
-        laying.remove(Path(path))
-    laying.units_changed = laying.units_changed or any(path.startswith(str(UNIT_DIR)) for path in laying.paths)
+        installer.remove(Path(path))
+    installer.units_changed = installer.units_changed or any(path.startswith(str(UNIT_DIR)) for path in installer.paths)
     if record.exists():
-        laying.remove(record)
+        installer.remove(record)
 
 
 def apply_sysctl(text: str) -> list[str]:
@@ -352,21 +356,21 @@ def reload_if_running(service: str) -> None:
         subprocess.run(["systemctl", "reload", service], check=True, capture_output=True)
 
 
-def bring(role: dict[str, Any], contents: dict[str, str], laying: Laying) -> None:
-    """One role, as its task says it; `contents` has those of its secrets."""
+def install_role(role: dict[str, Any], contents: dict[str, str], installer: Installer) -> None:
+    """Apply one role. `contents` has the content of its secret files."""
     secrets = [{**secret, "content": contents[secret["path"]]} for secret in role.get("secrets", [])]
     wanted = {**NOTHING, **role, "secrets": secrets}
-    unchanged = len(laying.paths)
-    write_files(wanted, laying)
-    if not laying.check:
-        changed = laying.paths[unchanged:]
+    unchanged = len(installer.paths)
+    write_files(wanted, installer)
+    if not installer.check:
+        changed = installer.paths[unchanged:]
         load_modules(wanted["modules"])
         restore_labels(wanted["relabel"] if changed else [])
         for path in set(changed).intersection(wanted["reload"]):
             reload_if_running(wanted["reload"][path])
-    if wanted["sysctl_file"] and not laying.check:
+    if wanted["sysctl_file"] and not installer.check:
         text = next(file["content"] for file in wanted["files"] if file["path"] == wanted["sysctl_file"])
-        laying.paths += [f"sysctl {key}" for key in apply_sysctl(text)]
+        installer.paths += [f"sysctl {key}" for key in apply_sysctl(text)]
 
 
 def main() -> None:
@@ -378,23 +382,23 @@ def main() -> None:
         },
         supports_check_mode=True,
     )
-    laying = Laying(module.check_mode)
-    os.umask(0o022)  # folders above what is wanted: the login's may be 077, and services pass through them
+    installer = Installer(module.check_mode)
+    os.umask(0o022)  # the login's umask may be 077, but services must be able to enter parent directories
     try:
         if not module.check_mode:
-            # When its connection is lost it goes on, and Ansible comes again: one after the other.
+            # The module keeps running after a lost connection while Ansible retries it, so serialize the runs.
             fcntl.flock(os.open(UNIT_DIR, os.O_RDONLY), fcntl.LOCK_EX)
         for role in module.params["roles"]:
             if module.params["state"] == "absent":
-                take_away(role, laying)
+                uninstall_role(role, installer)
             else:
-                bring(role, module.params["contents"], laying)
-        if laying.units_changed and not module.check_mode:
+                install_role(role, module.params["contents"], installer)
+        if installer.units_changed and not module.check_mode:
             subprocess.run(["systemctl", "daemon-reload"], check=True, capture_output=True)
     except (OSError, KeyError, subprocess.CalledProcessError) as failure:
-        said = getattr(failure, "stderr", b"") or b""
-        module.fail_json(msg=f"{failure} {said.decode(errors='replace').strip()}".strip())
-    module.exit_json(changed=bool(laying.paths), paths=laying.paths, diff=laying.diffs)
+        stderr = getattr(failure, "stderr", b"") or b""
+        module.fail_json(msg=f"{failure} {stderr.decode(errors='replace').strip()}".strip())
+    module.exit_json(changed=bool(installer.paths), paths=installer.paths, diff=installer.diffs)
 
 
 if __name__ == "__main__":

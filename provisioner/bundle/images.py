@@ -1,9 +1,8 @@
 """
-Write container images without a registry or a daemon: files in, an OCI image layout as one tar out.
+Build container images without a registry or daemon, as an OCI image layout in a tar file.
 
-Pure and reproducible: the same files give the same bytes. containerd takes the result with `ctr images import`.
-Source: OCI image specification 1.1 (layout, manifest, config); containerd reads the image's name from the
-annotation `io.containerd.image.name`.
+The same files give the same bytes. `ctr images import` reads the result, and takes the image's name from the annotation
+`io.containerd.image.name`. Source: OCI image specification 1.1.
 """
 
 import gzip

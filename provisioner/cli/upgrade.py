@@ -11,13 +11,13 @@ import click
 from inventory.load import load_cluster
 from provisioner.actions.inventory_file import read_inventory
 from provisioner.actions.upgrade.apply import (
-    Way,
+    UpgradeOptions,
     check_versions,
     needs_upgrade,
     planned_upgrade,
     upgrade as apply_upgrade,
 )
-from provisioner.actions.upgrade.state import told, upgrade_state
+from provisioner.actions.upgrade.state import describe_upgrade, upgrade_state
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.build import ensure_bundle
 from provisioner.bundle.files import export_bundle, forget_imported, import_bundle, imported_digests
@@ -36,7 +36,7 @@ from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.execution.actions import ActionPlan
 from provisioner.phases.gather_facts import find_releases, releases_on_all_hosts
 from provisioner.phases.push_bundle import architectures_of
-from provisioner.releases import earlier_release, find_bundle, read_kept
+from provisioner.releases import earlier_release, find_bundle, read_release_state
 from provisioner.run import Run
 
 
@@ -90,7 +90,7 @@ def upgrade(
         raise click.UsageError("--to, --from and --back are mutually exclusive")
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
-        kept, temporary = read_kept(work.home), False
+        kept, temporary = read_release_state(work.home), False
         if back:
             release = earlier_release(work.home)
         elif file is not None:
@@ -100,7 +100,9 @@ def upgrade(
         elif not release and kept is not None:
             release = kept.going_to
         with _report_state_on_interrupt(run):
-            wanted = _upgrade(run, release, Way(batch, pause_after, back), digest, dry_run=dry_run, as_json=as_json)
+            wanted = _upgrade(
+                run, release, UpgradeOptions(batch, pause_after, back), digest, dry_run=dry_run, as_json=as_json
+            )
             bundle, plan = work.finish(run, wanted)
         if temporary and (plan is None or not any(action.id == "pause" for action in plan)):
             forget_imported(work.home.cache, release)  # a cluster that runs this release has its own archive
@@ -128,13 +130,13 @@ def _report_state_on_interrupt(run: Run) -> Iterator[None]:
 def _describe_state(run: Run) -> str:
     """Describe the last observed state of the upgrade, or return "" if none is in progress."""
     state = upgrade_state(
-        run.home, read_kept(run.home), {host.name: run.facts_of(host).release for host in run.spec.hosts}
+        run.home, read_release_state(run.home), {host.name: run.facts_of(host).release for host in run.spec.hosts}
     )
-    return told(state) if state else ""
+    return describe_upgrade(state) if state else ""
 
 
 async def _upgrade(
-    run: Run, release: str, way: Way, digest: str, *, dry_run: bool, as_json: bool
+    run: Run, release: str, options: UpgradeOptions, digest: str, *, dry_run: bool, as_json: bool
 ) -> tuple[Bundle, ActionPlan | None]:
     """
     Return the target release and the executed plan: None if it was not executed, empty if all hosts run the release.
@@ -149,10 +151,10 @@ async def _upgrade(
                 ensure_bundle, run.home.cache, run.progress.line, architectures, run.spec.components
             )
     check_versions(run, bundle)
-    plan = planned_upgrade(run, bundle, way) if needs_upgrade(run, bundle) else ActionPlan("upgrade", run.spec.name)
+    plan = planned_upgrade(run, bundle, options) if needs_upgrade(run, bundle) else ActionPlan("upgrade", run.spec.name)
     if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
         return bundle, None
-    return bundle, await apply_upgrade(run, bundle, way) if len(plan) else plan
+    return bundle, await apply_upgrade(run, bundle, options) if len(plan) else plan
 
 
 @click.group()

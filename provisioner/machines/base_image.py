@@ -17,7 +17,7 @@ from pathlib import Path
 
 from provisioner.bundle.debian.mirrors import MIRROR_VARIABLE
 from provisioner.machines.base import Report
-from provisioner.machines.programs import ending_with_us, run_program
+from provisioner.machines.programs import killed_with_parent, run_program
 
 REQUIRED_PACKAGES = ("dbus", "openssh-server", "systemd", "systemd-sysv")
 """The packages that a machine needs to boot and accept SSH connections."""
@@ -71,7 +71,7 @@ def ensure_base_image(cache: Path, report: Report, image: BaseImage = DEFAULT_IM
         mirror = os.environ.get(MIRROR_VARIABLE, "")
         argv = ["mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", f"--include={','.join(image.packages)}"]
         argv += [*excluded, image.suite, str(_MOUNT_POINT / partial.name), *([mirror] if mirror else [])]
-        run_program(ending_with_us(["sh", "-ec", _WITH_CACHE_MOUNTED, "sh", str(cache), *argv]))
+        run_program(killed_with_parent(["sh", "-ec", _WITH_CACHE_MOUNTED, "sh", str(cache), *argv]))
         _prepare(partial)
         partial.rename(root)
     return root

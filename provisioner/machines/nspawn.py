@@ -1,12 +1,9 @@
 """
-Local machines: systemd-nspawn containers that boot like hosts and answer SSH within seconds.
+Local machines: systemd-nspawn containers that boot like hosts and accept SSH connections within seconds.
 
-A machine is an overlay over the shared base image with files that a real host would have got from its installer: name,
-address, keys. They outlive the run that makes them. Everything is journalled before it is made; what a killed run left
-is found again by name and taken over or removed.
-
-Called by   actions.cluster.apply, actions.cluster.destroy, tests that break machines.
-Not here    processes (nspawn_process.py), the network (local_network.py), the image (base_image.py).
+A machine is an overlay on the shared base image, plus the files that an installer would write: host name, address and
+keys. Machines outlive the run that creates them. Each resource is journaled before it is created, so the leftovers of a
+killed run are found by name and reused or removed.
 """
 
 import asyncio
@@ -34,10 +31,12 @@ from provisioner.machines.ssh_keys import ensure_key, ensure_operator_key
 from provisioner.state import ClusterHome
 
 REAL_DIRECTORIES = {"containerd": "/var/lib/containerd", "etcd": "/var/lib/etcd"}
-"""Folder of a machine -> path inside. Overlay on overlay fails, and etcd's fsync should reach a disk."""
+"""
+The directories that are bind-mounted into a machine. Overlays cannot be nested, and etcd's fsync must reach a disk.
+"""
 
 _CGROUP_UNIT = """\
-# A cgroup-v1 host mounts controllers and /proc/sys read-only into containers; those in this one need to write.
+# On a cgroup v1 host, controllers and /proc/sys are mounted read-only, but Pods need to write to them.
 [Unit]
 Description=Let containers of this machine write cgroups and sysctls
 DefaultDependencies=no
@@ -87,8 +86,8 @@ class NspawnMachines:
         image: BaseImage = DEFAULT_IMAGE,
     ) -> None:
         """
-        Without `share_releases` the machines are as bare as anybody's hosts. With `ipv6_subnet` they have addresses
-        there, too, or there alone.
+        With `share_releases`, the machines mount one unpacked copy of each release. With `ipv6_subnet`, they get IPv6
+        addresses, and IPv4 addresses only if `subnet` is set.
         """
         self._home = home
         self._image = image
@@ -102,7 +101,7 @@ class NspawnMachines:
         )
 
     def machine_name(self, host: str) -> str:
-        """What systemd-nspawn calls it: unique on this machine, and short enough for an interface's name."""
+        """Return the name for systemd-nspawn: unique on this machine, and short enough for an interface name."""
         return "hanse" + hashlib.sha256(str(self._folder(host)).encode()).hexdigest()[:7]
 
     def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
@@ -117,7 +116,7 @@ class NspawnMachines:
 
     @property
     def shared_releases(self) -> Path | None:
-        """Unpacked once for all machines: it saves time, memory and a copy for each."""
+        """The directory of the releases that all machines mount, which saves time, memory and disk space."""
         return self._releases
 
     @property
@@ -133,7 +132,7 @@ class NspawnMachines:
         for host in todo:
             self._journal.record_creation("machine", host.name)
         self._pin(await asyncio.gather(*(asyncio.to_thread(self._make, host, base) for host in todo)))
-        # Pinned before it runs: a run killed in between would leave a machine whose key nobody knows.
+        # Pin the host keys before booting, so that a killed run cannot leave a running machine with an unknown key.
         await asyncio.gather(*(asyncio.to_thread(self._start, host.name) for host in todo))
 
     def _prepare(self) -> None:
@@ -141,13 +140,13 @@ class NspawnMachines:
         _require_real_filesystem(self._home.path)
         if self._releases:
             self._releases.mkdir(exist_ok=True)
-            self._releases.chmod(0o755)  # services of the machines pass through it
+            self._releases.chmod(0o755)  # the machines' services must be able to enter it
         with _machine_wide_lock():
             self._network.ensure(self._journal)
         ensure_operator_key(self._home.ssh_key)
 
     def _make(self, host: HostSpec, base: Path) -> str:
-        """Returns the machine's line for known_hosts."""
+        """Create a machine's file system and return its line for known_hosts."""
         folder = self._folder(host.name)
         nspawn_process.end_machine(self.machine_name(host.name), folder / "root")
         for part in ("upper", "work", "root", *REAL_DIRECTORIES):
@@ -170,27 +169,28 @@ class NspawnMachines:
         nspawn_process.start_machine(name, host, folder / "root", self._network.bridge, binds, read_only, console)
 
     def _has_own_releases(self, folder: Path) -> bool:
-        """Whether releases were sent to the machine; the shared ones would hide them."""
+        """Return whether the machine has its own copies of releases, which the shared mount would hide."""
         own = folder / "upper" / settings.RELEASES.relative_to("/")
         return own.is_dir() and any(own.iterdir())
 
     def start(self, host: str) -> None:
         """
-        Switch a stopped machine on again, with all it has on its disks.
+        Boot a stopped machine with its existing disks.
 
-        Raises HostUnfitError when this machine was restarted since: mounts and bridge are gone, `create` makes them.
+        Raises HostUnfitError after a reboot of the operator's machine, because only `create` restores mounts and
+        bridge.
         """
         if not self._network.exists() or not os.path.ismount(self._folder(host) / "root"):
             raise HostUnfitError(
                 f"machine {host} cannot be started alone",
-                why="this machine was restarted since, and the bridge or the machine's mount is gone",
-                next_step=f"Run `provision cluster {self._home.name}`, which makes them again.",
+                why="the bridge or the machine's mount is missing, for example after a reboot",
+                next_step=f"Run `provision cluster {self._home.name}`, which recreates them.",
             )
         self.kill(host)
         self._start(host)
 
     def kill(self, host: str) -> None:
-        """Pull the plug."""
+        """Power off the machine without a shutdown."""
         nspawn_process.end_machine(self.machine_name(host), self._folder(host) / "root")
 
     def _write_files(self, host: HostSpec, root: Path) -> None:
@@ -218,7 +218,7 @@ class NspawnMachines:
         (root / "root/.ssh").chmod(0o700)
 
     def _settings(self, host: HostSpec) -> str:
-        """Of its interface, for systemd-networkd."""
+        """Return the systemd-networkd configuration of the machine's interface."""
         own = IPV6.first_of(host.addresses)
         if not own:
             return _NETWORK.format(address=host.address, prefix=self._prefix, gateway=self._network.gateway)
@@ -227,7 +227,7 @@ class NspawnMachines:
         return _NETWORK_IPV6.format(address=own, ipv4=both)
 
     def _unpin(self, host: HostSpec) -> None:
-        """Its address may become another machine's."""
+        """Remove the host key, because another machine may get the address."""
         if self._home.known_hosts.exists():
             kept = [
                 line for line in self._home.known_hosts.read_text().splitlines() if line.split()[:1] != [host.address]
@@ -235,7 +235,7 @@ class NspawnMachines:
             write_atomically(self._home.known_hosts, "".join(f"{line}\n" for line in kept).encode(), mode=0o600)
 
     def _pin(self, lines: Sequence[str]) -> None:
-        """The provider made the host keys, so nobody has to trust a first contact."""
+        """Add the generated host keys to known_hosts, so that trust on first use is not needed."""
         known = self._home.known_hosts.read_text().splitlines() if self._home.known_hosts.exists() else []
         addresses = {line.split()[0] for line in lines}
         kept = [line for line in known if line.split()[:1] and line.split()[0] not in addresses]
@@ -252,21 +252,21 @@ class NspawnMachines:
         await asyncio.to_thread(self._destroy, report)
 
     def _destroy(self, report: Report) -> None:
-        """Backwards through the journal, so that nothing is removed before what stands on it."""
-        for made in reversed(self._journal.entries()):
-            if made.kind == "machine":
-                report(f"{made.name}: remove the machine")
-                self._remove_machine(made.name)
-            elif made.kind == "nft_table":
-                local_network.remove_table(made.name)
-            elif made.kind == "bridge":
-                local_network.remove_link(made.name)
-            elif made.kind == "sysctl":
-                continue  # last, when it is known whether another cluster needs it
-            self._journal.record_removal(made.kind, made.name)
-        for made in self._journal.entries():
-            local_network.restore_sysctl(made.name, made.before)
-            self._journal.record_removal(made.kind, made.name)
+        """Remove the resources in reverse order of creation."""
+        for entry in reversed(self._journal.entries()):
+            if entry.kind == "machine":
+                report(f"{entry.name}: remove the machine")
+                self._remove_machine(entry.name)
+            elif entry.kind == "nft_table":
+                local_network.remove_table(entry.name)
+            elif entry.kind == "bridge":
+                local_network.remove_link(entry.name)
+            elif entry.kind == "sysctl":
+                continue  # restored last, when it is known whether another cluster needs it
+            self._journal.record_removal(entry.kind, entry.name)
+        for entry in self._journal.entries():
+            local_network.restore_sysctl(entry.name, entry.before)
+            self._journal.record_removal(entry.kind, entry.name)
 
     def _remove_machine(self, host: str) -> None:
         folder = self._folder(host)
@@ -282,9 +282,9 @@ class NspawnMachines:
 
 
 def _mount_overlay(base: Path, folder: Path) -> None:
-    """Mount the machine's root unless it is: a restart of the operator's machine unmounts it."""
+    """Mount the machine's root file system if necessary, for example after a reboot of the operator's machine."""
     if not os.path.ismount(folder / "root"):
-        # Named from where both lie: commas and colons, which $HANSE_HOME may have, would end the name of a layer.
+        # Use relative paths: $HANSE_HOME may contain commas and colons, which separate mount options and layers.
         home = Path(os.path.commonpath([base, folder]))
         lower, own = base.relative_to(home), folder.relative_to(home)
         options = f"lowerdir={lower},upperdir={own / 'upper'},workdir={own / 'work'}"
@@ -292,13 +292,13 @@ def _mount_overlay(base: Path, folder: Path) -> None:
 
 
 def _ensure_host_key(root: Path) -> str:
-    """The machine's SSH identity; returns `ssh-ed25519 …`."""
+    """Create the machine's SSH host key if necessary, and return the public key."""
     path = root / "etc/ssh/ssh_host_ed25519_key"
     return ensure_key(path)
 
 
 def _nameservers() -> str:
-    """This machine's name servers; a stub on loopback would be the machine's own."""
+    """Return this machine's resolv.conf, bypassing the systemd-resolved stub, which the machines cannot reach."""
     for source in ("/run/systemd/resolve/resolv.conf", "/etc/resolv.conf"):
         path = Path(source)
         if path.exists():
@@ -310,15 +310,15 @@ def _require_real_filesystem(path: Path) -> None:
     kind = run_program(["stat", "--file-system", "--format=%T", str(path)]).stdout.strip()
     if kind in ("overlayfs", "nfs", "fuseblk"):
         raise HostUnfitError(
-            "local machines cannot be made",
-            why=f"{path} lies on {kind}, which carries no overlay",
+            "cannot create local machines",
+            why=f"{path} is on {kind}, which does not support overlay mounts",
             next_step="Set HANSE_HOME to a folder on ext4, xfs or btrfs, then run again.",
         )
 
 
 @contextlib.contextmanager
 def _machine_wide_lock() -> Iterator[None]:
-    """Clusters of different homes share this machine's links and tables."""
+    """Serialize changes to the network interfaces and nftables tables, which all $HANSE_HOMEs share."""
     with Path("/run/hanse-local.lock").open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield

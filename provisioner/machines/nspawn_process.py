@@ -1,9 +1,9 @@
 """
-One systemd-nspawn machine as a process: start it, find it again, end it.
+Start, find and kill the processes of a systemd-nspawn machine.
 
-A machine outlives the run that started it, so it is found by what the kernel says, never by remembered process ids: the
-supervisor by its exact `--machine=` argument, the machine's own PID 1 by its root directory. Both must be ended:
-killing the supervisor alone leaves the machine running.
+A machine outlives the run that started it, so its processes are found in /proc: the supervisor by its `--machine=`
+argument, and the machine's PID 1 by its root directory. Both must be killed, because the machine survives its
+supervisor.
 """
 
 import errno
@@ -18,7 +18,7 @@ from provisioner.errors import HostUnfitError, ProvisionError
 
 _CGROUPS = Path("/sys/fs/cgroup")
 
-_END_PATIENCE = 10.0  # seconds until a killed machine must be gone; the kernel tears namespaces down in well under one
+_STOP_TIMEOUT = 10.0  # seconds for a killed machine to disappear; usually less than one
 
 
 def start_machine(
@@ -31,16 +31,10 @@ def start_machine(
     log: Path,
 ) -> None:
     """
-    Start a machine and return at once; it takes a second or two to answer.
+    Start a machine without waiting for it to boot.
 
-    Args:
-        name: Of the machine, 12 letters at most: `vb-NAME` is its end of the bridge.
-        hostname: What it calls itself.
-        root: Its mounted root.
-        bridge: Where its network interface `host0` is connected.
-        binds: Directory here -> path inside.
-        read_only: Likewise, closed to changes by the machine.
-        log: Gets the console.
+    `name` has at most 12 characters, because the interface on `bridge` is called `vb-NAME`. `binds` and `read_only` map
+    local directories to paths in the machine. The console is written to `log`.
     """
     argv = [
         "systemd-nspawn",
@@ -53,7 +47,7 @@ def start_machine(
         "--link-journal=no",
         "--resolv-conf=off",
         "--timezone=off",
-        # containerd mounts, kube-proxy writes rules, runc makes namespaces: what a real host may do.
+        # containerd, kube-proxy and runc need the privileges of a real host.
         "--capability=all",
         "--system-call-filter=@known",
         "--bind=/dev/kmsg",
@@ -61,26 +55,27 @@ def start_machine(
         *(f"--bind-ro={_escaped(here)}:{inside}" for here, inside in read_only.items()),
     ]
     if has_cgroup_v1():
-        # Nobody here delegates a scope, so each machine gets cgroups of its own: two in one would share units' groups.
+        # No scope is delegated on cgroup v1, so create cgroups for each machine. Otherwise their units would share
+        # them.
         argv = [*_enter(make_cgroups(name)), *argv, "--keep-unit"]
     else:
         argv.append("--property=DevicePolicy=auto")
     with log.open("ab") as console:
-        # Forked away: the machine has no parent here that would have to collect it.
+        # Fork, so that this process does not have to reap the machine.
         subprocess.run(
             ["setsid", "--fork", *argv],
             stdin=subprocess.DEVNULL,
             stdout=console,
             stderr=subprocess.STDOUT,
             cwd="/",
-            # A filter of the machine's would hold for all its containers, also those that ask for none.
+            # A seccomp filter on the machine would also apply to containers that request none.
             env={**os.environ, "SYSTEMD_SECCOMP": "0"},
             check=True,
         )
 
 
 def _escaped(path: Path) -> str:
-    """In front of a colon that ends it."""
+    """Escape a path for --bind, where a colon is the separator."""
     return str(path).replace("\\", "\\\\").replace(":", "\\:")
 
 
@@ -94,7 +89,7 @@ def has_cgroup_v1() -> bool:
 
 
 def make_cgroups(name: str) -> list[Path]:
-    """One cgroup for the machine in every hierarchy."""
+    """Create a cgroup for the machine in every hierarchy."""
     made = []
     for hierarchy in sorted(path for path in _CGROUPS.iterdir() if path.is_dir() and not path.is_symlink()):
         if not (hierarchy / "cgroup.procs").exists():
@@ -103,7 +98,7 @@ def make_cgroups(name: str) -> list[Path]:
         for part in ("hanse", name):
             parent, group = group, group / part
             group.mkdir(exist_ok=True)
-            for setting in ("cpuset.cpus", "cpuset.mems"):  # empty in a new cpuset, and then nothing may enter
+            for setting in ("cpuset.cpus", "cpuset.mems"):  # a new cpuset is empty and accepts no process
                 if (group / setting).exists():
                     (group / setting).write_text((parent / setting).read_text())
         made.append(group)
@@ -112,24 +107,24 @@ def make_cgroups(name: str) -> list[Path]:
 
 
 def _weigh(machines: Path) -> None:
-    """One group counts as one process where the CPU is short; so many machines shall count as so many."""
+    """Give the machines' parent cgroup the CPU weight of one process for each machine."""
     shares = machines / "cpu.shares"
     if shares.exists():
         shares.write_text(str(1024 * sum(path.is_dir() for path in machines.iterdir())))
 
 
 def remove_cgroups(name: str) -> None:
-    """The machine's cgroups and those that its containers left. Nothing may run in them any more."""
+    """Remove the cgroups of a stopped machine and of its containers."""
     if not has_cgroup_v1():
         return
-    deadline = time.monotonic() + _END_PATIENCE
+    deadline = time.monotonic() + _STOP_TIMEOUT
     for hierarchy in (path for path in _CGROUPS.iterdir() if path.is_dir() and not path.is_symlink()):
         for folder, _, _ in os.walk(hierarchy / "hanse" / name, topdown=False):
             _remove_cgroup(Path(folder), deadline)
 
 
 def _remove_cgroup(group: Path, deadline: float) -> None:
-    """A killed process holds its cgroup for the moment that the kernel needs to free its memory."""
+    """Retry, because a killed process keeps its cgroup busy until the kernel has freed its memory."""
     while True:
         try:
             group.rmdir()
@@ -146,21 +141,21 @@ def _remove_cgroup(group: Path, deadline: float) -> None:
 
 
 def supervisors(name: str) -> list[int]:
-    """Process ids of systemd-nspawn for the machine."""
+    """Return the process IDs of systemd-nspawn for the machine."""
     argument = f"--machine={name}".encode()
     found = []
     for process in _processes():
         try:
             argv = (process / "cmdline").read_bytes().split(b"\0")
         except OSError:
-            continue  # ended meanwhile
+            continue  # the process has exited
         if argument in argv and argv[0].endswith(b"systemd-nspawn"):
             found.append(int(process.name))
     return found
 
 
 def inits(root: Path) -> list[int]:
-    """Process ids (as seen from here) of whatever is PID 1 of a namespace with this root."""
+    """Return the local process IDs of the processes that are PID 1 of a namespace with this root."""
     try:
         wanted = root.stat()
     except FileNotFoundError:
@@ -184,8 +179,8 @@ def is_running(name: str, root: Path) -> bool:
 
 
 def end_machine(name: str, root: Path) -> None:
-    """Pull the plug: everything of the machine is gone, with its network interface, when this returns."""
-    deadline = time.monotonic() + _END_PATIENCE
+    """Kill the machine, and wait until its processes and its network interface are gone."""
+    deadline = time.monotonic() + _STOP_TIMEOUT
     link = Path("/sys/class/net", f"vb-{name}")
     while (left := [*supervisors(name), *inits(root)]) or link.exists():
         for process in left:
@@ -194,13 +189,13 @@ def end_machine(name: str, root: Path) -> None:
             except ProcessLookupError:
                 continue
         if not left:
-            # The kernel removes it with the namespace, but a namespace full of Pods' interfaces can take half a minute.
+            # The kernel deletes the interface with the namespace, but that can take half a minute if it has many Pods.
             subprocess.run(["ip", "link", "delete", link.name], capture_output=True, check=False)
         if time.monotonic() > deadline:
             raise ProvisionError(
-                f"machine {name} does not end",
-                why=f"processes {left} or interface {link.name} are still there after {_END_PATIENCE:g} s",
-                next_step="Run again; if it stays, look at `ps` for these processes in state D.",
+                f"machine {name} does not stop",
+                why=f"processes {left} or interface {link.name} are still there after {_STOP_TIMEOUT:g} s",
+                next_step="Run the command again. If it still fails, check with `ps` whether these processes are in state D.",
             )
         time.sleep(0.02)
 
@@ -210,9 +205,9 @@ def _processes() -> Iterator[Path]:
 
 
 def check_started(name: str, root: Path, log: Path) -> None:
-    """Raises HostUnfitError with the console's last words when the machine ended right after its start."""
+    """Raise HostUnfitError with the end of the console output if the machine exited right after its start."""
     if not supervisors(name):
-        words = " / ".join(log.read_text(errors="replace").strip().splitlines()[-3:])
+        output = " / ".join(log.read_text(errors="replace").strip().splitlines()[-3:])
         raise HostUnfitError(
-            f"machine {name} did not start", why=words or "no output", next_step=f"Read {log}, then run again."
+            f"machine {name} did not start", why=output or "no output", next_step=f"Read {log}, then run again."
         )

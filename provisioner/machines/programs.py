@@ -1,4 +1,4 @@
-"""Programs that local machines need of the operator's, and how to get those that are missing."""
+"""Check for and run the programs that the operator's machine needs."""
 
 import os
 import shlex
@@ -19,23 +19,23 @@ FOR_MACHINES = {
     "mount": "mount",
     "tar": "tar",
 }
-"""The same, to make local machines."""
+"""The additional programs for local machines."""
 
 
 def require_programs() -> None:
-    """For local machines. Raises HostUnfitError that names everything missing at once."""
+    """Check the requirements of local machines. Raises HostUnfitError that lists all missing programs."""
     if os.geteuid() != 0:
         raise HostUnfitError(
-            "local machines cannot be made",
+            "cannot create local machines",
             why=f"user {os.geteuid()} is not root, and mounts, bridges and namespaces need root",
-            next_step="Run the same command with sudo, or use --provider static with hosts that answer SSH.",
+            next_step="Run the same command with sudo, or use --provider static with hosts that accept SSH connections.",
         )
-    _require("local machines cannot be made", ALWAYS | FOR_MACHINES)
+    _require("cannot create local machines", ALWAYS | FOR_MACHINES)
 
 
 def require_ssh() -> None:
-    """For hosts that exist. Raises HostUnfitError."""
-    _require("hosts cannot be set up from here", ALWAYS)
+    """Check the requirements for managing existing hosts. Raises HostUnfitError."""
+    _require("cannot manage hosts from this machine", ALWAYS)
 
 
 def _require(what: str, packages_of: Mapping[str, str]) -> None:
@@ -45,15 +45,15 @@ def _require(what: str, packages_of: Mapping[str, str]) -> None:
         raise HostUnfitError(
             what,
             why=f"{', '.join(missing)} not found on this machine",
-            next_step=f"Run `apt-get install {packages}`, then run again.",
+            next_step=f"Install them, on Debian or Ubuntu with `apt-get install {packages}`, then run again.",
         )
 
 
-def ending_with_us(argv: Sequence[str]) -> list[str]:
+def killed_with_parent(argv: Sequence[str]) -> list[str]:
     """
-    The same program, but all that it starts and mounts is gone when this process is killed.
+    Wrap a command so that its processes and mounts disappear when this process is killed.
 
-    Its mounts are seen by nobody else: what clears up after a killed run never walks into a /proc or /sys.
+    The mounts are private, so cleaning up after a killed run never descends into a /proc or /sys.
     """
     return [
         "setpriv",
@@ -71,24 +71,13 @@ def ending_with_us(argv: Sequence[str]) -> list[str]:
 def run_program(
     argv: Sequence[str], *, stdin: str = "", may_fail: bool = False, cwd: Path | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """
-    Run one program of this machine to its end.
-
-    Args:
-        argv: Program and arguments.
-        stdin: Its input.
-        may_fail: Return instead of raising when it ends with an error.
-        cwd: Where relative names in `argv` begin.
-
-    Raises:
-        ProvisionError: with the program's own last words.
-    """
+    """Run a local program and wait for it. Raises ProvisionError with its last output, unless `may_fail` is set."""
     done = subprocess.run(list(argv), input=stdin, capture_output=True, text=True, check=False, cwd=cwd)
     if done.returncode != 0 and not may_fail:
-        said = " / ".join((done.stderr or done.stdout).strip().splitlines()[-3:])
+        output = " / ".join((done.stderr or done.stdout).strip().splitlines()[-3:])
         raise ProvisionError(
             f"`{shlex.join(argv)}` failed on this machine",
-            why=f"exit code {done.returncode}: {said or 'no output'}",
-            next_step="Correct the cause, then run again.",
+            why=f"exit code {done.returncode}: {output or 'no output'}",
+            next_step="Fix the cause, then run again.",
         )
     return done

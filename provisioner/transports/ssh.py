@@ -1,11 +1,8 @@
 """
-SSH: one connection and one living helper process a host, through Fabric and paramiko.
+The SSH transport: one connection and one long-running helper process for each host, using Fabric and paramiko.
 
-A command costs one frame each way (1-2 ms) instead of a channel, a login shell and a rc file. TCP_NODELAY is set, which
-neither library does (48 -> 14 ms a channel). A connection that has fallen silent is given up after half a minute.
-
-Called by   provisioner.phases.connect, through reconnecting.py, which dials again.
-Not here    getting in (login.py); what the helper does on the host (host_agent.py).
+A command costs one frame in each direction (1-2 ms) instead of a channel and a login shell. TCP_NODELAY, which neither
+library sets, cuts the cost of a channel from 48 to 14 ms. A silent connection is closed after 40 s.
 """
 
 import asyncio
@@ -34,20 +31,20 @@ from provisioner.transports.base import CHUNK_SIZE, CommandResult
 from provisioner.transports.host_python import PYTHON_CHECK, HostRuntime, provide_runtime
 from provisioner.transports.login import NoLoginError, SshAccess, find_become, hang_up, log_in
 
-BEAT = 10.0
-"""Seconds between signs of life. The helper answers each, and ends by itself when it hears none for a minute."""
-SILENT_BEATS = 4
-"""So long without a word means that the connection is dead: TCP alone would find out after a quarter of an hour."""
-OPEN_PATIENCE = 30.0  # seconds for a channel, and for Python to start at the other end of it
+HEARTBEAT_INTERVAL = 10.0
+"""Seconds between heartbeats. The helper responds to each, and exits after a minute without one."""
+MAX_MISSED_HEARTBEATS = 4
+"""The number of missed heartbeats after which the connection is considered dead. TCP would take about 15 minutes."""
+OPEN_TIMEOUT = 30.0  # seconds to open a channel and start Python on the host
 
 _ResultT = TypeVar("_ResultT")
 
-# Logging in and sending block a thread each. More at once would only queue for the same cores.
+# Each login and each send blocks a thread. More threads would only compete for the CPU.
 _POOL = ThreadPoolExecutor(max_workers=32, thread_name_prefix="ssh")
 
 
 class SshTransport:
-    """One connected host. Made by `connect`."""
+    """A connection to one host. `connect` creates it."""
 
     def __init__(self, spec: HostSpec, access: SshAccess, connection: Any, become: Sequence[str]) -> None:
         self.host = spec.name
@@ -63,20 +60,20 @@ class SshTransport:
         self._channel: Any = None
         self._runtime: HostRuntime | None = None
         self._silent = 0
-        self._signed = 0.0
+        self._last_heartbeat = 0.0
         self._watch: asyncio.TimerHandle | None = None
         self.helper: dict[str, Any] = {}
-        """The helper's `process` and when that was `started`."""
+        """The helper's process ID (`process`) and start time (`started`)."""
 
     @property
     def lost(self) -> bool:
         return bool(self._ended)
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = True) -> CommandResult:
-        """Once whatever is said: who runs it again is `ReconnectingTransport`."""
+        """Run the command once, regardless of `once`. `ReconnectingTransport` does the retries."""
         given = base64.b64encode(stdin).decode()
-        answer = await self._ask({"op": "run", "argv": list(argv), "stdin": given})
-        return CommandResult(answer["exit"], answer["out"], answer["err"])
+        response = await self._request({"op": "run", "argv": list(argv), "stdin": given})
+        return CommandResult(response["exit"], response["out"], response["err"])
 
     async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
         stopped = threading.Event()
@@ -125,20 +122,20 @@ class SshTransport:
             raise self._lost(str(error) or type(error).__name__) from error
 
     async def lock(self, path: str) -> None:
-        """As `hold_lock`, until `unlock`."""
+        """Acquire a lock on the host until `unlock`. Raises LockedError."""
         holder = f"{os.environ.get('USER', 'operator')}@{socket.gethostname()}"
-        answer = await self._ask({"op": "lock", "path": path, "holder": holder})
-        if answer["exit"] != 0:
+        response = await self._request({"op": "lock", "path": path, "holder": holder})
+        if response["exit"] != 0:
             raise LockedError(
-                "another operator changes this host",
-                why=f"{answer['out'].strip() or 'somebody'} holds {path}",
+                "another operator is changing this host",
+                why=f"{response['out'].strip() or 'another process'} holds {path}",
                 next_step="Wait until that run ends, then run again.",
                 host=self.host,
             )
 
     async def unlock(self, path: str) -> None:
         if not self._ended:
-            await self._ask({"op": "unlock", "path": path})
+            await self._request({"op": "unlock", "path": path})
 
     @contextlib.asynccontextmanager
     async def hold_lock(self, path: str) -> AsyncIterator[None]:
@@ -149,8 +146,8 @@ class SshTransport:
             await self.unlock(path)
 
     async def replace(self, before: "SshTransport") -> None:
-        """End what a lost connection to this host may have left running there, its locks with it."""
-        await self._ask({"op": "replace", **before.helper})
+        """Kill the helper of a lost connection to this host, with its commands and locks."""
+        await self._request({"op": "replace", **before.helper})
 
     async def close(self) -> None:
         if self._runtime and self._runtime.temporary and not self._ended:
@@ -167,16 +164,18 @@ class SshTransport:
             hang_up(connection)
 
     def watch(self) -> None:
-        """Give the connection up when nothing is heard for long. Beats are counted, not seconds: we may be stopped."""
-        self._watch = self._loop.call_later(BEAT, self._look)
+        """
+        Close the connection when it stays silent. Count heartbeats, not seconds, as this process may be suspended.
+        """
+        self._watch = self._loop.call_later(HEARTBEAT_INTERVAL, self._check_heartbeat)
 
-    def _look(self) -> None:
+    def _check_heartbeat(self) -> None:
         self._silent += 1
-        if self._silent < SILENT_BEATS:
+        if self._silent < MAX_MISSED_HEARTBEATS:
             self.watch()
         elif not self._ended:
-            self._fail_all(f"nothing was heard for {BEAT * SILENT_BEATS:g} s")
-            # Not in the pool, whose threads may all wait for such connections.
+            self._fail_all(f"no response for {HEARTBEAT_INTERVAL * MAX_MISSED_HEARTBEATS:g} s")
+            # Not in the pool, whose threads may all be blocked on dead connections.
             threading.Thread(target=self._hang_up, daemon=True).start()
 
     def start_helper(self, runtime: HostRuntime | None = None) -> None:
@@ -186,24 +185,24 @@ class SshTransport:
         starter = f"{PYTHON_CHECK};exec(sys.stdin.buffer.read({len(source)}))"
         temporary = [runtime.temporary] if runtime and runtime.temporary else []
         self._channel = self._open(["python3", "-IB", "-c", starter, *temporary])
-        self._channel.settimeout(OPEN_PATIENCE)
-        with contextlib.suppress(OSError):  # it ended at once; its exit code says more
+        self._channel.settimeout(OPEN_TIMEOUT)
+        with contextlib.suppress(OSError):  # Python has exited; its exit code is checked below
             self._channel.sendall(source)
         try:
             hello = self._read_frame()
         except EOFError as error:
-            code = self._channel.recv_exit_status() if self._channel.status_event.wait(OPEN_PATIENCE) else -1
+            code = self._channel.recv_exit_status() if self._channel.status_event.wait(OPEN_TIMEOUT) else -1
             if code == -1:
-                raise  # the connection ended, not Python
-            said = self._channel.makefile_stderr("rb").read().decode(errors="replace").strip()
+                raise  # the connection was lost, which is not Python's failure
+            stderr = self._channel.makefile_stderr("rb").read().decode(errors="replace").strip()
             raise HostUnfitError(
                 "cannot start Python on the host",
-                why=said or f"python3 ended with exit code {code}",
+                why=stderr or f"python3 ended with exit code {code}",
                 next_step="Check that the host runs Linux 4.18 or later on x86-64 or arm64.",
                 host=self.host,
             ) from error
         self.helper = {"process": hello["process"], "started": hello["started"]}
-        self._channel.settimeout(BEAT)
+        self._channel.settimeout(HEARTBEAT_INTERVAL)
         threading.Thread(target=self._read, name=f"ssh {self.host}", daemon=True).start()
 
     def _open(self, argv: Sequence[str]) -> Any:
@@ -214,14 +213,14 @@ class SshTransport:
         return channel
 
     def _open_session(self) -> Any:
-        """On another connection where sshd allows no more on this one (`MaxSessions`)."""
+        """Open a session. Use another connection if this one has reached sshd's MaxSessions."""
         for connection in self._connections:
             with contextlib.suppress(paramiko.ChannelException):
-                return connection.transport.open_session(window_size=8 << 20, timeout=OPEN_PATIENCE)
+                return connection.transport.open_session(window_size=8 << 20, timeout=OPEN_TIMEOUT)
         self._connections.append(self._log_in())
-        return self._connections[-1].transport.open_session(window_size=8 << 20, timeout=OPEN_PATIENCE)
+        return self._connections[-1].transport.open_session(window_size=8 << 20, timeout=OPEN_TIMEOUT)
 
-    async def _ask(self, request: dict[str, Any]) -> dict[str, Any]:
+    async def _request(self, request: dict[str, Any]) -> dict[str, Any]:
         if self._ended:
             raise self._lost(self._ended)
         self._number += 1
@@ -232,14 +231,14 @@ class SshTransport:
             await _in_thread(functools.partial(self._send, {**request, "id": number}))
             return await future
         except asyncio.CancelledError:
-            # The future was cancelled with us; the command was not. One that has ended meanwhile is not found there.
+            # Cancel the remote command too. The helper ignores the request if the command has finished.
             with contextlib.suppress(HostUnreachableError):
                 await _in_thread(functools.partial(self._send, {"op": "cancel", "id": number}))
             raise
         finally:
             self._waiting.pop(number, None)
             if future.done() and not future.cancelled():
-                future.exception()  # heard, whether or not sending has failed before
+                future.exception()  # mark as retrieved, also if sending failed first
 
     def _send(self, request: dict[str, Any]) -> None:
         frame = _frame(request)
@@ -251,24 +250,24 @@ class SshTransport:
             raise self._lost(str(error)) from error
 
     def _read(self) -> None:
-        """The reading thread: answers to whoever waits for them, until the connection ends."""
+        """Deliver responses to their callers until the connection closes. Runs in its own thread."""
         try:
             while True:
-                self._tell(self._deliver, self._read_frame())
+                self._call_in_loop(self._deliver, self._read_frame())
         except (EOFError, OSError, ValueError) as error:
-            self._tell(self._fail_all, str(error) or "the connection ended")
+            self._call_in_loop(self._fail_all, str(error) or "the connection ended")
 
     def _read_frame(self) -> dict[str, Any]:
-        """Raises EOFError, and TimeoutError before the helper's first."""
-        size = struct.unpack(">I", self._take(4))[0]
-        message: dict[str, Any] = json.loads(self._take(size))
+        """Read one frame. Raises EOFError, and TimeoutError while waiting for the helper's first frame."""
+        size = struct.unpack(">I", self._read_exactly(4))[0]
+        message: dict[str, Any] = json.loads(self._read_exactly(size))
         return message
 
-    def _take(self, count: int) -> bytes:
+    def _read_exactly(self, count: int) -> bytes:
         found = bytearray()
         while len(found) < count:
             if self.helper:
-                self._give_sign()
+                self._send_heartbeat()
             try:
                 piece = self._channel.recv(count - len(found))
             except TimeoutError:
@@ -280,18 +279,18 @@ class SshTransport:
             found += piece
         return bytes(found)
 
-    def _give_sign(self) -> None:
-        """Every few seconds. Whoever is sending gives one already, and is not waited for: answers have to be read."""
-        if time.monotonic() - self._signed > BEAT / 2 and self._sending.acquire(blocking=False):
+    def _send_heartbeat(self) -> None:
+        """Send a heartbeat if one is due. Skip it while another thread sends, because reading must not block."""
+        if time.monotonic() - self._last_heartbeat > HEARTBEAT_INTERVAL / 2 and self._sending.acquire(blocking=False):
             try:
                 if self._channel.send_ready():
                     self._channel.sendall(_frame({"op": "beat"}))
-                self._signed = time.monotonic()
+                self._last_heartbeat = time.monotonic()
             finally:
                 self._sending.release()
 
-    def _tell(self, call: Callable[..., None], argument: object) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits any more
+    def _call_in_loop(self, call: Callable[..., None], argument: object) -> None:
+        with contextlib.suppress(RuntimeError):  # the event loop is closed, so no caller is waiting
             self._loop.call_soon_threadsafe(call, argument)
 
     def _deliver(self, message: dict[str, Any]) -> None:
@@ -314,12 +313,10 @@ class SshTransport:
 
 async def connect(spec: HostSpec, access: SshAccess) -> SshTransport:
     """
-    Log in to a host and start the helper there. Waiting for a host that still boots is the caller's.
+    Log in to a host and start the helper. This does not wait for a host that is still booting.
 
-    Raises:
-        HostUnreachableError: No answer.
-        AuthenticationFailedError, HostKeyError: It answers, but.
-        HostUnfitError: Python cannot be started on the host.
+    Raises HostUnreachableError, AuthenticationFailedError or HostKeyError if the login fails, and HostUnfitError if
+    Python cannot be started on the host.
     """
     connection = await _in_thread(functools.partial(log_in, spec, access))
     try:
@@ -333,9 +330,9 @@ async def connect(spec: HostSpec, access: SshAccess) -> SshTransport:
     except (EOFError, OSError, paramiko.SSHException) as error:
         _POOL.submit(hang_up, connection)
         raise NoLoginError(
-            "the host lets us in and then says nothing",
+            "the host accepted the login but does not respond",
             why=str(error) or type(error).__name__,
-            next_step="Look at its load and at `journalctl -u ssh` there, then run again.",
+            next_step="Check the host's load and `journalctl -u ssh`, then run again.",
             host=spec.name,
         ) from error
     except BaseException:
@@ -352,9 +349,9 @@ def remote_command(argv: Sequence[str], runtime: HostRuntime | None) -> list[str
 
 
 def _exit_code(channel: Any) -> int:
-    """-1 for a command that a signal ended. Raises EOFError when it was the connection that ended."""
+    """Return the exit code, or -1 if a signal killed the command. Raises EOFError if the connection was lost."""
     code = int(channel.recv_exit_status())
-    if code == -1 and not channel.eof_received:  # sshd says the end of the output before anything else
+    if code == -1 and not channel.eof_received:  # sshd sends EOF before the exit status
         raise EOFError("the connection ended")
     return code
 

@@ -6,7 +6,7 @@ import pathlib
 import pytest
 
 from provisioner.machines.base_image import _IN_PLAIN_PLACE, _PLAIN_PLACE
-from provisioner.machines.programs import ending_with_us, run_program
+from provisioner.machines.programs import killed_with_parent, run_program
 
 
 @pytest.mark.needs_root
@@ -17,7 +17,9 @@ def test_cache_is_mounted_at_a_safe_path_only_for_the_image_build(
     cache = tmp_path / 'it\'s a "cache" of 100% $HOME'
     cache.mkdir()
 
-    run_program(ending_with_us(["sh", "-ec", _IN_PLAIN_PLACE, "sh", str(cache), "touch", str(_PLAIN_PLACE / "made")]))
+    run_program(
+        killed_with_parent(["sh", "-ec", _IN_PLAIN_PLACE, "sh", str(cache), "touch", str(_PLAIN_PLACE / "made")])
+    )
 
     assert [path.name for path in cache.iterdir()] == ["made"]
     assert not (_PLAIN_PLACE / "made").exists()

@@ -12,9 +12,9 @@ from tests.waiting import TIMEOUT
 
 MOUNTS_AND_WAITS = """
 import sys
-from provisioner.machines.programs import ending_with_us, run_program
+from provisioner.machines.programs import killed_with_parent, run_program
 folder = sys.argv[1]
-run_program(ending_with_us(["sh", "-c", f"mount -t tmpfs none {folder} && touch {folder}.done; sleep 60 & wait"]))
+run_program(killed_with_parent(["sh", "-c", f"mount -t tmpfs none {folder} && touch {folder}.done; sleep 60 & wait"]))
 """
 
 

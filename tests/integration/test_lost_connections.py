@@ -100,7 +100,7 @@ async def test_stalled_connection_kills_old_commands_and_keeps_locks(
     sshd: Sshd, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Simulates a firewall that drops all packets: neither side sees the connection close."""
-    monkeypatch.setattr(ssh, "BEAT", 1.0)
+    monkeypatch.setattr(ssh, "HEARTBEAT_INTERVAL", 1.0)
     quiet = await reach(sshd)
     silenced = sshd.sessions()
     other = await reach(sshd)

@@ -22,7 +22,7 @@ from provisioner.actions.etcd.restore import check_snapshot
 from provisioner.execution.ledger import read_entries
 from provisioner.journal import Journal
 from provisioner.phases.configure_hosts import read_recorded
-from provisioner.releases import read_kept
+from provisioner.releases import read_release_state
 from provisioner.snapshots.keys import private_key
 from provisioner.state import ClusterHome, cluster_names
 from tests.integration.conftest import etcd_program
@@ -79,7 +79,7 @@ def test_every_object_is_preserved(left: pathlib.Path) -> None:
 
 
 def test_state_directory_is_fully_readable(home: ClusterHome) -> None:
-    record, kept = home.read_record(), read_kept(home)
+    record, kept = home.read_record(), read_release_state(home)
     assert cluster_names(home.path.parents[1]) == [NAME]
     assert record is not None
     assert (record.provider, record.nodes, record.quorum_formed) == ("local", 2, True)

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from provisioner.machines.programs import ending_with_us
+from provisioner.machines.programs import killed_with_parent
 from tests.packages import call, cloned
 
 pytestmark = [
@@ -82,7 +82,7 @@ def root() -> Iterator[pathlib.Path]:
             "bookworm",
             str(made),
         ]
-        call(*ending_with_us(argv), timeout=1800)
+        call(*killed_with_parent(argv), timeout=1800)
         cloned(made / "srv" / "hanse")
         for file in ("etc/resolv.conf", "etc/ssl/certs/ca-certificates.crt"):
             shutil.copy(pathlib.Path("/", file), made / file)

@@ -24,7 +24,7 @@ from provisioner.operations.host_snapshots import Freshness, HostSnapshots, fres
 from provisioner.operations.prometheus_probe import Monitoring, monitoring
 from provisioner.phases.join_nodes import not_ready
 from provisioner.phases.served_certificates import in_use, record_served_certificates
-from provisioner.releases import read_kept
+from provisioner.releases import read_release_state
 from provisioner.run import Run
 from provisioner.transports.ssh import connect
 
@@ -115,7 +115,7 @@ async def read_status(run: Run) -> ClusterStatus:
     kept = None
     if run.spec.with_role(Role.ETCD):
         kept = freshness(taken, run.spec.etcd.snapshot_interval, dt.datetime.now(dt.UTC))
-    upgrade = upgrade_state(run.home, read_kept(run.home), {status.name: status.release for status in hosts})
+    upgrade = upgrade_state(run.home, read_release_state(run.home), {status.name: status.release for status in hosts})
     reported = run.spec.name, run.spec.kind, run.spec.provider.value
     present = [status.name for status in hosts if status.node == "Ready" and not status.takes_no_pods]
     open_work = unfinished_work(run.home, upgrade=upgrade, present=present)

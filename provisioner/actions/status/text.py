@@ -58,7 +58,8 @@ def _monitored(reported: Monitoring) -> str:
     if not reported.down:
         return f"All {reported.targets} Prometheus targets are up."
     more = f"; and {len(reported.down) - _SHOWN_TARGETS} more" if len(reported.down) > _SHOWN_TARGETS else ""
-    return f"{len(reported.down)} of {reported.targets} Prometheus targets are down: {'; '.join(reported.down[:_SHOWN_TARGETS])}{more}"
+    shown = "; ".join(reported.down[:_SHOWN_TARGETS])
+    return f"{len(reported.down)} of {reported.targets} Prometheus targets are down: {shown}{more}"
 
 
 def _alerts(reported: Monitoring) -> list[str]:

@@ -13,7 +13,7 @@ from provisioner.actions.etcd.restore import Restore, unfinished_restore
 from provisioner.actions.etcd.restore_on_new_hosts import begun_with
 from provisioner.actions.nodes.joining import unfinished_joining
 from provisioner.actions.pending_change import read_pending
-from provisioner.actions.upgrade.state import UpgradeState, told as upgrade_message
+from provisioner.actions.upgrade.state import UpgradeState, describe_upgrade as upgrade_message
 from provisioner.execution.ledger import read_entries
 from provisioner.phases.ca_generations import Progress, read_progress
 from provisioner.phases.encryption_keys import active_keys

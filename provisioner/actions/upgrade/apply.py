@@ -1,10 +1,10 @@
 """
-`provision upgrade`: a new release on every host, masters one by one, then workers, each gated; back by itself when a
-gate does not open.
+`provision upgrade`: move the masters to a new release one at a time, then the workers, with a health check after each.
+A failed check rolls the upgrade back.
 
-The release lies on all hosts before the first service restarts, so that going on and going back need no network but
-SSH. Containers run on while their node's services restart. Another minor version of etcd comes last, when all else
-serves, because from its last member on there is no way back (decisions/0011).
+The release is unpacked on all hosts before the first restart, so resuming and rolling back need only SSH. Containers
+keep running while a node's services restart. A new minor version of etcd is installed last, because it cannot be rolled
+back once its last member is upgraded (decision 0011).
 """
 
 import asyncio
@@ -37,96 +37,90 @@ from provisioner.phases.connect import locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.join_nodes import require_bird
 from provisioner.phases.start_monitoring import require_prometheus
-from provisioner.releases import begin_upgrade, end_upgrade, keep_release, read_kept, unpacked_bundle
+from provisioner.releases import begin_upgrade, end_upgrade, keep_release, read_release_state, unpacked_bundle
 from provisioner.run import Run
 
 
 class RolledBackError(ProvisionError):
-    """The new release did not serve; every host runs the old one again."""
+    """The new release failed a health check, and all hosts were rolled back."""
 
 
 class EtcdMovedError(ProvisionError):
-    """Something failed when every member of etcd ran the new version: the new release stays."""
+    """A step failed after all etcd members were upgraded, so the new release stays."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Way:
-    """How an upgrade is gone about: the same for the plan that is shown and the one that is carried out."""
+class UpgradeOptions:
+    """The options of an upgrade, for both planning and execution."""
 
     batch_percent: int = 20
-    """Share of the workers that are upgraded at once."""
+    """The percentage of workers that are upgraded concurrently."""
     pause_after: str = ""
-    """Where it waits; see `plan.until`."""
+    """The value of --pause-after."""
     back: bool = False
-    """It is a way back, which another `--back` goes on with."""
+    """The upgrade is a rollback, so `--back` resumes it."""
 
 
-def planned_upgrade(run: Run, bundle: Bundle, way: Way) -> ActionPlan:
-    """What `upgrade` does, by the facts that are known. Raises InventoryError."""
+def planned_upgrade(run: Run, bundle: Bundle, options: UpgradeOptions) -> ActionPlan:
+    """Plan the upgrade from the gathered facts. Raises InventoryError."""
     current = releases_of([run.facts_of(host).release for host in run.spec.hosts])
     return plan_upgrade(
         run.spec,
         current,
         bundle.digest,
-        batch_percent=way.batch_percent,
+        batch_percent=options.batch_percent,
         etcd=etcd_versions(run, bundle),
-        pause_after=place_ahead(run, bundle, way),
+        pause_after=next_pause(run, bundle, options),
     )
 
 
-def place_ahead(run: Run, bundle: Bundle, way: Way) -> str:
-    """Where it waits; empty when it has waited there: the same command goes on from a pause."""
-    kept = read_kept(run.home)
-    passed = kept is not None and (kept.going_to, kept.paused_after) == (bundle.digest, way.pause_after)
-    return "" if passed else way.pause_after
+def next_pause(run: Run, bundle: Bundle, options: UpgradeOptions) -> str:
+    """Return where to pause. It is empty if the upgrade has already paused there, so that the same command resumes."""
+    kept = read_release_state(run.home)
+    passed = kept is not None and (kept.going_to, kept.paused_after) == (bundle.digest, options.pause_after)
+    return "" if passed else options.pause_after
 
 
-async def upgrade(run: Run, bundle: Bundle, way: Way) -> ActionPlan:
+async def upgrade(run: Run, bundle: Bundle, options: UpgradeOptions) -> ActionPlan:
     """
-    The caller holds the cluster's lock. A run that was cut off is gone on with by the same command.
+    Run or resume an upgrade to `bundle`. The caller holds the cluster's lock and has called `find_releases`.
 
-    Args:
-        run: Connected; its facts are known (`find_releases`).
-        bundle: The release to go to.
-        way: How.
-
-    Raises:
-        RolledBackError: a gate did not open.
-        EtcdMovedError: a member of etcd does not serve, and no earlier release could open its data.
-        ProvisionError: something failed before any host was changed, or going back failed as well.
+    Raises RolledBackError after a failed health check, and EtcdMovedError if an etcd member is unhealthy and the old
+    release can no longer open its data. Raises ProvisionError if a step failed before any host was changed, or if the
+    rollback failed too.
     """
-    plan = planned_upgrade(run, bundle, way)
+    plan = planned_upgrade(run, bundle, options)
     _remember_current(run)
     before = releases_before(run, bundle)
     apart = etcd_versions(run, bundle).moves_apart
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run), admin_client(run) as client:
-        work = UpgradeSteps(run, bundle, client, etcd_apart=apart, pause_after=way.pause_after)
-        begin_upgrade(run.home, bundle, back=way.back)
+        work = UpgradeSteps(run, bundle, client, etcd_apart=apart, pause_after=options.pause_after)
+        begin_upgrade(run.home, bundle, back=options.back)
         with run.progress.phase("Upgrade"), ledger.running(f"upgrade to {bundle.digest}"):
             try:
                 await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
             except ProvisionError as failure:
-                await _go_back(run, bundle.digest, client, before, ledger, failure, etcd_apart=apart)
+                await _roll_back_and_raise(run, bundle.digest, client, before, ledger, failure, etcd_apart=apart)
         if not any(action.id == "pause" for action in plan):
             await asyncio.to_thread(keep_release, run.home, bundle)
     return plan
 
 
 def _remember_current(run: Run) -> None:
-    """What is to be gone back to, where the cluster was made before that was kept."""
+    """Record the running release as the rollback target, for clusters that have no release record yet."""
     current = releases_of([run.facts_of(host).release for host in run.spec.hosts])
-    if read_kept(run.home) is None and current:
+    if read_release_state(run.home) is None and current:
         carried = run.facts_of(run.spec.hosts[0]).releases.get(current, UNKNOWN_VERSIONS)
         keep_release(run.home, unpacked_bundle(run.home, current, carried))
 
 
 def releases_before(run: Run, bundle: Bundle) -> dict[str, str]:
     """
-    Host name -> what it goes back to if the new release does not serve: what it runs, and where an upgrade has brought
-    it to the new one already, or to another that did not come to its end, the cluster's own.
+    Return, by host name, the release to roll back to. This is the host's current release, or the cluster's recorded one
+    if an unfinished upgrade has already changed the host.
     """
-    kept = read_kept(run.home)
+    kept = read_release_state(run.home)
     own = kept.current.digest if kept else ""
     passing = {bundle.digest, kept.going_to if kept else ""}
     found = {host.name: run.facts_of(host).release for host in run.spec.hosts}
@@ -134,8 +128,8 @@ def releases_before(run: Run, bundle: Bundle) -> dict[str, str]:
 
 
 def needs_upgrade(run: Run, bundle: Bundle) -> bool:
-    """Whether a host runs, or is meant to run, anything else. Its facts are known."""
-    kept = read_kept(run.home)
+    """Return whether any host runs or is configured for another release. Requires facts."""
+    kept = read_release_state(run.home)
     if kept is None or kept.going_to or kept.current.digest != bundle.digest:
         return True
     return not all(
@@ -145,24 +139,24 @@ def needs_upgrade(run: Run, bundle: Bundle) -> bool:
 
 
 def check_versions(run: Run, bundle: Bundle) -> None:
-    """Raises InventoryError when the new release may not follow what hosts run. Their facts are known."""
+    """Raise InventoryError if the hosts cannot move to the new release. Requires facts."""
     facts = [run.facts_of(host) for host in run.spec.hosts]
     for have in sorted({one.releases.get(one.release, UNKNOWN_VERSIONS).kubernetes for one in facts} - {""}):
         check_skew(have, bundle.versions.kubernetes)
-    way_out = (
-        f"Put a snapshot back together with that release: `{run.home.command('etcd restore')} SNAPSHOT --release "
-        f"{bundle.digest}`; `{run.home.command('etcd snapshots')}` lists those that there are."
+    next_step = (
+        f"Restore a snapshot together with that release: `{run.home.command('etcd restore')} SNAPSHOT --release "
+        f"{bundle.digest}`; `{run.home.command('etcd snapshots')}` lists the snapshots."
     )
-    check_etcd(_versions_of_members(run), bundle.versions.etcd, way_out)
+    check_etcd(_versions_of_members(run), bundle.versions.etcd, next_step)
     # An unfinished upgrade can always be rolled back, as it is after a failed health check.
-    if (state := read_kept(run.home)) and not run.spec.federation:
+    if (state := read_release_state(run.home)) and not run.spec.federation:
         check_containerd(state.current.versions.containerd, bundle.versions.containerd)
     require_prometheus(run, bundle.digest)
     require_bird(run, bundle.digest)
 
 
 def etcd_versions(run: Run, bundle: Bundle) -> EtcdVersions:
-    """The earliest that a member runs, and that of the new release."""
+    """Return the oldest etcd version among the members, and the version in the new release."""
     return EtcdVersions(min(_versions_of_members(run), key=minor_of, default=""), bundle.versions.etcd)
 
 
@@ -171,7 +165,7 @@ def _versions_of_members(run: Run) -> set[str]:
     return {one.releases.get(one.etcd_release, UNKNOWN_VERSIONS).etcd for one in facts} - {""}
 
 
-async def _go_back(
+async def _roll_back_and_raise(
     run: Run,
     new: str,
     client: ApiClient,
@@ -181,62 +175,61 @@ async def _go_back(
     *,
     etcd_apart: bool,
 ) -> None:
-    """Never returns: raises what became of the upgrade to the release `new`."""
+    """Roll back the failed upgrade to the release `new`, and raise an error that describes the outcome."""
     await gather_facts(run, run.spec.hosts)
-    # Asked before etcd is taken back: that lays the old files down, and what runs from the new ones has yet to restart.
+    # Find the changed hosts first: rolling back etcd installs the old files without restarting the other services.
     changed = [host for host in run.spec.hosts if run.facts_of(host).release == new != before[host.name]]
     if etcd_apart:
-        await _take_etcd_back(run, new, client, before, failure)
+        await _roll_back_etcd(run, new, client, before, failure)
     if changed:
         await _roll_back(run, client, before, changed, ledger, etcd_apart=etcd_apart)
     end_upgrade(run.home)
     if not changed:
         raise failure
     raise RolledBackError(
-        "the new release did not serve, and every host runs the old one again",
+        "the new release failed a health check, and all hosts were rolled back",
         why=str(failure),
-        next_step="Read the logs that it names; the cluster is as it was.",
+        next_step="Read the logs that the error names. The cluster runs the previous release.",
     ) from failure
 
 
-async def _take_etcd_back(
+async def _roll_back_etcd(
     run: Run, new: str, client: ApiClient, before: Mapping[str, str], failure: ProvisionError
 ) -> None:
     """
-    Members that run the new version run the old one again, the last that was moved first: it is the one that fails.
+    Roll back the upgraded etcd members in reverse order, which starts with the one that failed.
 
-    Raises:
-        EtcdMovedError: as a whole they speak the new version already.
+    Raises EtcdMovedError if the etcd cluster version has already been raised.
     """
     members = run.spec.with_role(Role.ETCD)
     moved = [host for host in members if run.facts_of(host).etcd_release == new != before[host.name]]
     if not moved:
         return
-    spoken = await for_each(members, lambda host: cluster_version(run.transport(host)))
+    cluster_versions = await for_each(members, lambda host: cluster_version(run.transport(host)))
     old = min((run.facts_of(moved[0]).releases[before[host.name]].etcd for host in moved), key=minor_of)
-    if any(minor_of(version) > minor_of(old) for version in spoken.values() if version):
-        raise _no_way_back(run, failure)
+    if any(minor_of(version) > minor_of(old) for version in cluster_versions.values() if version):
+        raise _etcd_moved_error(run, failure)
     for host in reversed(moved):
         try:
             await _etcd_of(run, client, before[host.name]).move_etcd(host)
-        except ProvisionError as refused:
+        except ProvisionError as error:
             if host is not moved[-1]:
                 raise
-            # They came so far meanwhile, or a lone member did before it fell silent. What cured it then cures it later.
+            # The cluster version was raised in the meantime, so the member can only run the new release.
             with contextlib.suppress(ProvisionError):
                 await _etcd_of(run, client, new).move_etcd(host)
-            raise _no_way_back(run, failure) from refused
+            raise _etcd_moved_error(run, failure) from error
 
 
 def _etcd_of(run: Run, client: ApiClient, release: str) -> UpgradeSteps:
     return UpgradeSteps(run, unpacked_bundle(run.home, release), client, etcd_apart=True)
 
 
-def _no_way_back(run: Run, failure: ProvisionError) -> EtcdMovedError:
+def _etcd_moved_error(run: Run, failure: ProvisionError) -> EtcdMovedError:
     return EtcdMovedError(
-        "the new release stays, and a member of etcd does not serve",
-        why=f"{failure}; etcd speaks the new version already, and the old one does not open what that writes",
-        next_step=f"Fix the cause, then run `{run.home.command('upgrade')}` again, which continues; "
+        "an etcd member is unhealthy, and the upgrade cannot be rolled back",
+        why=f"{failure}; etcd has already switched to the new version, whose data the old one cannot read",
+        next_step=f"Fix the cause, then run `{run.home.command('upgrade')}` again to resume; "
         f"`{run.home.command('etcd replace')} HOST` lets a member copy its data from the others.",
     )
 
@@ -250,7 +243,7 @@ async def _roll_back(
     *,
     etcd_apart: bool,
 ) -> None:
-    """The last that was upgraded first. Raises what kept it from going back."""
+    """Roll back the hosts in reverse order. Raises ProvisionError if that fails."""
     on_entry = log_actions(run)
     with run.progress.phase("Roll back"):
         for host in reversed(changed):

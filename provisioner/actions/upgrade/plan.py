@@ -1,4 +1,4 @@
-"""What an upgrade takes: in which order hosts get the new release, where it waits, and whether it may be done. Pure."""
+"""Plan an upgrade: the order of the hosts, where to pause, and whether the versions are compatible. No I/O."""
 
 import math
 from collections.abc import Collection, Sequence
@@ -10,14 +10,14 @@ from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference
 
 SKIPPED_MINORS = 1
-"""Minor versions that an upgrade may go forward at once. Source: upstream's version skew policy; etcd has the same."""
+"""How many minor versions one upgrade may advance, as in the version skew policies of Kubernetes and etcd."""
 MASTERS, CANARY = "masters", "canary"
-"""Where an upgrade can wait, besides after a host that is named."""
+"""The values of --pause-after other than a host name."""
 
 
 @dataclass(frozen=True, slots=True)
 class EtcdVersions:
-    """What members run, and what the new release carries; empty where that is not known."""
+    """The etcd version of the members and of the new release. A version is empty if it is unknown."""
 
     now: str = ""
     then: str = ""
@@ -25,8 +25,8 @@ class EtcdVersions:
     @property
     def moves_apart(self) -> bool:
         """
-        Whether members change over when all else serves, and not with their hosts: as long as one of them runs the
-        earlier minor version, all can go back to it, and not a moment longer.
+        Whether etcd is upgraded separately, after all other services. A rollback is possible only while at least one
+        member runs the older minor version.
         """
         return bool(self.now and self.then) and minor_of(self.now) != minor_of(self.then)
 
@@ -44,16 +44,10 @@ def plan_upgrade(
     pause_after: str = "",
 ) -> ActionPlan:
     """
-    Args:
-        spec: The cluster, or a federation's hosts.
-        current: Digest of the release that its hosts run; empty when they run several.
-        wanted: Digest of the new one.
-        batch_percent: Share of the workers that are upgraded at once, after the first one alone.
-        etcd: Versions before and after.
-        pause_after: MASTERS, CANARY or a host's name; empty to go to the end.
+    Plan the upgrade from the release `current`, which is empty if the hosts differ, to `wanted`.
 
-    Raises:
-        InventoryError: there is no such place to wait.
+    After the first worker, `batch_percent` of the workers are upgraded concurrently. `pause_after` is MASTERS, CANARY,
+    a host name or empty. Raises InventoryError for any other value.
     """
     members = spec.with_role(Role.ETCD)
     snapshot = [Action("snapshot", "take a snapshot of etcd")] if members else []
@@ -61,26 +55,28 @@ def plan_upgrade(
     pushes = [Action(f"{host.name}/release", "unpack the release", host.name, ready) for host in spec.hosts]
     actions: list[Action] = [*snapshot, *pushes]
     before = tuple(action.id for action in pushes)
-    ahead = until(batches(spec, batch_percent), pause_after)
+    ahead = batches_until(batches(spec, batch_percent), pause_after)
     for batch in ahead:
         gates = []
         for host in batch:
             changes = _changes(host, current, wanted, etcd)
-            upgrade = Action(f"{host.name}/upgrade", "write its files and restart", host.name, before, changes)
-            gate = Action(f"{host.name}/gate", f"see that it serves: {gate_text(host)}", host.name, (upgrade.id,))
+            upgrade = Action(
+                f"{host.name}/upgrade", "install the files and restart the services", host.name, before, changes
+            )
+            gate = Action(f"{host.name}/gate", f"check its health: {gate_text(host)}", host.name, (upgrade.id,))
             actions += [upgrade, gate]
             gates.append(gate.id)
         before = tuple(gates)
     done = {host.name for batch in ahead for host in batch}
     waiting = [host.name for host in spec.hosts if host.name not in done]
     if pause_after and (waiting or etcd.moves_apart):
-        what = f"wait until the same command goes on; not yet: {', '.join(waiting) or 'etcd'}"
+        what = f"pause until the same command is run again; remaining: {', '.join(waiting) or 'etcd'}"
         actions.append(Action("pause", what, after=before))
         members = ()
     for host in members if etcd.moves_apart else ():
         change = (Difference("etcd", etcd.now, etcd.then),)
         actions.append(
-            Action(f"{host.name}/etcd", "restart its member of etcd as the new one", host.name, before, change)
+            Action(f"{host.name}/etcd", "restart its etcd member with the new version", host.name, before, change)
         )
         before = (actions[-1].id,)
     return ActionPlan("upgrade", spec.name, tuple(actions))
@@ -95,11 +91,10 @@ def _changes(host: HostSpec, current: str, wanted: str, etcd: EtcdVersions) -> t
 
 def batches(spec: ClusterSpec, percent: int) -> list[list[HostSpec]]:
     """
-    Who serves an API or is a member of etcd one by one, then one worker alone, then the others by the share, rounded
-    up.
+    Group the hosts: masters and etcd members one at a time, then one worker, then the others by percentage, rounded up.
     """
-    workers = [host for host in spec.hosts if not _leads(host)]
-    found = [[host] for host in spec.hosts if _leads(host)]
+    workers = [host for host in spec.hosts if not _is_control_plane(host)]
+    found = [[host] for host in spec.hosts if _is_control_plane(host)]
     if workers:
         found.append(workers[:1])
         size = max(1, math.ceil(len(workers) * percent / 100))
@@ -107,67 +102,56 @@ def batches(spec: ClusterSpec, percent: int) -> list[list[HostSpec]]:
     return found
 
 
-def until(ahead: Sequence[Sequence[HostSpec]], place: str) -> list[list[HostSpec]]:
-    """The batches up to a place, a host that is named being the last; all for an empty one. Raises InventoryError."""
+def batches_until(ahead: Sequence[Sequence[HostSpec]], place: str) -> list[list[HostSpec]]:
+    """Return the batches up to the pause point, or all if it is empty. Raises InventoryError if it is unknown."""
     found: list[list[HostSpec]] = []
     for batch in ahead:
         names = [host.name for host in batch]
         if place in names:
             return [*found, list(batch[: names.index(place) + 1])]
-        if place == MASTERS and not _leads(batch[0]):
+        if place == MASTERS and not _is_control_plane(batch[0]):
             return found
         found.append(list(batch))
-        if place == CANARY and not _leads(batch[0]):
+        if place == CANARY and not _is_control_plane(batch[0]):
             return found
     if place in ("", MASTERS):
         return found
     hosts = [host.name for batch in ahead for host in batch]
     raise InventoryError(
-        f"the upgrade cannot wait after {place}",
+        f"the upgrade cannot pause after {place}",
         why="there is no worker" if place == CANARY else f"hosts are {', '.join(hosts)}",
         next_step=f"Name a host, {MASTERS} or {CANARY} with --pause-after.",
     )
 
 
-def _leads(host: HostSpec) -> bool:
+def _is_control_plane(host: HostSpec) -> bool:
     return host.serves_api or host.has(Role.ETCD)
 
 
 def gate_text(host: HostSpec) -> str:
-    """What `phases.gate` looks at."""
+    """Describe the health checks that `phases.health_gate` runs for a host."""
     parts = []
     if host.has(Role.ETCD):
-        parts.append("its member of etcd is healthy")
+        parts.append("its etcd member is healthy")
     if host.serves_api:
         parts.append("its apiserver is ready")
     if host.has(Role.FEDERATION):
-        parts.append("its controller manager is well and its name server answers")
+        parts.append("its controller manager is healthy and its name server responds")
     if host.has(Role.NODE):
         parts.append("its Node is Ready and runs a Pod")
     return ", ".join(parts)
 
 
 def check_skew(have: str, wanted: str) -> None:
-    """
-    Args:
-        have: Kubernetes version that the cluster serves, as in 1.36.
-        wanted: That of the new release.
-
-    Raises:
-        InventoryError: it is older, or leaves a minor version out.
-    """
+    """Raise InventoryError if the Kubernetes version `wanted` is older than `have` or skips a minor version."""
     _check_step("Kubernetes", have, wanted, "Restore a snapshot that was taken before its upgrade.")
 
 
 def check_etcd(members: Collection[str], wanted: str, way_out: str) -> None:
     """
-    Args:
-        members: Version that each member runs.
-        wanted: That of the new release.
-        way_out: What to do where there is no way back.
+    Raise InventoryError if etcd `wanted` is older than the minor version of all members, or skips one.
 
-    Raises:
-        InventoryError: all members run a later minor version, so that their data are its own; or one is left out.
+    `members` are the members' versions, and `way_out` is the advice for a rejected downgrade.
     """
     if members and wanted:
         _check_step("etcd", min(members, key=minor_of), wanted, way_out)
@@ -188,17 +172,19 @@ def _check_step(what: str, have: str, wanted: str, way_out: str) -> None:
     now, then = minor_of(have), minor_of(wanted)
     if then < now:
         raise InventoryError(
-            f"the cluster cannot go back to {what} {wanted}", why=f"it has stored what {have} knows", next_step=way_out
+            f"the cluster cannot be downgraded to {what} {wanted}",
+            why=f"its data has the format of {have}",
+            next_step=way_out,
         )
     if then > (now[0], now[1] + SKIPPED_MINORS):
         raise InventoryError(
-            f"the cluster cannot go from {what} {have} to {wanted} at once",
-            why="a minor version is left out",
+            f"the cluster cannot be upgraded from {what} {have} to {wanted} in one step",
+            why="that would skip a minor version",
             next_step=f"Upgrade to a release of {now[0]}.{now[1] + 1} first.",
         )
 
 
 def releases_of(releases: Sequence[str]) -> str:
-    """The one that all run; empty when they differ."""
+    """Return the release that all hosts run, or an empty string if they differ."""
     found = set(releases)
     return found.pop() if len(found) == 1 else ""

@@ -1,50 +1,43 @@
-"""Where an upgrade that was begun stands, for `provision status` and for whoever stops one. Pure."""
+"""The progress of an unfinished upgrade, for `provision status` and for the message after Ctrl-C. No I/O."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from provisioner.releases import Kept, ways_on
+from provisioner.releases import ReleaseState, resume_options
 from provisioner.state import ClusterHome
 
 
 @dataclass(frozen=True, slots=True)
 class UpgradeState:
-    """Digests and names of hosts."""
+    """The field names are keys in the JSON output of `provision status`."""
 
     going_to: str
     back_to: str
     paused_after: str
-    """Where it waits for the operator; empty when it was cut off."""
+    """The pause point; empty if the upgrade was interrupted."""
     there: tuple[str, ...]
-    """Hosts whose release is the new one; the last of them may not have come to its end when it was cut off."""
+    """The hosts that have the new release. After an interruption, the last of them may be incomplete."""
     waiting: tuple[str, ...]
     ways: str = ""
-    """What goes on, and what goes back."""
+    """The commands that resume and revert the upgrade."""
     back: bool = False
-    """It is a way back itself."""
+    """The upgrade is a rollback."""
 
 
-def upgrade_state(home: ClusterHome, kept: Kept | None, releases: Mapping[str, str]) -> UpgradeState | None:
-    """
-    None when no upgrade is on its way.
-
-    Args:
-        home: Of the cluster.
-        kept: What is remembered of the cluster.
-        releases: Host name -> what it runs; empty for one that could not be asked.
-    """
+def upgrade_state(home: ClusterHome, kept: ReleaseState | None, releases: Mapping[str, str]) -> UpgradeState | None:
+    """Return None if no upgrade is in progress. `releases` has each host's release, which is empty if it is unknown."""
     if kept is None or not kept.going_to:
         return None
-    there = tuple(name for name, release in releases.items() if release == kept.going_to)
-    waiting = tuple(name for name in releases if name not in there)
+    done = tuple(name for name, release in releases.items() if release == kept.going_to)
+    waiting = tuple(name for name in releases if name not in done)
     paused_after = kept.paused_after if kept.paused else ""
-    ways = ways_on(home, kept)
-    return UpgradeState(kept.going_to, kept.current.digest, paused_after, there, waiting, ways, kept.back)
+    ways = resume_options(home, kept)
+    return UpgradeState(kept.going_to, kept.current.digest, paused_after, done, waiting, ways, kept.back)
 
 
-def told(state: UpgradeState) -> str:
-    """Where it stands, and the ways from there."""
-    stands = f"waits after {state.paused_after}" if state.paused_after else "has not come to its end"
-    there, others = ", ".join(state.there) or "no host", ", ".join(state.waiting) or "the last steps"
-    way = "way back" if state.back else "upgrade"
-    return f"The {way} to {state.going_to} {stands}. Done: {there}; not yet: {others}. Run {state.ways}."
+def describe_upgrade(state: UpgradeState) -> str:
+    """Describe the progress and the commands that resume or revert the upgrade."""
+    progress = f"is paused after {state.paused_after}" if state.paused_after else "did not finish"
+    done, others = ", ".join(state.there) or "no host", ", ".join(state.waiting) or "the last steps"
+    kind = "rollback" if state.back else "upgrade"
+    return f"The {kind} to {state.going_to} {progress}. Done: {done}; remaining: {others}. Run {state.ways}."

@@ -1,4 +1,4 @@
-"""How each action of an upgrade is done on its host, and how it is seen to be done. In which order: `plan`."""
+"""Execute and verify each action of an upgrade. `plan` decides their order."""
 
 import asyncio
 import dataclasses
@@ -20,7 +20,7 @@ from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import restart_member
 from provisioner.phases.start_monitoring import start_monitoring
 from provisioner.phases.start_name_servers import start_name_servers
-from provisioner.releases import pause_upgrade, read_kept
+from provisioner.releases import pause_upgrade, read_release_state
 from provisioner.run import Run
 
 KEPT_SNAPSHOTS = 48
@@ -28,23 +28,19 @@ KEPT_SNAPSHOTS = 48
 
 def is_upgraded(host: HostSpec, facts: HostFacts, digest: str, complete: bool) -> bool:
     """
-    Args:
-        complete: Its files were laid down to the end. The release is the first of them: where a run was killed right
-            after it, the units are the old ones still, and what runs from them is not stale.
+    Return whether a host runs the release.
+
+    `complete` means that all its files were installed. A run that was killed just after switching the release leaves
+    the old units, whose processes do not appear stale.
     """
-    # The way back may lead to a release that sends no logs.
+    # A rollback may lead to a release without a log shipper.
     needed = [unit for unit in units_of(host) if unit != LOG_SHIPPER_UNIT]
     runs = all(facts.unit(unit).active and not facts.unit(unit).stale for unit in needed)
     return facts.release == digest and runs and complete
 
 
 class UpgradeSteps:
-    """
-    Args:
-        bundle: The release that hosts get.
-        etcd_apart: Members of etcd stay on what they run until `move_etcd`.
-        pause_after: Where it waits, as it is remembered.
-    """
+    """The steps of an upgrade to `bundle`. With `etcd_apart`, etcd members keep their release until `move_etcd`."""
 
     def __init__(self, run: Run, bundle: Bundle, client: ApiClient, *, etcd_apart: bool, pause_after: str = "") -> None:
         self._run = run
@@ -89,8 +85,8 @@ class UpgradeSteps:
         return self._digest in self._run.facts_of(host).releases
 
     async def upgrade(self, host: HostSpec) -> None:
-        """Its files name the release, then what runs from other inputs restarts, etcd before what stands on it."""
-        run = self._laying()
+        """Install the files for the release, then restart the changed services, etcd first."""
+        run = self._install_run()
         only = run.narrowed([host])
         await configure_hosts(run, self._digest, [host])
         await _restart_etcd(run, host)
@@ -106,14 +102,14 @@ class UpgradeSteps:
 
     async def _is_upgraded(self, host: HostSpec) -> bool:
         await gather_facts(self._run, [host])
-        complete = has_files(self._laying(), host, self._digest)
+        complete = has_files(self._install_run(), host, self._digest)
         return is_upgraded(host, self._run.facts_of(host), self._digest, complete)
 
-    def _laying(self) -> Run:
+    def _install_run(self) -> Run:
         return with_etcd_as_it_runs(self._run) if self._etcd_apart else self._run
 
     async def gate(self, host: HostSpec) -> None:
-        """Raises ProvisionError when it does not serve in time."""
+        """Raise ProvisionError if the host does not become healthy in time."""
         await wait_serving(self._run, self._client, host)
         self._passed.add(host.name)
 
@@ -121,7 +117,7 @@ class UpgradeSteps:
         return host.name in self._passed
 
     async def move_etcd(self, host: HostSpec) -> None:
-        """Its member runs from the release. Raises ProvisionError when it, or the API on it, does not serve in time."""
+        """Restart the host's etcd member from the release. Raises ProvisionError if it or the API stays unhealthy."""
         stay = dict(with_etcd_as_it_runs(self._run).etcd_releases)
         moving = dataclasses.replace(self._run, etcd_releases=stay | {host.name: self._digest})
         await configure_hosts(moving, self._digest, [host])
@@ -138,12 +134,12 @@ class UpgradeSteps:
         pause_upgrade(self._run.home, self._pause_after)
 
     async def _is_paused(self) -> bool:
-        kept = read_kept(self._run.home)
+        kept = read_release_state(self._run.home)
         return kept is not None and kept.paused
 
 
 async def _restart_etcd(run: Run, host: HostSpec) -> None:
-    """If it does not run from the files that were laid down; also one that fails again and again."""
+    """Restart etcd if its files have changed or it is not running."""
     unit = run.facts_of(host).unit(ETCD_UNIT)
     if host.has(Role.ETCD) and (unit.stale or not unit.active):
         await restart_member(run, host)

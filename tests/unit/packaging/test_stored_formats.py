@@ -27,7 +27,7 @@ from provisioner.execution.ledger import Ledger, read_entries
 from provisioner.journal import Journal, JournalEntry
 from provisioner.phases import ca_generations, served_certificates
 from provisioner.phases.configure_hosts import read_recorded
-from provisioner.releases import keep_release, read_kept
+from provisioner.releases import keep_release, read_release_state
 from provisioner.state import ClusterHome, ClusterRecord
 from provisioner.state_files import NewerVersionError
 
@@ -57,7 +57,7 @@ def write_all(home: ClusterHome) -> dict[str, Callable[[], Any]]:
     return {
         "format.json": home.read_record,
         "clusters/dev/cluster.json": home.read_record,
-        "clusters/dev/release.json": lambda: read_kept(home),
+        "clusters/dev/release.json": lambda: read_release_state(home),
         "clusters/dev/changing.json": lambda: pending_change.read_pending(home),
         "clusters/dev/pki/rotation/stage.json": lambda: ca_generations.read_progress(home.pki),
         "clusters/dev/pki/hosts/a/shown.json": lambda: served_certificates._read(home.pki / "hosts" / "a"),

@@ -60,7 +60,7 @@ def test_a_host_that_ansible_passed_over_is_an_error_though_it_says_that_all_wen
 
 
 def test_a_password_goes_through_a_pipe_that_keeps_nothing(tmp_path: pathlib.Path) -> None:
-    with ansible_runs._handed_over(tmp_path, "open sesame") as [option]:
+    with ansible_runs._password_pipe(tmp_path, "open sesame") as [option]:
         pipe = pathlib.Path(option.removeprefix("--become-password-file="))
         assert stat.S_ISFIFO(pipe.stat().st_mode)
         assert pipe.stat().st_mode & 0o777 == 0o600
@@ -68,9 +68,9 @@ def test_a_password_goes_through_a_pipe_that_keeps_nothing(tmp_path: pathlib.Pat
 
 
 def test_a_password_that_nobody_reads_holds_nobody_up(tmp_path: pathlib.Path) -> None:
-    with ansible_runs._handed_over(tmp_path, "open sesame") as options:
+    with ansible_runs._password_pipe(tmp_path, "open sesame") as options:
         assert "open sesame" not in str(options)
-    with ansible_runs._handed_over(tmp_path, "") as options:
+    with ansible_runs._password_pipe(tmp_path, "") as options:
         assert options == []
 
 

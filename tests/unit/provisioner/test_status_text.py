@@ -13,12 +13,12 @@ from provisioner.actions.pending_change import PendingChange, write_pending
 from provisioner.actions.status.read import ClusterStatus, HostStatus
 from provisioner.actions.status.text import status_lines
 from provisioner.actions.status.unfinished import unfinished_work
-from provisioner.actions.upgrade.state import told, upgrade_state
+from provisioner.actions.upgrade.state import describe_upgrade, upgrade_state
 from provisioner.bundle.model import Bundle
 from provisioner.execution.ledger import Ledger
 from provisioner.phases.ca_generations import Progress, Stage, write_progress
 from provisioner.phases.encryption_keys import make_key, write_keys
-from provisioner.releases import begin_upgrade, earlier_release, end_upgrade, keep_release, read_kept
+from provisioner.releases import begin_upgrade, earlier_release, end_upgrade, keep_release, read_release_state
 from provisioner.state import ClusterHome, ClusterRecord
 from provisioner.state_files import write_stored
 
@@ -127,9 +127,9 @@ def test_killed_run_that_changed_nothing_is_not_reported(tmp_path: pathlib.Path)
 def begun(home: ClusterHome, digest: str, *, back: bool = False) -> str:
     """Return the status message of an interrupted upgrade to this release."""
     begin_upgrade(home, Bundle(digest), back=back)
-    state = upgrade_state(home, read_kept(home), {"c-1": digest, "c-2": "another"})
+    state = upgrade_state(home, read_release_state(home), {"c-1": digest, "c-2": "another"})
     assert state is not None
-    return told(state)
+    return describe_upgrade(state)
 
 
 def test_interrupted_rollback_is_resumed_by_the_same_command(tmp_path: pathlib.Path) -> None:

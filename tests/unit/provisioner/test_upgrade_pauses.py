@@ -5,8 +5,8 @@ import pathlib
 import pytest
 
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.upgrade.plan import EtcdVersions, batches, check_etcd, plan_upgrade, until
-from provisioner.actions.upgrade.state import told, upgrade_state
+from provisioner.actions.upgrade.plan import EtcdVersions, batches, batches_until, check_etcd, plan_upgrade
+from provisioner.actions.upgrade.state import describe_upgrade, upgrade_state
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import ReleaseVersions, versions_in
 from provisioner.errors import InventoryError, ProvisionError
@@ -16,7 +16,7 @@ from provisioner.releases import (
     end_upgrade,
     keep_release,
     pause_upgrade,
-    read_kept,
+    read_release_state,
     recorded_bundle,
 )
 from provisioner.state import FEDERATION, ClusterHome
@@ -34,7 +34,7 @@ def bundle(digest: str) -> Bundle:
     [("", 8), ("masters", 3), ("canary", 4), ("dev-1", 1), ("dev-3", 3), ("dev-5", 5), ("dev-6", 6), ("dev-8", 8)],
 )
 def test_nobody_behind_the_place_is_touched(place: str, last: int) -> None:
-    ahead = [host.name for batch in until(batches(SPEC, 50), place) for host in batch]
+    ahead = [host.name for batch in batches_until(batches(SPEC, 50), place) for host in batch]
     assert ahead == [f"dev-{number}" for number in range(1, last + 1)]
 
 
@@ -99,31 +99,31 @@ def test_a_pause_is_remembered_told_and_gone_on_from(tmp_path: pathlib.Path) -> 
     home.make()
     keep_release(home, bundle("old"))
     runs = {"dev-1": "new", "dev-2": "old"}
-    assert upgrade_state(home, read_kept(home), runs) is None
+    assert upgrade_state(home, read_release_state(home), runs) is None
 
     begin_upgrade(home, bundle("new"))
-    cut_off = upgrade_state(home, read_kept(home), runs)
+    cut_off = upgrade_state(home, read_release_state(home), runs)
     assert cut_off is not None
-    assert "has not come to its end. Done: dev-1; not yet: dev-2" in told(cut_off)
+    assert "has not come to its end. Done: dev-1; not yet: dev-2" in describe_upgrade(cut_off)
     pause_upgrade(home, "dev-1")
-    paused = upgrade_state(home, read_kept(home), runs)
+    paused = upgrade_state(home, read_release_state(home), runs)
     assert paused is not None
-    assert "waits after dev-1" in told(paused)
-    assert "`provision upgrade dev`, which goes on, or with --back, which goes back to old" in told(paused)
+    assert "waits after dev-1" in describe_upgrade(paused)
+    assert "`provision upgrade dev`, which goes on, or with --back, which goes back to old" in describe_upgrade(paused)
     with pytest.raises(ProvisionError, match="the upgrade to new is paused after dev-1"):
         recorded_bundle(home)
     assert earlier_release(home) == "old"
 
     begin_upgrade(home, bundle("new"))
-    going_on = read_kept(home)
+    going_on = read_release_state(home)
     assert going_on is not None
     assert (going_on.paused, going_on.paused_after) == (False, "dev-1"), "the same command does not wait there again"
     begin_upgrade(home, bundle("newer"))
-    other = read_kept(home)
+    other = read_release_state(home)
     assert other is not None
     assert other.paused_after == ""
     end_upgrade(home)
-    assert upgrade_state(home, read_kept(home), runs) is None
+    assert upgrade_state(home, read_release_state(home), runs) is None
 
 
 def test_commands_for_a_federations_hosts_are_told_as_they_are_typed(tmp_path: pathlib.Path) -> None:

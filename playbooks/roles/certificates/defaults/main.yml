@@ -1,7 +1,7 @@
 ---
-# As whom the API is served there.
+# The user that runs the apiserver.
 certificates_api_user: "{{ 'hanse-federation' if 'federation' in hanse_host.roles else 'hanse-control' }}"
-# Who reads which key. The first pattern that fits a path below /etc/kubernetes/pki wins; the rest is root's.
+# The owner of each key. The first pattern that matches a path below /etc/kubernetes/pki applies; the default is root.
 certificates_owners:
   - {match: "etcd/server.*", owner: hanse-etcd}
   - {match: "etcd/peer.*", owner: hanse-etcd}

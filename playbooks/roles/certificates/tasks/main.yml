@@ -1,9 +1,8 @@
 ---
-# The host's certificates and keys, as kubeadm names them.
-# Needs: hanse_pki, a path below /etc/kubernetes/pki -> the file on the operator's machine; hanse_renewed, which of them
-# the host replaces by itself later.
+# Install the host's certificates and keys under kubeadm's file names. hanse_pki maps each path below
+# /etc/kubernetes/pki to a file on the operator's machine, and hanse_renewed lists the ones that the host renews itself.
 
-- name: Lay down certificates and keys
+- name: Install certificates and keys
   hanse_files:
     role: certificates
     directories:

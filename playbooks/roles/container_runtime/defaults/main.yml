@@ -1,5 +1,5 @@
 ---
-# The image of every Pod's sandbox; part of the release.
+# The sandbox image, which is part of the release.
 container_runtime_pause_image: hanse.local/pause:1
-# true lets containerd ask only for what it may have itself; needed where the host is itself a container.
+# Never lower oom_score_adj below containerd's own. Required on hosts that are containers themselves.
 container_runtime_restrict_oom_score_adj: true

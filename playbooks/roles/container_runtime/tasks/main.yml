@@ -1,7 +1,7 @@
 ---
-# containerd with runc and the CNI plugins of the release, and the images that every cluster has.
+# Install containerd with the release's runc and CNI plugins, and import the release's images.
 
-- name: Lay down the container runtime
+- name: Install the container runtime
   hanse_files:
     role: container_runtime
     release: "{{ hanse_release }}"

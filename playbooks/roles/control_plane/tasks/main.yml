@@ -1,8 +1,7 @@
 ---
-# The control plane's services on this host: apiserver, controller manager, scheduler.
-# Needs: certificates; etcd is asked for at start, not here.
+# Install the apiserver, the controller manager and the scheduler. Requires the certificates role.
 
-- name: Lay down the control plane
+- name: Install the control plane
   hanse_files:
     role: control_plane
     release: "{{ hanse_release }}"

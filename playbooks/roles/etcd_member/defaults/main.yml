@@ -1,9 +1,9 @@
 ---
-# Folder of the member's write-ahead log and snapshots. On a disk of its own: fsync latency is etcd's speed.
+# The directory of etcd's write-ahead log and database. Use a dedicated disk: fsync latency limits etcd's speed.
 etcd_member_data_dir: /var/lib/etcd
-# Where the host keeps the snapshots that it takes; sealed, so that it cannot open them.
+# The directory of scheduled snapshots. They are encrypted with a key that the host cannot decrypt with.
 etcd_member_snapshot_dir: /var/lib/hanse/etcd-snapshots
-# From the inventory's `etcd:`: milliseconds between heartbeats and before an election, bytes of the database.
+# From the inventory's `etcd` section: heartbeat interval and election timeout in milliseconds, and the quota in bytes.
 etcd_member_heartbeat_ms: "{{ hanse_cluster.etcd_heartbeat_ms }}"
 etcd_member_election_ms: "{{ hanse_cluster.etcd_election_ms }}"
 etcd_member_quota_bytes: "{{ hanse_cluster.etcd_quota_bytes }}"

@@ -1,9 +1,8 @@
 ---
-# Make this host a member of the etcd quorum.
-# Afterwards etcd.service is enabled, not started: the provisioner starts all members at once, because a lone first
-# member waits for its quorum.
+# Install an etcd member. The unit is enabled but not started: the provisioner starts all members concurrently, because
+# the first one waits for a quorum.
 
-- name: Lay down the etcd member
+- name: Install the etcd member
   hanse_files:
     role: etcd_member
     release: "{{ hanse_host.etcd_release }}"

@@ -1,19 +1,19 @@
 ---
-# Where the host's own services reach the API: the apiserver on this very host, so that a controller manager whose
-# apiserver is gone loses its lease to one that can work.
+# The controller manager uses the apiserver on its own host. If that fails, it loses its lease to an instance on a
+# healthy host.
 federation_api_server: https://127.0.0.1:6443
-# Every apiserver, this host's own first: the name server goes on answering what is new when its own is down. The order
-# is the same each time (that of `difference` is not), or the name server would restart for nothing.
+# All apiservers, the local one first, so that the name server still gets updates when the local one is down. The order
+# must be stable, unlike that of `difference`, or the name server would be restarted needlessly.
 federation_api_servers: >-
   {{ ["https://" ~ hanse_host.address ~ ":6443"]
   + (hanse_cluster.api_servers | reject("eq", "https://" ~ hanse_host.address ~ ":6443") | list) }}
-# Where a lone host keeps the store; several have etcd.
+# The directory of the embedded store on a single host. Several hosts use etcd.
 federation_data_dir: /var/lib/hanse-federation
-# What is written down of requests: days, files and megabytes a file before the oldest goes.
+# Audit log rotation: maximum age in days, number of files, and megabytes per file.
 federation_audit_log: /var/log/hanse/audit.log
 federation_audit_max_age: 30
 federation_audit_max_backups: 5
 federation_audit_max_size: 100
-# How long an apiserver serves on that is told to stop, and says that it is not ready: another host takes the
-# federation's address meanwhile.
+# How long a stopping apiserver keeps serving while it reports not ready. Another host takes over the virtual address in
+# that time.
 federation_handover: 4s

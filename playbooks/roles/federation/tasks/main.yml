@@ -1,9 +1,8 @@
 ---
-# A federation's services on this host: apiserver, controller manager, the zone's name server where nobody else serves
-# it, and on several hosts who takes turns in holding the API's address.
-# Needs: certificates; etcd is asked for at start, not here.
+# Install the federation's apiserver and controller manager, the name server if the zone is embedded, and the virtual
+# address service if there are several hosts. Requires the certificates role.
 
-- name: Lay down the federation
+- name: Install the federation
   hanse_files:
     role: federation
     release: "{{ hanse_release }}"

@@ -1,7 +1,7 @@
 ---
 # Credentials and CA of the receiver.
 log_shipper_files: /etc/kubernetes/log-shipper
-# Services whose journal is sent, where they run.
+# The services whose journal is shipped.
 log_shipper_services:
   - etcd
   - kube-apiserver

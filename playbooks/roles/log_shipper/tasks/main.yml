@@ -1,8 +1,8 @@
 ---
-# Who sends the logs of this node's containers and services to the cluster's receiver, where it has one.
-# Without one nothing is wanted, and what lay here is removed.
+# Install the log shipper, which sends the logs of containers and services to the cluster's receiver. Without a
+# receiver, its files are removed.
 
-- name: Lay down the log shipper
+- name: Install the log shipper
   hanse_files:
     role: log_shipper
     release: "{{ hanse_release }}"

@@ -6,9 +6,9 @@ groups:
         expr: 100 * count by (cluster, job) (up == 0) / count by (cluster, job) (up) > 10
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $value | humanize }} % of {{ $labels.job }} do not tell their metrics"}
+        annotations: {summary: "{{ $value | humanize }} % of {{ $labels.job }} targets are down"}
       - alert: KubeAPIErrorBudgetBurn
-        # 1 % of requests may fail or be slow in 30 days; at this speed the budget lasts two.
+        # The error budget is 1 % of requests in 30 days. At this rate it lasts two days.
         expr: |
           (
             sum by (cluster) (rate(apiserver_request_total{job="apiserver",code=~"5.."}[1h]))
@@ -19,37 +19,37 @@ groups:
           )
         for: 2m
         labels: {severity: critical}
-        annotations: {summary: "{{ $value | humanizePercentage }} of requests to the API fail"}
+        annotations: {summary: "{{ $value | humanizePercentage }} of API requests fail"}
       - alert: CertificateExpiration
         expr: hanse_certificate_expiration_timestamp_seconds - time() < 7 * 86400
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "certificate {{ $labels.certificate }} of {{ $labels.instance }} ends in less than a week"}
+        annotations: {summary: "certificate {{ $labels.certificate }} of {{ $labels.instance }} expires in less than a week"}
   - name: etcd
     rules:
       - alert: etcdNoLeader
         expr: etcd_server_has_leader{job="etcd"} == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "member {{ $labels.instance }} of etcd has no leader"}
+        annotations: {summary: "etcd member {{ $labels.instance }} has no leader"}
       - alert: etcdDatabaseQuotaLowSpace
         expr: etcd_mvcc_db_total_size_in_bytes{job="etcd"} / etcd_server_quota_backend_bytes{job="etcd"} > 0.95
         for: 10m
         labels: {severity: critical}
-        annotations: {summary: "the database of {{ $labels.instance }} is full to {{ $value | humanizePercentage }}"}
+        annotations: {summary: "the etcd database on {{ $labels.instance }} is {{ $value | humanizePercentage }} full"}
       - alert: etcdHighFsyncDurations
         expr: |
           histogram_quantile(0.99,
             sum by (cluster, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd"}[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "the disk below etcd on {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a write"}
+        annotations: {summary: "etcd's disk on {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a write"}
   - name: logs
     rules:
       - alert: LogLinesLost
         expr: sum by (cluster, instance) (increase(hanse_log_lines_lost_total[15m])) > 0
         labels: {severity: warning}
-        annotations: {summary: "{{ $value | humanize }} lines of logs were lost on {{ $labels.instance }}"}
+        annotations: {summary: "{{ $value | humanize }} log lines were lost on {{ $labels.instance }}"}
   - name: nodes
     rules:
       - alert: KubeNodeNotReady
@@ -73,9 +73,9 @@ groups:
             job="kube-state-metrics",reason="CrashLoopBackOff"}[5m]) >= 1
         for: 15m
         labels: {severity: warning}
-        annotations: {summary: "container {{ $labels.container }} of {{ $labels.namespace }}/{{ $labels.pod }} ends again and again"}
+        annotations: {summary: "container {{ $labels.container }} of {{ $labels.namespace }}/{{ $labels.pod }} is crash looping"}
       - alert: KubePodNotReady
-        # A Job's Pods may fail: the Job says what that means.
+        # Pods of Jobs are excluded, because the Job's own alert covers them.
         expr: |
           sum by (cluster, namespace, pod) (
             kube_pod_status_phase{job="kube-state-metrics",phase=~"Pending|Unknown|Failed"}
@@ -83,7 +83,7 @@ groups:
           ) > 0
         for: 15m
         labels: {severity: warning}
-        annotations: {summary: "Pod {{ $labels.namespace }}/{{ $labels.pod }} does not run"}
+        annotations: {summary: "Pod {{ $labels.namespace }}/{{ $labels.pod }} is not running"}
       - alert: KubeDeploymentRolloutStuck
         expr: |
           kube_deployment_status_condition{job="kube-state-metrics",condition="Progressing",status="false"} != 0
@@ -98,7 +98,7 @@ groups:
             != kube_horizontalpodautoscaler_spec_min_replicas{job="kube-state-metrics"}
         for: 15m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.namespace }}/{{ $labels.horizontalpodautoscaler }} may add no more Pods"}
+        annotations: {summary: "{{ $labels.namespace }}/{{ $labels.horizontalpodautoscaler }} has reached its maximum replicas"}
       - alert: KubeJobFailed
         expr: kube_job_failed{job="kube-state-metrics"} > 0
         for: 15m

@@ -1,4 +1,4 @@
-# Written by `provision`; changes are overwritten. What the stock boards of kubernetes-mixin ask for ready-made, under its names.
+# Written by `provision`; changes are overwritten. The recording rules that the dashboards of kubernetes-mixin query.
 groups:
   - name: requests to the API
     rules:
@@ -20,7 +20,7 @@ groups:
         expr: >-
           histogram_quantile(0.99, sum by (cluster, le, resource)
           (rate(apiserver_request_sli_duration_seconds_bucket{job="apiserver",verb=~"POST|PUT|PATCH|DELETE"}[5m]))) > 0
-      # Requests a second: all, and those that were answered in time and without a fault of the server's.
+      # Requests per second: all, and those that were served in time and without a server error.
       - record: cluster_verb:apiserver_requests:rate5m
         labels: {verb: read}
         expr: >-
@@ -81,7 +81,7 @@ groups:
         expr: rate(node_disk_io_time_seconds_total{job="node-exporter",device!~"loop.*|ram.*|sr.*"}[5m])
       - record: instance_device:node_disk_io_time_weighted_seconds:rate5m
         expr: rate(node_disk_io_time_weighted_seconds_total{job="node-exporter",device!~"loop.*|ram.*|sr.*"}[5m])
-      # Under two names, as the boards ask: neither the loopback device nor those of Pods are told at all.
+      # The dashboards use both names. The loopback and Pod interfaces are already excluded.
       - record: instance:node_network_receive_bytes_excluding_lo:rate5m
         expr: sum without (device) (rate(node_network_receive_bytes_total{job="node-exporter",device!="lo"}[5m]))
       - record: instance:node_network_transmit_bytes_excluding_lo:rate5m
@@ -100,7 +100,7 @@ groups:
         expr: instance:node_network_transmit_drop_excluding_lo:rate5m
   - name: containers
     rules:
-      # Where each Pod is. One that comes back on another node is told twice for a moment.
+      # The node of each Pod. A Pod that is recreated on another node briefly appears twice.
       - record: "node_namespace_pod:kube_pod_info:"
         expr: topk by (cluster, namespace, pod) (1, max by (cluster, node, namespace, pod) (kube_pod_info{node!=""}))
       - record: node_namespace_pod_container:container_cpu_usage_seconds_total:sum_rate5m
@@ -126,7 +126,7 @@ groups:
           * on (cluster, namespace, pod) group_left (node) node_namespace_pod:kube_pod_info:
   - name: requests and limits of Pods
     rules:
-      # Pods that hold what they request.
+      # Pods whose requests are reserved.
       - record: namespace_pod:kube_pod_status_phase:active
         expr: max by (cluster, namespace, pod) (kube_pod_status_phase{phase=~"Pending|Running"} == 1)
       - record: cluster:namespace:pod_cpu:active:kube_pod_container_resource_requests
@@ -197,7 +197,7 @@ groups:
         expr: >-
           max by (cluster, namespace, workload, pod)
           (label_replace(kube_pod_owner{owner_kind="Node"}, "workload", "$1", "pod", "(.+)"))
-      # Whoever else has Pods of his own.
+      # Pods of all other kinds of owner.
       - record: namespace_workload_pod:kube_pod_owner:relabel
         expr: |
           max by (cluster, namespace, workload, workload_type, pod) (label_replace(label_replace(

@@ -1,9 +1,8 @@
 ---
-# Prometheus on one host, and on every node who tells it the machine's own load. Nothing where the cluster has none; what
-# was there before goes then.
-# Needs: certificates; the API to learn of nodes, while it runs.
+# Install Prometheus on one host and the node exporter on every node. If monitoring is disabled, their files are
+# removed. Requires the certificates role.
 
-- name: Lay down what monitors the cluster
+- name: Install monitoring
   hanse_files:
     role: monitoring
     release: "{{ hanse_release }}"
@@ -29,7 +28,7 @@
         content: "{{ lookup('ansible.builtin.file', 'records.yml') }}\n"
       - path: /etc/kubernetes/monitoring/web.yml
         content: "{{ lookup('ansible.builtin.template', 'web.yml.j2') }}"
-      # Hosts come and go while Prometheus runs: it follows these files.
+      # Prometheus reloads these files when hosts are added or removed.
       - path: /etc/kubernetes/monitoring/masters.json
         content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_cluster.monitoring.masters}) }}"
       - path: /etc/kubernetes/monitoring/etcd.json
