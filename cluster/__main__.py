@@ -93,10 +93,10 @@ def main(argv: Sequence[str] | None = None) -> int:
     failed = False
     try:
         uvloop.run(serve(flags))
-    except* (OSError, ValueError) as faults:
+    except* (OSError, ValueError) as errors:
         failed = True
-        for fault in faults.exceptions:
-            sys.stderr.write(f"the control plane cannot run: {fault}\n")
+        for error in errors.exceptions:
+            sys.stderr.write(f"the control plane cannot run: {error}\n")
     return 1 if failed else 0
 
 

@@ -92,34 +92,34 @@ def with_version_header(format_: Format, content: Mapping[str, Any]) -> Content:
     return {"format": format_.number, "hanse": hanse_version(), **content}
 
 
-def migrate_to_current(format_: Format, told: Any, where: str) -> Content:
+def migrate_to_current(format_: Format, reported: Any, where: str) -> Content:
     """
     Migrate decoded JSON to the current format and strip the version keys.
 
     `where` names the file in errors. Raises NewerFormatError, or TypeError if the data is not a JSON object.
     """
-    if not isinstance(told, dict):
-        raise TypeError(f"expected a JSON object, got {type(told).__name__}")
-    number = told.get("format")
+    if not isinstance(reported, dict):
+        raise TypeError(f"expected a JSON object, got {type(reported).__name__}")
+    number = reported.get("format")
     if not isinstance(number, int):
-        return _migrated(format_, 1, told)
-    content = {key: value for key, value in told.items() if key not in ("format", "hanse")}
-    _refuse_newer(format_, number, told, where)
+        return _migrated(format_, 1, reported)
+    content = {key: value for key, value in reported.items() if key not in ("format", "hanse")}
+    _refuse_newer(format_, number, reported, where)
     return _migrated(format_, number, content)
 
 
-def parsed(format_: Format, told: Any, where: str, parse: Callable[[Content], Parsed]) -> Parsed:
+def parsed(format_: Format, reported: Any, where: str, parse: Callable[[Content], Parsed]) -> Parsed:
     """
     Migrate the content and pass it to `parse`.
 
     Raises the errors of both steps, except that a parse error in a file from a newer version becomes NewerFormatError,
     because such a file is not corrupt.
     """
-    content = migrate_to_current(format_, told, where)
+    content = migrate_to_current(format_, reported, where)
     try:
         return parse(content)
     except (ValueError, TypeError, KeyError, AttributeError) as error:
-        writer, current = str(told.get("hanse") or ""), hanse_version()
+        writer, current = str(reported.get("hanse") or ""), hanse_version()
         if _numbers(writer) > _numbers(current):
             raise NewerFormatError(where, f"Hanse {current} cannot read it ({error})", writer) from error
         raise
@@ -145,26 +145,26 @@ def migrate_lines(format_: Format, text: str, where: str) -> Iterator[Content]:
     """Yield each line's object in the current format, skipping lines truncated by a crash. Raises NewerFormatError."""
     number = 1
     for line in text.splitlines():
-        told = _parse_line(line)
-        if isinstance(told.get("format"), int):
-            number = told["format"]
-            _refuse_newer(format_, number, told, where)
-        elif told:
-            yield _migrated(format_, number, told)
+        reported = _parse_line(line)
+        if isinstance(reported.get("format"), int):
+            number = reported["format"]
+            _refuse_newer(format_, number, reported, where)
+        elif reported:
+            yield _migrated(format_, number, reported)
 
 
 def _parse_line(line: str) -> Content:
     try:
-        told = json.loads(line)
+        reported = json.loads(line)
     except ValueError:
         return {}
-    return told if isinstance(told, dict) else {}
+    return reported if isinstance(reported, dict) else {}
 
 
-def _refuse_newer(format_: Format, number: int, told: Content, where: str) -> None:
+def _refuse_newer(format_: Format, number: int, reported: Content, where: str) -> None:
     if number > format_.number:
         why = f"{format_.what} has format {number} there, and Hanse {hanse_version()} reads up to {format_.number}"
-        raise NewerFormatError(where, why, str(told.get("hanse") or ""))
+        raise NewerFormatError(where, why, str(reported.get("hanse") or ""))
 
 
 def _migrated(format_: Format, number: int, content: Content) -> Content:

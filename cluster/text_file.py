@@ -52,9 +52,9 @@ def decode(data: bytes) -> str:
     return text
 
 
-def line_suffix(fault: ValueError) -> str:
+def line_suffix(error: ValueError) -> str:
     """Return `, line 7` if the error has a line number, for messages that must not quote the line's content."""
-    found = re.search(r"\bline (\d+)", str(fault))
+    found = re.search(r"\bline (\d+)", str(error))
     return f", line {found[1]}" if found else ""
 
 

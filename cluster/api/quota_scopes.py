@@ -46,13 +46,13 @@ def _claim_in_scope(requirement: Object, claim: Object) -> bool:
 def _selects(requirement: Object, names: set[str]) -> bool:
     """Evaluate the requirement like a label selector, matching if any of the names matches."""
     values = set(requirement.get("values") or ())
-    answers = {
+    responses = {
         "Exists": bool(names),
         "DoesNotExist": not names,
         "In": bool(names & values),
         "NotIn": not names or bool(names - values),
     }
-    return answers.get(str(requirement.get("operator")), False)
+    return responses.get(str(requirement.get("operator")), False)
 
 
 def _is_terminating(spec: Object) -> bool:

@@ -178,14 +178,14 @@ class Schemas:
             cause = f'no kind "{kind}" is registered for version "{shown}" in scheme "{_SCHEME}"'
             raise Undecodable(kind, short_version, expected.kind, cause)
         try:
-            faults = typed.normalize(shape, obj, empty)
+            errors = typed.normalize(shape, obj, empty)
         except typed.TypeMismatchError as error:
             raise Undecodable(kind, short_version, expected.kind, str(error), error.converting) from None
         if version != expected.api_version:
             raise _other_version(version, expected)
         if kind != expected.kind:
             raise _other_kind(short_version, kind, expected)
-        return sorted(faults, key=_as_pruned) if shape.lenient else faults
+        return sorted(errors, key=_as_pruned) if shape.lenient else errors
 
     def _type_meta(self, expected: TypeMeta, obj: Object) -> tuple[str, str]:
         found = []
@@ -203,11 +203,11 @@ class Schemas:
         return found[0], found[1]
 
 
-def _as_pruned(fault: str) -> tuple[int, str]:
+def _as_pruned(error: str) -> tuple[int, str]:
     """Sort key for custom resources: metadata errors in input order, then fields by name, then embedded metadata."""
-    if fault.startswith('unknown field "metadata.'):
+    if error.startswith('unknown field "metadata.'):
         return 0, ""
-    return (2, "") if ".metadata." in fault else (1, fault)
+    return (2, "") if ".metadata." in error else (1, error)
 
 
 def _other_kind(version: str, kind: str, expected: TypeMeta) -> Undecodable:

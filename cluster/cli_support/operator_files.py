@@ -73,9 +73,9 @@ def run_command(command: Callable[[], object]) -> None:
     try:
         command()
     except OSError as error:
-        if (refused := describe_local_error(error)) is None:
+        if (rejected := describe_local_error(error)) is None:
             raise
-        sys.exit(f"Error: {refused.what}: {refused.why}. {refused.next_step}")
+        sys.exit(f"Error: {rejected.what}: {rejected.why}. {rejected.next_step}")
 
 
 def is_output_closed() -> bool:

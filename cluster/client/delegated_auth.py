@@ -99,11 +99,11 @@ class DelegatedAuth:
             "spec": {"token": token},
         }
         try:
-            answer = await self._client.create(TOKEN_REVIEWS, review)
+            response = await self._client.create(TOKEN_REVIEWS, review)
         except ApiError as error:
             log.warning("cannot authenticate a token: TokenReview failed: %s", error.message)
             return None
-        status = answer.get("status") or {}
+        status = response.get("status") or {}
         caller = _caller_of_review(status.get("user") or {}) if status.get("authenticated") else None
         self._callers.put(key, caller, TOKEN_TTL if caller else REFUSED_TTL)
         return caller
@@ -114,11 +114,11 @@ class DelegatedAuth:
         if known is not None:
             return known.value
         try:
-            answer = await self._client.create(ACCESS_REVIEWS, _review_of(caller, access))
+            response = await self._client.create(ACCESS_REVIEWS, _review_of(caller, access))
         except ApiError as error:
             log.warning("cannot authorize %s: SubjectAccessReview failed: %s", caller.name, error.message)
             return False
-        allowed = bool((answer.get("status") or {}).get("allowed"))
+        allowed = bool((response.get("status") or {}).get("allowed"))
         self._decisions.put(key, allowed, ALLOWED_TTL if allowed else REFUSED_TTL)
         return allowed
 
@@ -184,8 +184,8 @@ class _TtlCache(Generic[Key, Value]):
         self._entries: dict[Key, _CacheEntry[Value]] = {}
 
     def get(self, key: Key) -> _CacheEntry[Value] | None:
-        answer = self._entries.get(key)
-        return answer if answer is not None and self._clock() < answer.expires_at else None
+        response = self._entries.get(key)
+        return response if response is not None and self._clock() < response.expires_at else None
 
     def put(self, key: Key, value: Value, seconds: float) -> None:
         if len(self._entries) >= CACHE_SIZE:

@@ -46,16 +46,16 @@ async def served_resources(client: ApiClient) -> tuple[list[Resource], list[str]
     versions += [
         (group["name"], version["version"]) for group in groups.get("groups") or () for version in _ordered(group)
     ]
-    answers = await asyncio.gather(*(_resources(client, *version) for version in versions), return_exceptions=True)
+    responses = await asyncio.gather(*(_resources(client, *version) for version in versions), return_exceptions=True)
     found: list[Resource] = []
     missing = []
-    for (group_name, version_name), answer in zip(versions, answers, strict=True):
-        if isinstance(answer, ApiError):
+    for (group_name, version_name), response in zip(versions, responses, strict=True):
+        if isinstance(response, ApiError):
             missing.append(f"{group_name}/{version_name}")
-        elif isinstance(answer, BaseException):
-            raise answer
+        elif isinstance(response, BaseException):
+            raise response
         else:
-            found += answer
+            found += response
     return found, missing
 
 
@@ -114,16 +114,16 @@ async def _resources(client: ApiClient, group: str, version: str) -> list[Resour
     """List a group version's resources. Raises ApiError, also if an aggregated API server's response is malformed."""
     root = f"/apis/{group}/{version}" if group else f"/api/{version}"
     try:
-        answer = await client.request("GET", root)
+        response = await client.request("GET", root)
     except NotFound:  # removed since the list of groups was read
         return []
     try:
-        return _read(orjson.loads(answer), group, version)
+        return _read(orjson.loads(response), group, version)
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise ApiError(f"the response to GET {root} is not a resource list: {error}") from None
 
 
-def _read(answer: Object, group: str, version: str) -> list[Resource]:
+def _read(response: Object, group: str, version: str) -> list[Resource]:
     return [
         Resource(
             group=group,
@@ -133,6 +133,6 @@ def _read(answer: Object, group: str, version: str) -> list[Resource]:
             namespaced=bool(entry.get("namespaced")),
             verbs=frozenset(entry.get("verbs") or ()),
         )
-        for entry in answer.get("resources") or ()
+        for entry in response.get("resources") or ()
         if "/" not in entry["name"]
     ]

@@ -24,15 +24,15 @@ class NameLookup(AbstractResolver):
     ) -> list[ResolveResult]:
         """Resolve a host name. Raises OSError."""
         loop = asyncio.get_running_loop()
-        answer: asyncio.Future[list[Any]] = loop.create_future()
+        response: asyncio.Future[list[Any]] = loop.create_future()
 
         def deliver(found: list[Any], fault: OSError | None) -> None:
-            if answer.done():
+            if response.done():
                 return  # the lookup was cancelled
             if fault is not None:
-                answer.set_exception(fault)
+                response.set_exception(fault)
             else:
-                answer.set_result(found)
+                response.set_result(found)
 
         def look_up() -> None:
             found: list[Any] = []
@@ -51,7 +51,7 @@ class NameLookup(AbstractResolver):
             ResolveResult(
                 hostname=host, host=_host(address), port=address[1], family=kind, proto=protocol, flags=_NUMERIC
             )
-            for kind, _, protocol, _, address in await answer
+            for kind, _, protocol, _, address in await response
         ]
 
     async def close(self) -> None:

@@ -191,8 +191,8 @@ class ApiClient(ServerPool):
         content = await self.request(
             method, path, params=params, body=None if body is None else orjson.dumps(body), headers=headers
         )
-        answer: Object = orjson.loads(content) if content else {}
-        return answer
+        response: Object = orjson.loads(content) if content else {}
+        return response
 
 
 def _selection(label_selector: str, field_selector: str, resource_version: str) -> dict[str, str]:

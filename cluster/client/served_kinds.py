@@ -99,10 +99,10 @@ class ServedKinds:
 
     async def _served(self) -> frozenset[str]:
         try:
-            answer = orjson.loads(await self._client.request("GET", self._root))
+            response = orjson.loads(await self._client.request("GET", self._root))
         except NotFound:
             return frozenset()
-        return frozenset(one["name"] for one in answer.get("resources") or ())
+        return frozenset(one["name"] for one in response.get("resources") or ())
 
     def _updated(self, old: Object, new: Object) -> None:
         if self._statuses or _spec_version(old) != _spec_version(new):

@@ -144,7 +144,7 @@ class ServerPool:
         unknown. The error's `retry_after` contains the header's value in seconds.
         """
         waited_for_servers = 0
-        refused = 0
+        rejected = 0
         was_unauthorized = False
         while True:
             server = self._server
@@ -185,14 +185,14 @@ class ServerPool:
             ):
                 was_unauthorized = True
                 continue  # exec plugin credentials can be revoked early: refresh them and retry once
-            refused += 1
+            rejected += 1
             if error.retry_after is None and after.isdigit():
                 error.retry_after = int(after)
             wait = _retry_wait(error.http_code, after) if patient else None
             if error.http_code == 503 and len(self.config.servers) > 1 and patient:
                 self._next_server(server)
-                wait = 0.0 if wait is not None and refused < len(self.config.servers) else wait
-            if wait is None or refused > MAX_RETRIES:
+                wait = 0.0 if wait is not None and rejected < len(self.config.servers) else wait
+            if wait is None or rejected > MAX_RETRIES:
                 raise error
             await asyncio.sleep(wait * (1 + 0.1 * random.random()))  # noqa: S311  (jitter only)
 

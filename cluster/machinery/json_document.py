@@ -28,7 +28,7 @@ def load(data: bytes) -> tuple[Any, list[str]]:
     return value, _duplicate_fields(data, value)
 
 
-def in_reading_order(data: bytes, faults: Sequence[str]) -> list[str]:
+def in_reading_order(data: bytes, errors: Sequence[str]) -> list[str]:
     """Sort duplicate and unknown field errors by their position in the JSON input, as Go's decoder reports them."""
     met: dict[str, int] = {}
 
@@ -45,7 +45,7 @@ def in_reading_order(data: bytes, faults: Sequence[str]) -> list[str]:
                 walk(child, f"{path}[{index}]")
 
     walk(json.loads(data, object_pairs_hook=_Pairs), "")
-    return sorted(faults, key=lambda fault: met.get(fault, len(met)))
+    return sorted(errors, key=lambda error: met.get(error, len(met)))
 
 
 @dataclass(frozen=True)

@@ -140,57 +140,57 @@ def selector_of(label_selector: Object | None) -> Selector:
 
 def validate_labels(labels: Any, path: str) -> list[FieldError]:
     """Validate the keys and values of a `labels` map."""
-    faults = []
+    errors = []
     for key, value in (labels or {}).items():
-        faults += [field_errors.invalid(path, key, fault) for fault in names.qualified_name(key)]
-        faults += [field_errors.invalid(path, value, fault) for fault in names.label_value(value)]
-    return faults
+        errors += [field_errors.invalid(path, key, error) for error in names.qualified_name(key)]
+        errors += [field_errors.invalid(path, value, error) for error in names.label_value(value)]
+    return errors
 
 
 def validate_annotations(annotations: Any, path: str) -> list[FieldError]:
     """Validate the keys and the total size of an `annotations` map."""
-    faults = []
+    errors = []
     size = 0
     for key, value in (annotations or {}).items():
-        faults += [field_errors.invalid(path, key, fault) for fault in names.qualified_name(key.lower())]
+        errors += [field_errors.invalid(path, key, error) for error in names.qualified_name(key.lower())]
         size += len(key.encode()) + len(value.encode())
     if size > ANNOTATIONS_LIMIT:
-        faults.append(field_errors.too_long(path, ANNOTATIONS_LIMIT))
-    return faults
+        errors.append(field_errors.too_long(path, ANNOTATIONS_LIMIT))
+    return errors
 
 
 def validate_label_selector(label_selector: Any, path: str) -> list[FieldError]:
     """Validate a LabelSelector object."""
     if not label_selector:
         return []
-    faults = validate_labels(label_selector.get("matchLabels"), f"{path}.matchLabels")
+    errors = validate_labels(label_selector.get("matchLabels"), f"{path}.matchLabels")
     for index, expression in enumerate(label_selector.get("matchExpressions") or ()):
-        faults += _validate_expression(expression, f"{path}.matchExpressions[{index}]")
-    return faults
+        errors += _validate_expression(expression, f"{path}.matchExpressions[{index}]")
+    return errors
 
 
 def _validate_expression(expression: Object, path: str) -> list[FieldError]:
-    faults = []
+    errors = []
     operator, values = expression.get("operator", ""), expression.get("values") or []
     if operator in ("In", "NotIn"):
         if not values:
-            faults.append(
+            errors.append(
                 field_errors.required(f"{path}.values", "must be specified when `operator` is 'In' or 'NotIn'")
             )
     elif operator in ("Exists", "DoesNotExist"):
         if values:
-            faults.append(
+            errors.append(
                 field_errors.forbidden(
                     f"{path}.values", "may not be specified when `operator` is 'Exists' or 'DoesNotExist'"
                 )
             )
     else:
-        faults.append(field_errors.invalid(f"{path}.operator", operator, "not a valid selector operator"))
+        errors.append(field_errors.invalid(f"{path}.operator", operator, "not a valid selector operator"))
     key = expression.get("key", "")
-    faults += [field_errors.invalid(f"{path}.key", key, fault) for fault in names.qualified_name(key)]
+    errors += [field_errors.invalid(f"{path}.key", key, error) for error in names.qualified_name(key)]
     for index, value in enumerate(values):
-        faults += [field_errors.invalid(f"{path}.values[{index}]", value, f) for f in names.label_value(value)]
-    return faults
+        errors += [field_errors.invalid(f"{path}.values[{index}]", value, f) for f in names.label_value(value)]
+    return errors
 
 
 def _is_int64(text: str) -> bool:
@@ -200,24 +200,24 @@ def _is_int64(text: str) -> bool:
 def requirement(key: str, operator: str, values: Iterable[str]) -> Requirement:
     """Build a validated requirement. Raises ValueError that lists all errors."""
     ordered = sorted(set(values))
-    faults = [str(_key_error(key))] if names.qualified_name(key) else []
+    errors = [str(_key_error(key))] if names.qualified_name(key) else []
     if operator in ("in", "notin") and not ordered:
-        faults.append(
+        errors.append(
             str(field_errors.invalid("values", ordered, "for 'in', 'notin' operators, values set can't be empty"))
         )
     if operator in ("exists", "!") and ordered:
-        faults.append(
+        errors.append(
             str(field_errors.invalid("values", ordered, "values set must be empty for exists and does not exist"))
         )
     for index, value in enumerate(ordered):
         if operator in ("gt", "lt") and not _is_int64(value):
             text = "for 'Gt', 'Lt' operators, the value must be an integer"
-            faults.append(str(field_errors.invalid(f"values[{index}]", value, text)))
+            errors.append(str(field_errors.invalid(f"values[{index}]", value, text)))
         wrong = names.label_value(value)
         if wrong:
-            faults.append(str(field_errors.invalid(f"values[{index}][{key}]", value, "; ".join(wrong))))
-    if faults:
-        raise ValueError(faults[0] if len(faults) == 1 else f"[{', '.join(faults)}]")
+            errors.append(str(field_errors.invalid(f"values[{index}][{key}]", value, "; ".join(wrong))))
+    if errors:
+        raise ValueError(errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]")
     return Requirement(key, operator, frozenset(ordered))
 
 

@@ -85,35 +85,35 @@ def _size(text: str) -> int:
 
 def dns_label(name: str) -> list[str]:
     """RFC 1123 label: namespaces, containers, volumes."""
-    faults = [too_long(LABEL_LIMIT)] if _size(name) > LABEL_LIMIT else []
+    errors = [too_long(LABEL_LIMIT)] if _size(name) > LABEL_LIMIT else []
     if not _LABEL.fullmatch(name):
         # As upstream, give a specific message if the name is a valid subdomain and the dots are the only problem.
-        faults.append("must not contain dots" if _SUBDOMAIN.fullmatch(name) else _LABEL_ERROR)
-    return faults
+        errors.append("must not contain dots" if _SUBDOMAIN.fullmatch(name) else _LABEL_ERROR)
+    return errors
 
 
 def dns_1035_label(name: str) -> list[str]:
     """RFC 1035 label: Services, CRD plurals."""
-    faults = [too_long(LABEL_LIMIT)] if _size(name) > LABEL_LIMIT else []
+    errors = [too_long(LABEL_LIMIT)] if _size(name) > LABEL_LIMIT else []
     if not _LABEL_1035.fullmatch(name):
-        faults.append(_LABEL_1035_ERROR)
-    return faults
+        errors.append(_LABEL_1035_ERROR)
+    return errors
 
 
 def dns_subdomain(name: str) -> list[str]:
     """RFC 1123 subdomain: the names of most objects."""
-    faults = [too_long(SUBDOMAIN_LIMIT)] if _size(name) > SUBDOMAIN_LIMIT else []
+    errors = [too_long(SUBDOMAIN_LIMIT)] if _size(name) > SUBDOMAIN_LIMIT else []
     if not _SUBDOMAIN.fullmatch(name):
-        faults.append(_SUBDOMAIN_ERROR)
-    return faults
+        errors.append(_SUBDOMAIN_ERROR)
+    return errors
 
 
 def dns_search_domain(name: str) -> list[str]:
     """A subdomain that may have underscores, as resolvers' search lists do."""
-    faults = [too_long(SUBDOMAIN_LIMIT)] if _size(name) > SUBDOMAIN_LIMIT else []
+    errors = [too_long(SUBDOMAIN_LIMIT)] if _size(name) > SUBDOMAIN_LIMIT else []
     if not _SEARCH_DOMAIN.fullmatch(name):
-        faults.append(_SEARCH_DOMAIN_ERROR)
-    return faults
+        errors.append(_SEARCH_DOMAIN_ERROR)
+    return errors
 
 
 def path_segment(name: str) -> list[str]:
@@ -134,33 +134,33 @@ def as_prefix(check: NameCheck) -> NameCheck:
 
 def qualified_name(name: str) -> list[str]:
     """Label and annotation keys, taint keys, extended resources: `[prefix/]name`."""
-    faults: list[str] = []
+    errors: list[str] = []
     parts = name.split("/")
     if len(parts) == 2:
         prefix, name = parts
         if not prefix:
-            faults.append("prefix part must be non-empty")
+            errors.append("prefix part must be non-empty")
         else:
-            faults.extend(f"prefix part {fault}" for fault in dns_subdomain(prefix))
+            errors.extend(f"prefix part {error}" for error in dns_subdomain(prefix))
     elif len(parts) > 2:
         return [
             f"a valid label key {_QUALIFIED_ERROR.removesuffix(')')})"
             " with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
         ]
     if not name:
-        faults.append("name part must be non-empty")
+        errors.append("name part must be non-empty")
     elif _size(name) > LABEL_LIMIT:
-        faults.append(f"name part {too_long(LABEL_LIMIT)}")
+        errors.append(f"name part {too_long(LABEL_LIMIT)}")
     if not _QUALIFIED.fullmatch(name):
-        faults.append(f"name part {_QUALIFIED_ERROR}")
-    return faults
+        errors.append(f"name part {_QUALIFIED_ERROR}")
+    return errors
 
 
 def label_value(value: str) -> list[str]:
-    faults = [too_long(LABEL_LIMIT)] if _size(value) > LABEL_LIMIT else []
+    errors = [too_long(LABEL_LIMIT)] if _size(value) > LABEL_LIMIT else []
     if not _LABEL_VALUE.fullmatch(value):
-        faults.append(_LABEL_VALUE_ERROR)
-    return faults
+        errors.append(_LABEL_VALUE_ERROR)
+    return errors
 
 
 def generate(prefix: str) -> str:
@@ -168,6 +168,6 @@ def generate(prefix: str) -> str:
     base, suffix = len(_SUFFIX_ALPHABET), ""
     number = secrets.randbelow(base**GENERATED_SUFFIX)  # one call only: each call releases the GIL
     for _ in range(GENERATED_SUFFIX):
-        number, place = divmod(number, base)
-        suffix += _SUFFIX_ALPHABET[place]
+        number, location = divmod(number, base)
+        suffix += _SUFFIX_ALPHABET[location]
     return prefix[: LABEL_LIMIT - GENERATED_SUFFIX] + suffix

@@ -61,35 +61,35 @@ def normalize(shape: Shape, obj: Object, empty: list[GivenEmpty] | None = None) 
     Returns the strict decoding errors, such as `unknown field "spec.x"`. If `empty` is given, it is filled with the
     lists and maps that the client sent as empty. Raises TypeMismatchError.
     """
-    faults = _StrictErrors()
-    _object(shape, obj, None, faults)
+    errors = _StrictErrors()
+    _object(shape, obj, None, errors)
     if empty is not None:
-        empty[:] = [GivenEmpty(_keys(place), value, written) for place, value, written in faults.empty]
-    return faults
+        empty[:] = [GivenEmpty(_keys(location), value, written) for location, value, written in errors.empty]
+    return errors
 
 
-def _keys(place: Place) -> tuple[str | int, ...]:
+def _keys(location: Place) -> tuple[str | int, ...]:
     keys: list[str | int] = []
-    while place is not None:
-        place, name, _ = place
+    while location is not None:
+        location, name, _ = location
         keys.append(name)
     return tuple(reversed(keys))
 
 
-def _path(place: Place) -> str:
+def _path(location: Place) -> str:
     """`spec.containers[0].image`."""
     parts: list[str] = []
-    while place is not None:
-        place, name, how = place
+    while location is not None:
+        location, name, how = location
         parts.append(f"[{name}]" if how == "index" else f".{name}")
     return "".join(reversed(parts)).removeprefix(".")
 
 
-def _go_field(shape: Shape, place: Place) -> str:
+def _go_field(shape: Shape, location: Place) -> str:
     """`Container.spec.containers.image`: the innermost struct and the fields on the way, as Go's errors have it."""
     parts: list[str] = []
-    while place is not None:
-        place, name, how = place
+    while location is not None:
+        location, name, how = location
         if isinstance(how, Shape):
             parts += [str(name), *reversed(embedding(how.go, str(name)))]
     return ".".join([shape.go.rpartition(".")[2], *reversed(parts)])
@@ -115,22 +115,22 @@ def _go_type(shape: Shape, text: str = "string") -> str:
             return text
 
 
-def _field_of(place: Place) -> str:
+def _field_of(location: Place) -> str:
     """Return the name of the innermost struct field in the position."""
-    while place is not None:
-        place, name, how = place
+    while location is not None:
+        location, name, how = location
         if isinstance(how, Shape):
             return str(name)
     return ""
 
 
-def _mismatch(owner: Shape, shape: Shape, value: Any, place: Place) -> TypeMismatchError:
+def _mismatch(owner: Shape, shape: Shape, value: Any, location: Place) -> TypeMismatchError:
     shown = go_kind(value)
     if shape.kind == "integer" and shown == "number":
         shown = f"number {value!r}"
-    wanted = _go_type(shape, string_type(owner.go, _field_of(place)))
+    wanted = _go_type(shape, string_type(owner.go, _field_of(location)))
     return TypeMismatchError(
-        f"json: cannot unmarshal {shown} into Go struct field {_go_field(owner, place)} of type {wanted}",
+        f"json: cannot unmarshal {shown} into Go struct field {_go_field(owner, location)} of type {wanted}",
         _converting(shape, value),
     )
 
@@ -151,7 +151,7 @@ def _converting(shape: Shape, value: Any) -> str:
             return "cannot convert int64 to string" if type(value) is int else "unrecognized type: string"
 
 
-def _object(shape: Shape, obj: Object, place: Place, faults: _StrictErrors) -> None:
+def _object(shape: Shape, obj: Object, place: Place, errors: _StrictErrors) -> None:
     fields = shape.fields
     dropped: list[str] = []
     for name, value in obj.items():
@@ -159,21 +159,21 @@ def _object(shape: Shape, obj: Object, place: Place, faults: _StrictErrors) -> N
         if field is None:
             if not shape.preserves and not (place is None and name in ("apiVersion", "kind")):
                 dropped.append(name)
-                if len(faults) < _ERROR_LIMIT:
-                    faults.append(f'unknown field "{_path((place, name, shape))}"')
+                if len(errors) < _ERROR_LIMIT:
+                    errors.append(f'unknown field "{_path((place, name, shape))}"')
             elif shape.lenient and type(value) in _NUMBERED:
                 obj[name] = _plain_numbers(value)
         elif value is None:
             if not shape.lenient:
                 dropped.append(name)
         else:
-            kept = _value(shape, field.shape, value, (place, name, shape), faults)
+            kept = _value(shape, field.shape, value, (place, name, shape), errors)
             if kept is not value:
                 obj[name] = kept
             if not kept and field.presence != NONNULL and kept != "0" and name != "managedFields":
                 nullable = field.shape.kind in _NULLABLE
                 if nullable and shape.go not in _TERSE:
-                    faults.empty.append(((place, name, shape), kept, field.presence != NONZERO))
+                    errors.empty.append(((place, name, shape), kept, field.presence != NONZERO))
                 if field.presence == NONZERO:
                     dropped.append(name)
                 elif nullable:
@@ -203,38 +203,38 @@ def _add_zero(obj: Object, name: str, field: Field) -> None:
             obj[name] = None
 
 
-def _value(owner: Shape, shape: Shape, value: Any, place: Place, faults: _StrictErrors) -> Any:
+def _value(owner: Shape, shape: Shape, value: Any, location: Place, errors: _StrictErrors) -> Any:
     """The canonical value; the same object unless a scalar is written differently. `owner` is the innermost struct."""
     kind = shape.kind
     if kind == "string":
         if type(value) is str or shape.lenient:
             return value
-        raise _mismatch(owner, shape, value, place)
+        raise _mismatch(owner, shape, value, location)
     if kind == "object":
         if type(value) is dict:
-            _object(shape, value, place, faults)
+            _object(shape, value, location, errors)
         elif not shape.lenient:
-            raise _mismatch(owner, shape, value, place)
+            raise _mismatch(owner, shape, value, location)
         return value
     if kind == "list":
         if type(value) is list:
-            _list(owner, shape, value, place, faults)
+            _list(owner, shape, value, location, errors)
         elif not shape.lenient:
-            raise _mismatch(owner, shape, value, place)
+            raise _mismatch(owner, shape, value, location)
         return value
     if kind == "map":
         if type(value) is dict:
-            _map(owner, shape, value, place, faults)
+            _map(owner, shape, value, location, errors)
         elif not shape.lenient:
-            raise _mismatch(owner, shape, value, place)
+            raise _mismatch(owner, shape, value, location)
         return value
     if kind == "any":
         if shape.fields:
-            _schema_union(shape, value, place, faults)
+            _schema_union(shape, value, location, errors)
         return _plain_numbers(value) if shape.lenient else value
     if shape.lenient:
         return _plain_numbers(value) if type(value) in _NUMBERED else value
-    return _scalar(owner, shape, value, place)
+    return _scalar(owner, shape, value, location)
 
 
 def _plain_numbers(value: Any) -> Any:
@@ -250,35 +250,35 @@ def _plain_numbers(value: Any) -> Any:
     return value
 
 
-def _schema_union(shape: Shape, value: Any, place: Place, faults: _StrictErrors) -> None:
+def _schema_union(shape: Shape, value: Any, location: Place, errors: _StrictErrors) -> None:
     """Normalize a CRD schema field that holds a schema, a boolean or a list of schemas."""
     if type(value) is dict:
-        _object(shape, value, place, faults)
+        _object(shape, value, location, errors)
     elif type(value) is list:
         for index, item in enumerate(value):
             if type(item) is dict:
-                _object(shape, item, (place, index, "index"), faults)
+                _object(shape, item, (location, index, "index"), errors)
 
 
-def _list(owner: Shape, shape: Shape, items: list[Any], place: Place, faults: _StrictErrors) -> None:
+def _list(owner: Shape, shape: Shape, items: list[Any], location: Place, errors: _StrictErrors) -> None:
     element = shape.element
     if element.kind == "string" and not element.lenient:
         for index, item in enumerate(items):
             if type(item) is not str:
                 if item is not None:
-                    raise _mismatch(owner, element, item, place)
+                    raise _mismatch(owner, element, item, location)
                 items[index] = ""
         return
     for index, item in enumerate(items):
         if item is None:
             items[index] = _zero_element(element)
             continue
-        kept = _value(owner, element, item, (place, index, "index"), faults)
+        kept = _value(owner, element, item, (location, index, "index"), errors)
         if kept is not item:
             items[index] = kept
 
 
-def _map(owner: Shape, shape: Shape, entries: Object, place: Place, faults: _StrictErrors) -> None:
+def _map(owner: Shape, shape: Shape, entries: Object, location: Place, errors: _StrictErrors) -> None:
     element = shape.element
     if element.kind == "quantity":
         for key, value in entries.items():
@@ -288,7 +288,7 @@ def _map(owner: Shape, shape: Shape, entries: Object, place: Place, faults: _Str
         if value is None:
             entries[key] = _zero_element(element)
             continue
-        kept = _value(owner, element, value, (place, key, "key"), faults)
+        kept = _value(owner, element, value, (location, key, "key"), errors)
         if kept is not value:
             entries[key] = kept
 
@@ -304,30 +304,30 @@ def _zero_element(element: Shape) -> Any:
     return made
 
 
-def _scalar(owner: Shape, shape: Shape, value: Any, place: Place) -> Any:
+def _scalar(owner: Shape, shape: Shape, value: Any, location: Place) -> Any:
     match shape.kind:
         case "integer":
             low, high = _INT_RANGES.get(shape.go, _INT_RANGES["int64"])
             if type(value) is not int or not low <= value <= high:
-                raise _mismatch(owner, shape, value, place)
+                raise _mismatch(owner, shape, value, location)
             return value
         case "boolean":
             if type(value) is not bool:
-                raise _mismatch(owner, shape, value, place)
+                raise _mismatch(owner, shape, value, location)
             return value
         case "number":
             if type(value) not in (int, float):
-                raise _mismatch(owner, shape, value, place)
+                raise _mismatch(owner, shape, value, location)
             return value
         case "quantity":
             return _quantity(value)
         case "int-or-string":
-            return _int_or_string(owner, value, place)
+            return _int_or_string(owner, value, location)
         case "time" | "micro-time":
             return _time(value, micro=shape.kind == "micro-time")
         case _:
             if type(value) is not str:
-                raise _mismatch(owner, shape, value, place)
+                raise _mismatch(owner, shape, value, location)
             return _bytes(value)
 
 
@@ -342,15 +342,15 @@ def _quantity(value: Any, canonical: Callable[[str | int | float], str] = quanti
         raise TypeMismatchError(str(error)) from None
 
 
-def _int_or_string(owner: Shape, value: Any, place: Place) -> int | str:
+def _int_or_string(owner: Shape, value: Any, location: Place) -> int | str:
     if type(value) is str:
         return value
     low, high = _INT_RANGES["int32"]
     if type(value) is not int or not low <= value <= high:
         shown = f"number {value!r}" if type(value) in (int, float) else go_kind(value)
-        fault = f"json: cannot unmarshal {shown} into Go"
-        alone = f"{fault} value of type int32"
-        raise TypeMismatchError(f"{fault} struct field {_go_field(owner, place)} of type int32", alone)
+        error = f"json: cannot unmarshal {shown} into Go"
+        alone = f"{error} value of type int32"
+        raise TypeMismatchError(f"{error} struct field {_go_field(owner, location)} of type int32", alone)
     return value
 
 

@@ -44,9 +44,9 @@ def load(data: bytes, depth_limit: int) -> tuple[Any, list[str]]:
                 break
     except yaml.YAMLError as error:
         raise ValueError(f"error converting YAML to JSON: yaml: {_describe_error(error)}") from None
-    faults = builder.duplicates
+    errors = builder.duplicates
     document = orjson.loads(orjson.dumps(builder.document)) if builder.aliases else builder.document
-    return document, ["yaml: unmarshal errors:\n" + "\n".join(faults)] if faults else []
+    return document, ["yaml: unmarshal errors:\n" + "\n".join(errors)] if errors else []
 
 
 def load_all(data: bytes, depth_limit: int) -> Iterator[Any]:
@@ -84,9 +84,9 @@ def _text_node(dumper: _Dumper, text: str) -> yaml.ScalarNode:
 _Dumper.add_representer(str, _text_node)
 
 
-def _describe_error(fault: yaml.YAMLError) -> str:
-    mark = getattr(fault, "problem_mark", None)
-    problem = getattr(fault, "problem", None) or getattr(fault, "reason", None) or "control characters are not allowed"
+def _describe_error(error: yaml.YAMLError) -> str:
+    mark = getattr(error, "problem_mark", None)
+    problem = getattr(error, "problem", None) or getattr(error, "reason", None) or "control characters are not allowed"
     return f"line {mark.line + 1}: {problem}" if mark is not None else str(problem)
 
 

@@ -32,7 +32,7 @@ def renew_due(pki: Path, now: dt.datetime) -> tuple[list[str], list[str]]:
     certificates and an error message for each failure. Raises PkiError or OSError if the CA is unusable.
     """
     authority = load_authority((pki / "ca.crt").read_bytes(), (pki / "ca.key").read_bytes())
-    renewed, faults = [], []
+    renewed, errors = [], []
     for entry in catalogue.CERTIFICATES:
         files = PairFiles.at(pki / entry.path)
         if entry.renewal is not Renewal.HOST or not files.certificate.exists():
@@ -42,8 +42,8 @@ def renew_due(pki: Path, now: dt.datetime) -> tuple[list[str], list[str]]:
             if _renew(files, authority, now):
                 renewed.append(entry.name)
         except (ValueError, OSError) as error:
-            faults.append(f"{entry.name}: {error}")
-    return renewed, faults
+            errors.append(f"{entry.name}: {error}")
+    return renewed, errors
 
 
 def _renew(files: PairFiles, authority: Authority, now: dt.datetime) -> bool:
@@ -66,15 +66,15 @@ def main() -> int:
     options = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(message)s")
     try:
-        renewed, faults = renew_due(options.pki_dir, dt.datetime.now(dt.UTC))
+        renewed, errors = renew_due(options.pki_dir, dt.datetime.now(dt.UTC))
     except (PkiError, OSError) as error:
         log.error("cannot load the cluster CA, so no certificate was renewed: %s", error)
         return 1
     for name in renewed:
         log.info("renewed %s", name)
-    for text in faults:
+    for text in errors:
         log.error("%s", text)
-    return 1 if faults else 0
+    return 1 if errors else 0
 
 
 if __name__ == "__main__":

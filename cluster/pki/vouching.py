@@ -19,7 +19,7 @@ def address_label(*addresses: str) -> str:
 def vouched_addresses(labels: Mapping[str, str]) -> tuple[str, ...]:
     """Return the addresses that a Node's label confirms, or nothing if the label is missing or invalid."""
     try:
-        told = labels.get(LABEL, "").replace("-", ":").split("_")
-        return tuple(str(ipaddress.ip_address(address)) for address in told)
+        reported = labels.get(LABEL, "").replace("-", ":").split("_")
+        return tuple(str(ipaddress.ip_address(address)) for address in reported)
     except ValueError:
         return ()

@@ -211,9 +211,9 @@ class Cacher:
 
         return stop
 
-    def on_key_deleted(self, place: str, notify: Callable[[], None]) -> None:
+    def on_key_deleted(self, location: str, notify: Callable[[], None]) -> None:
         """Register a callback for when a non-object key under this prefix is deleted or its lease expires."""
-        self._deletion_callbacks.append((place + "/", notify))
+        self._deletion_callbacks.append((location + "/", notify))
 
     # Keeping the cache current.
 
@@ -258,7 +258,7 @@ class Cacher:
             key = page.kvs[-1].key + b"\0"
         self.own_writes.clear()
         sorted_in: dict[str, tuple[dict[str, Entry], dict[str, UnreadableValue]]] = {
-            place: ({}, {}) for place in self._caches
+            location: ({}, {}) for location in self._caches
         }
         self._unclaimed = {}
         for path, (value, mod_revision) in values.items():
@@ -267,8 +267,8 @@ class Cacher:
                 self._unclaimed[path] = (value, mod_revision)
             else:
                 self._decode_into(cache.place, rest, value, mod_revision, *sorted_in[cache.place])
-        for place, (entries, hidden) in sorted_in.items():
-            self._fill(self._caches[place], entries, revision, hidden)
+        for location, (entries, hidden) in sorted_in.items():
+            self._fill(self._caches[location], entries, revision, hidden)
         self._applied_revision = revision
         self._applied_keys.clear()
         self._advance(revision)
@@ -352,7 +352,7 @@ class Cacher:
 
     def _decode_into(
         self,
-        place: str,
+        location: str,
         rest: str,
         value: bytes,
         revision: int,
@@ -360,7 +360,7 @@ class Cacher:
         hidden: dict[str, UnreadableValue],
     ) -> None:
         try:
-            entries[rest] = self._entry(place, self._prefix + f"{place}/{rest}".encode(), value, revision)
+            entries[rest] = self._entry(location, self._prefix + f"{location}/{rest}".encode(), value, revision)
         except UnreadableError as error:
             hidden[rest] = UnreadableValue(value, revision, error)
 

@@ -38,10 +38,10 @@ async def _compact(
     client: Backend, version: int, revision: int, on_compacted: Callable[[int], None]
 ) -> tuple[int, int]:
     value = str(revision).encode()
-    answer = await client.txn([backend.compare_version(KEY, version)], [backend.put(KEY, value)], [backend.get(KEY)])
-    now = int(answer.header.revision)
-    if not answer.succeeded:
-        kvs = answer.responses[0].response_range.kvs
+    response = await client.txn([backend.compare_version(KEY, version)], [backend.put(KEY, value)], [backend.get(KEY)])
+    now = int(response.header.revision)
+    if not response.succeeded:
+        kvs = response.responses[0].response_range.kvs
         if not kvs:
             return 0, now
         on_compacted(int(kvs[0].value))

@@ -176,7 +176,7 @@ class Chain:
 
     def open(self, value: bytes, key: bytes) -> Decrypted:
         """Decrypt a value. Raises UnreadableError, which names the object but never reveals its content."""
-        faults = []
+        errors = []
         for number, provider in enumerate(self._providers):
             if not value.startswith(provider.head):
                 continue
@@ -186,15 +186,15 @@ class Chain:
                     return Decrypted(one.cipher.open(value[len(one.head) :], key), number > 0 or at > 0)
                 except DecryptionError as error:
                     if provider.head:
-                        faults.append(str(error))
+                        errors.append(str(error))
             if not fitting:
-                faults.append(f"no matching key was found for the provided {provider.title} transformer")
-        raise UnreadableError(key.decode(errors="replace"), _reduced(faults) or "no matching prefix found")
+                errors.append(f"no matching key was found for the provided {provider.title} transformer")
+        raise UnreadableError(key.decode(errors="replace"), _reduced(errors) or "no matching prefix found")
 
 
-def _reduced(faults: Sequence[str]) -> str:
+def _reduced(errors: Sequence[str]) -> str:
     """Aggregate several errors as upstream does."""
-    different = list(dict.fromkeys(faults))
+    different = list(dict.fromkeys(errors))
     return different[0] if len(different) < 2 and different else f"[{', '.join(different)}]" if different else ""
 
 

@@ -103,8 +103,8 @@ class _Parser:
 
     def _check_names(self, names: list[str], path: str) -> None:
         for at, name in enumerate(names):
-            if fault := _name_error(name):
-                self.errors.append(invalid(f"{path}[{at}]", name, fault))
+            if error := _name_error(name):
+                self.errors.append(invalid(f"{path}[{at}]", name, error))
         if len(set(names)) < len(names):
             self.errors.append(invalid(path, names, "the same resource cannot be specified multiple times"))
         plain, wildcards = [n for n in names if not n.startswith("*.")], [n for n in names if n.startswith("*.")]

@@ -148,15 +148,15 @@ class EtcdClient:
             try:
                 return decode(await channel.unary(path, message, timeout)), repeated
             except GrpcError as error:
-                refusal = _translate(error, url, method)
-                refused = error.code in _FAILOVER_CODES
-                if refused:
+                rejection = _translate(error, url, method)
+                rejected = error.code in _FAILOVER_CODES
+                if rejected:
                     self._fail_over(url)
-                repeated = repeated or refusal.ambiguous
-                if not refused or attempt == last_try or (refusal.ambiguous and not repeat_after):
+                repeated = repeated or rejection.ambiguous
+                if not rejected or attempt == last_try or (rejection.ambiguous and not repeat_after):
                     # Whatever this attempt's outcome, an earlier one may have been applied.
-                    refusal.ambiguous = repeated
-                    raise refusal from error
+                    rejection.ambiguous = repeated
+                    raise rejection from error
             except DecodeError as error:
                 why = f"etcd at {url}, {method}: cannot decode the response: {error}"
                 raise EtcdError(why, ambiguous=True) from error
@@ -211,16 +211,16 @@ class EtcdClient:
         await self._call("Compact", pb.CompactionRequest(revision=revision))
 
     async def grant_lease(self, seconds: int) -> int:
-        answer = await self._call("LeaseGrant", pb.LeaseGrantRequest(ttl=seconds))
-        return int(answer.id)
+        response = await self._call("LeaseGrant", pb.LeaseGrantRequest(ttl=seconds))
+        return int(response.id)
 
     async def status(self) -> Any:
         return await self._call("Status", pb.StatusRequest())
 
     async def current_revision(self) -> int:
         """The store's revision at some moment after the call: a quorum read that carries no data."""
-        answer = await self._call("Range", pb.RangeRequest(key=b"\0", count_only=True))
-        return int(answer.header.revision)
+        response = await self._call("Range", pb.RangeRequest(key=b"\0", count_only=True))
+        return int(response.header.revision)
 
     async def watch(
         self, key: bytes, end: bytes, start_revision: int, on_open: Callable[[WatchControl], None]
@@ -298,12 +298,12 @@ async def _close_later(channel: Channel) -> None:
         await channel.close()
 
 
-def _translate(fault: GrpcError, url: str, method: str) -> EtcdError:
-    lowered = fault.details.lower()
-    refused = not fault.processed or any(mark in lowered for mark in _SURELY_NOT_EXECUTED)
+def _translate(error: GrpcError, url: str, method: str) -> EtcdError:
+    lowered = error.details.lower()
+    rejected = not error.processed or any(mark in lowered for mark in _SURELY_NOT_EXECUTED)
     return EtcdError(
-        f"etcd at {url}, {method}: {fault}",
-        ambiguous=fault.code in _OUTCOME_UNKNOWN and not refused,
+        f"etcd at {url}, {method}: {error}",
+        ambiguous=error.code in _OUTCOME_UNKNOWN and not rejected,
         compacted="required revision has been compacted" in lowered,
         full="database space exceeded" in lowered,
     )

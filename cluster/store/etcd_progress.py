@@ -22,23 +22,23 @@ def has_reliable_progress(version: str) -> bool:
     return numbers >= _SINCE_3_5 or _SINCE_3_4 <= numbers < (3, 5)
 
 
-def filter_to_range(answer: Any, key: bytes, end: bytes) -> Iterator[Any]:
+def filter_to_range(response: Any, key: bytes, end: bytes) -> Iterator[Any]:
     """
     Filter a response of a watch on all keys down to what a watch on [key, end) would have delivered.
 
     Trailing events of other keys become one progress notification. The server's own notifications are dropped.
     """
-    if not answer.events:
+    if not response.events:
         return
-    newest = answer.events[-1].kv.mod_revision
-    in_range = [event for event in answer.events if event.kv.key == key or (end and key <= event.kv.key < end)]
+    newest = response.events[-1].kv.mod_revision
+    in_range = [event for event in response.events if event.kv.key == key or (end and key <= event.kv.key < end)]
     if in_range:
-        told = copy.copy(answer)
-        told.ClearField("events")
-        told.events.extend(in_range)
-        yield told
-    if not answer.fragment and (not in_range or in_range[-1].kv.mod_revision < newest):
-        progress = copy.copy(answer)
+        reported = copy.copy(response)
+        reported.ClearField("events")
+        reported.events.extend(in_range)
+        yield reported
+    if not response.fragment and (not in_range or in_range[-1].kv.mod_revision < newest):
+        progress = copy.copy(response)
         progress.ClearField("events")
         progress.header.revision = newest
         yield progress

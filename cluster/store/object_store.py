@@ -102,18 +102,18 @@ class ObjectStore:
 
     async def _read(self, place: str, namespace: str, name: str) -> tuple[Entry | None, bool]:
         """Return the object, and whether its encryption is outdated."""
-        answer = await self._client.range(object_key(place, namespace, name).encode())
-        kvs = answer.kvs
+        response = await self._client.range(object_key(place, namespace, name).encode())
+        kvs = response.kvs
         return self._decrypt(place, kvs[0]) if kvs else (None, False)
 
-    def _decrypt(self, place: str, kv: Any) -> tuple[Entry, bool]:
+    def _decrypt(self, location: str, kv: Any) -> tuple[Entry, bool]:
         if self._encryption is None:
             return plain_entry(kv.key, kv.value, kv.mod_revision), False
-        opened = self._encryption.open(place, kv.key, kv.value)
+        opened = self._encryption.open(location, kv.key, kv.value)
         return Entry(opened.plain, kv.mod_revision), opened.stale
 
-    def _conflict(self, place: str, key: bytes, answer: Any) -> RevisionConflictError:
-        current, stale = self._decrypt(place, answer.kvs[0]) if answer.kvs else (None, False)
+    def _conflict(self, location: str, key: bytes, response: Any) -> RevisionConflictError:
+        current, stale = self._decrypt(location, response.kvs[0]) if response.kvs else (None, False)
         return RevisionConflictError(key.decode(), current, stale=stale)
 
     async def create(self, place: str, namespace: str, name: str, obj: Object, ttl: int = 0) -> Entry:
@@ -134,10 +134,10 @@ class ObjectStore:
             return stored
         raise self._conflict(place, key.encode(), stored)
 
-    async def _put(self, place: str, key: bytes, obj: Object, value: bytes, revision: int, ttl: int) -> Entry | Any:
+    async def _put(self, location: str, key: bytes, obj: Object, value: bytes, revision: int, ttl: int) -> Entry | Any:
         """Write the encoded `value`. Return the new entry, or on a conflict etcd's range response for the key."""
         lease = await self._leases.lease(ttl) if ttl else 0
-        sealed = value if self._encryption is None else self._encryption.encrypt(place, key, value)
+        sealed = value if self._encryption is None else self._encryption.encrypt(location, key, value)
         if self._own_writes is None:
             write = OwnWrite(obj, value, sealed)
             return await self._commit(key, write, revision, lease)
@@ -153,12 +153,12 @@ class ObjectStore:
         return written
 
     async def _commit(self, key: bytes, write: OwnWrite, revision: int, lease: int) -> Entry | Any:
-        answer, repeated = await self._client.commit(
+        response, repeated = await self._client.commit(
             [backend.compare_mod(key, revision)], [backend.put(key, write.stored, lease)], [backend.get(key)]
         )
-        if answer.succeeded:
-            return write.at(answer.header.revision)
-        found = answer.responses[0].response_range
+        if response.succeeded:
+            return write.at(response.header.revision)
+        found = response.responses[0].response_range
         # Identical bytes after an attempt with a lost response mean that the attempt succeeded. Without such an
         # attempt, another writer stored the same bytes, and a caller that counts (such as quota usage) must count
         # again.
@@ -169,15 +169,15 @@ class ObjectStore:
     async def remove(self, place: str, namespace: str, name: str, revision: int) -> int:
         """Delete an object if it is still at `revision`, and return the new revision. Raises RevisionConflictError."""
         key = object_key(place, namespace, name).encode()
-        answer, repeated = await self._client.commit(
+        response, repeated = await self._client.commit(
             [backend.compare_mod(key, revision)], [backend.delete(key)], [backend.get(key)]
         )
-        if not answer.succeeded:
-            found = answer.responses[0].response_range
+        if not response.succeeded:
+            found = response.responses[0].response_range
             gone = not found.kvs or found.kvs[0].create_revision > revision
             if not (repeated and gone):
                 raise self._conflict(place, key, found)
-        return int(answer.header.revision)
+        return int(response.header.revision)
 
     async def update(
         self,
@@ -234,35 +234,35 @@ class ObjectStore:
     async def reserve(self, place: str, name: str, owner: str) -> bool:
         """Reserve a name. Return False if it is already reserved."""
         key = object_key(place, "", name).encode()
-        answer = await self._client.txn([backend.compare_mod(key, 0)], [backend.put(key, owner.encode())])
-        return bool(answer.succeeded)
+        response = await self._client.txn([backend.compare_mod(key, 0)], [backend.put(key, owner.encode())])
+        return bool(response.succeeded)
 
-    async def release(self, place: str, name: str) -> None:
-        await self._client.delete(object_key(place, "", name).encode())
+    async def release(self, location: str, name: str) -> None:
+        await self._client.delete(object_key(location, "", name).encode())
 
-    async def keep(self, place: str, name: str, ttl: int) -> None:
+    async def keep(self, location: str, name: str, ttl: int) -> None:
         """Record a heartbeat for `name`, which expires unless it is repeated within `ttl` seconds."""
         lease = await self._client.grant_lease(ttl)
-        await self._client.txn([], [backend.put(object_key(place, "", name).encode(), b"", lease)])
+        await self._client.txn([], [backend.put(object_key(location, "", name).encode(), b"", lease)])
 
     async def names(self, place: str) -> list[str]:
         """Return the names that are reserved or have a live heartbeat."""
         prefix = collection_prefix(place).encode()
-        answer = await self._client.range(prefix, backend.range_end(prefix), keys_only=True)
-        return [kv.key[len(prefix) :].decode() for kv in answer.kvs]
+        response = await self._client.range(prefix, backend.range_end(prefix), keys_only=True)
+        return [kv.key[len(prefix) :].decode() for kv in response.kvs]
 
-    async def list_at(self, place: str, namespace: str, revision: int, after: str, limit: int) -> Page:
+    async def list_at(self, location: str, namespace: str, revision: int, after: str, limit: int) -> Page:
         """List up to `limit` objects (0: all) after the key `after`, at `revision` (0: now). Raises CompactedError."""
-        prefix = collection_prefix(place, namespace).encode()
-        start = collection_prefix(place).encode() + after.encode() + b"\0" if after else prefix
+        prefix = collection_prefix(location, namespace).encode()
+        start = collection_prefix(location).encode() + after.encode() + b"\0" if after else prefix
         try:
-            answer = await self._client.range(start, backend.range_end(prefix), limit=limit, revision=revision)
+            response = await self._client.range(start, backend.range_end(prefix), limit=limit, revision=revision)
         except StoreError as error:
             if error.compacted:
                 raise CompactedError(str(error)) from error
             raise
-        entries = [self._decrypt(place, kv)[0] for kv in answer.kvs]
-        return Page(entries, revision or answer.header.revision, answer.count - len(entries))
+        entries = [self._decrypt(location, kv)[0] for kv in response.kvs]
+        return Page(entries, revision or response.header.revision, response.count - len(entries))
 
 
 def _same(wanted: bytes, current: bytes) -> bool:

@@ -63,8 +63,8 @@ def cache_key(namespace: str, name: str) -> str:
 class WatchCache:
     """All objects under one storage prefix. Iteration is in key order, as in etcd."""
 
-    def __init__(self, place: str) -> None:
-        self.place = place
+    def __init__(self, location: str) -> None:
+        self.place = location
         self.version = 0
         """The revision of the last change to any object in this cache."""
         self.changes = 0

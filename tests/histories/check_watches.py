@@ -13,9 +13,9 @@ from tests.histories.timeline import Timeline
 
 
 def check(sessions: list[WatchSession], timeline: Timeline) -> Iterator[str]:
-    told = {color: list(_expected_events(timeline, color)) for color in {session.color for session in sessions}}
+    reported = {color: list(_expected_events(timeline, color)) for color in {session.color for session in sessions}}
     for session in sessions:
-        yield from _session(session, timeline, told[session.color])
+        yield from _session(session, timeline, reported[session.color])
 
 
 ExpectedEvent = tuple[int, str, str, str]
@@ -37,7 +37,7 @@ def _expected_events(timeline: Timeline, color: str) -> Iterator[ExpectedEvent]:
             yield stored.revision, "DELETED", stored.name, before.mark
 
 
-def _session(session: WatchSession, timeline: Timeline, told: list[ExpectedEvent]) -> Iterator[str]:
+def _session(session: WatchSession, timeline: Timeline, reported: list[ExpectedEvent]) -> Iterator[str]:
     events = list(session.events)
     if events and events[0].kind == "ERROR":
         if events[0].revision != 410 or len(events) > 1:
@@ -51,7 +51,7 @@ def _session(session: WatchSession, timeline: Timeline, told: list[ExpectedEvent
         since = events[ended].revision
         yield from _initial_state(session, timeline, events[:ended], since)
         events = events[ended + 1 :]
-    yield from _changes(session, events, told, since)
+    yield from _changes(session, events, reported, since)
 
 
 def _initial_state(session: WatchSession, timeline: Timeline, events: list[Event], revision: int) -> Iterator[str]:
@@ -64,22 +64,22 @@ def _initial_state(session: WatchSession, timeline: Timeline, events: list[Event
         yield f"the initial state at {revision} differs in {sorted(wanted ^ set(found))[:4]}: {session}"
 
 
-def _changes(session: WatchSession, events: list[Event], told: list[ExpectedEvent], since: int) -> Iterator[str]:
-    revisions = [entry[0] for entry in told]
+def _changes(session: WatchSession, events: list[Event], reported: list[ExpectedEvent], since: int) -> Iterator[str]:
+    revisions = [entry[0] for entry in reported]
     at = bisect.bisect_right(revisions, since)
     for event in events:
         if event.kind == "ERROR":
             return
         if event.kind == "BOOKMARK":
-            if at < len(told) and told[at][0] <= event.revision:
-                yield f"a bookmark at {event.revision} before the change {told[at]}: {session}"
+            if at < len(reported) and reported[at][0] <= event.revision:
+                yield f"a bookmark at {event.revision} before the change {reported[at]}: {session}"
                 return
             continue
         seen = event.seen
         got = (seen.revision, event.kind, seen.name, seen.mark) if seen is not None else None
-        if at >= len(told) or got != told[at]:
-            yield f"received {got} where {told[at] if at < len(told) else 'nothing'} was next: {session}"
+        if at >= len(reported) or got != reported[at]:
+            yield f"received {got} where {reported[at] if at < len(reported) else 'nothing'} was next: {session}"
             return
         at += 1
-    if session.live_at_end and at < len(told):
-        yield f"{len(told) - at} changes were never delivered, the first is {told[at]}: {session}"
+    if session.live_at_end and at < len(reported):
+        yield f"{len(reported) - at} changes were never delivered, the first is {reported[at]}: {session}"

@@ -103,10 +103,10 @@ class Client:
         data = None if body is None else orjson.dumps(body)
         headers = {"Content-Type": kind or "application/json"} if data is not None else {}
         context = self._servers.context(server)
-        async with session.request(method, server.url + path, data=data, headers=headers, ssl=context) as answer:
-            found = orjson.loads(await answer.read())
-            op.status = answer.status
-            if answer.status >= 400:
+        async with session.request(method, server.url + path, data=data, headers=headers, ssl=context) as response:
+            found = orjson.loads(await response.read())
+            op.status = response.status
+            if response.status >= 400:
                 op.reason = str(found.get("message", ""))
             return found
 

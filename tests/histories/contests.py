@@ -50,22 +50,22 @@ async def bind_contest(servers: Servers, number: int) -> list[str]:
 async def quota_contest(servers: Servers, number: int) -> list[str]:
     """Create more objects concurrently than a quota allows."""
     namespace = f"quota-{number}"
-    place = f"/api/v1/namespaces/{namespace}"
+    location = f"/api/v1/namespaces/{namespace}"
     async with aiohttp.ClientSession(headers=HEADERS) as session:
         await _post(servers, session, 0, "/api/v1/namespaces", _object("Namespace", namespace))
         quota = _object("ResourceQuota", "few", spec={"hard": {"count/configmaps": str(HARD)}})
-        await _post(servers, session, 0, f"{place}/resourcequotas", quota)
+        await _post(servers, session, 0, f"{location}/resourcequotas", quota)
         # The quota controller is not running, so set the initial usage of zero here.
         status = {"hard": {"count/configmaps": str(HARD)}, "used": {"count/configmaps": "0"}}
-        url = f"{place}/resourcequotas/few/status"
+        url = f"{location}/resourcequotas/few/status"
         await _send(servers, session, 0, "PUT", url, {**quota, "status": status})
         # Each server enforces the quota in its cache. A consistent read brings every cache up to date.
         for at in range(len(servers.apiservers)):
-            await _send(servers, session, at, "GET", f"{place}/resourcequotas/few", None)
+            await _send(servers, session, at, "GET", f"{location}/resourcequotas/few", None)
 
         async def create(at: int) -> int:
             body = _object("ConfigMap", f"c{at}")
-            return await _post(servers, session, at % len(servers.apiservers), f"{place}/configmaps", body)
+            return await _post(servers, session, at % len(servers.apiservers), f"{location}/configmaps", body)
 
         statuses = await asyncio.gather(*map(create, range(CREATORS)))
     log = await read_log(servers.etcd.url, f"{PREFIX}/configmaps/{namespace}/")
@@ -94,6 +94,6 @@ async def _send(
     data = orjson.dumps(body) if body is not None else None
     async with session.request(
         method, server.url + path, data=data, headers=headers, ssl=servers.context(server)
-    ) as answer:
-        await answer.read()
-        return answer.status
+    ) as response:
+        await response.read()
+        return response.status

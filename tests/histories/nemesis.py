@@ -8,12 +8,12 @@ from tests.histories.servers import Server, Servers
 
 
 class Nemesis:
-    def __init__(self, servers: Servers, seed: int, told: list[str], interval: float) -> None:
+    def __init__(self, servers: Servers, seed: int, reported: list[str], interval: float) -> None:
         """`interval` is the average number of seconds between faults."""
         self._interval = interval
         self._servers = servers
         self._random = random.Random(f"nemesis {seed}")
-        self._told = told
+        self._told = reported
 
     async def run(self) -> None:
         """Inject faults until cancelled."""

@@ -44,7 +44,7 @@ def stale_read() -> None:
         return self.revision
 
     Cacher.read_revision = revision  # type: ignore[method-assign]
-    Cacher.when_current = lambda self, told: told(True)  # type: ignore[method-assign]
+    Cacher.when_current = lambda self, reported: reported(True)  # type: ignore[method-assign]
 
     def late(watch: Any) -> Any:
         async def watched(*args: Any) -> AsyncIterator[Any]:
@@ -62,10 +62,10 @@ def no_comparison() -> None:
     """Write without comparing the revision."""
 
     def make(replace: Any) -> Any:
-        async def blind(self: ObjectStore, place: str, namespace: str, name: str, obj: Object, *rest: int) -> Entry:
-            current = await self.get(place, namespace, name)
+        async def blind(self: ObjectStore, location: str, namespace: str, name: str, obj: Object, *rest: int) -> Entry:
+            current = await self.get(location, namespace, name)
             revision = current.revision if current is not None else rest[0]
-            stored: Entry = await replace(self, place, namespace, name, obj, revision, *rest[1:])
+            stored: Entry = await replace(self, location, namespace, name, obj, revision, *rest[1:])
             return stored
 
         return blind
@@ -163,12 +163,14 @@ def lost_write() -> None:
     now = every(50)
 
     def make(replace: Any) -> Any:
-        async def forgetful(self: ObjectStore, place: str, namespace: str, name: str, obj: Object, *rest: int) -> Entry:
+        async def forgetful(
+            self: ObjectStore, location: str, namespace: str, name: str, obj: Object, *rest: int
+        ) -> Entry:
             if now():
                 from cluster.store.encoding import encode_stored
 
                 return Entry(encode_stored(obj), rest[0] + 1)
-            stored: Entry = await replace(self, place, namespace, name, obj, *rest)
+            stored: Entry = await replace(self, location, namespace, name, obj, *rest)
             return stored
 
         return forgetful

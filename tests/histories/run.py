@@ -99,8 +99,8 @@ async def _namespaces(servers: Servers) -> None:
             body = orjson.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
             url = f"{server.url}/api/v1/namespaces"
             kind = {"Content-Type": "application/json"}
-            async with session.post(url, data=body, headers=kind, ssl=servers.context(server)) as answer:
-                answer.raise_for_status()
+            async with session.post(url, data=body, headers=kind, ssl=servers.context(server)) as response:
+                response.raise_for_status()
 
 
 async def _contests(servers: Servers, settings: Settings) -> list[str]:

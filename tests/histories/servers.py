@@ -66,8 +66,8 @@ class Servers:
                     raise RuntimeError(f"{server.name} ended: {server.log.read_text()[-1000:]}")
                 with contextlib.suppress(aiohttp.ClientError, OSError):
                     url = f"{server.url}/readyz"
-                    async with session.get(url, ssl=self.context(server)) as answer:
-                        if answer.status == 200:
+                    async with session.get(url, ssl=self.context(server)) as response:
+                        if response.status == 200:
                             return
                 await asyncio.sleep(0.05)
 

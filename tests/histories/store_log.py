@@ -32,10 +32,10 @@ async def read_log(url: str, prefix: str) -> list[Stored]:
     found: list[Stored] = []
     async with aiohttp.ClientSession(read_bufsize=1 << 24) as session:
         body = orjson.dumps({"create_request": create})
-        async with session.post(f"{url}/v3/watch", data=body, timeout=aiohttp.ClientTimeout(total=None)) as answer:
+        async with session.post(f"{url}/v3/watch", data=body, timeout=aiohttp.ClientTimeout(total=None)) as response:
             with contextlib.suppress(TimeoutError):
                 while True:
-                    line = await asyncio.wait_for(_line(answer), QUIET)
+                    line = await asyncio.wait_for(_line(response), QUIET)
                     result = orjson.loads(line)["result"]
                     if result.get("canceled"):
                         raise RuntimeError(f"cannot read etcd's log: {result}")
@@ -43,14 +43,14 @@ async def read_log(url: str, prefix: str) -> list[Stored]:
     return found
 
 
-async def _line(answer: aiohttp.ClientResponse) -> bytes:
+async def _line(response: aiohttp.ClientResponse) -> bytes:
     """One line of any length."""
     parts = []
     while True:
         try:
-            parts.append(await answer.content.readuntil(b"\n"))
+            parts.append(await response.content.readuntil(b"\n"))
         except ValueError:
-            parts.append(await answer.content.readany())
+            parts.append(await response.content.readany())
             continue
         return b"".join(parts)
 

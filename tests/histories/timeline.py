@@ -38,10 +38,10 @@ class Timeline:
 
     def at(self, name: str, revision: int) -> Stored | None:
         """Return the key's state at a revision, or None if it did not exist."""
-        place = bisect.bisect_right(self._revisions.get(name, []), revision) - 1
-        if place < 0:
+        location = bisect.bisect_right(self._revisions.get(name, []), revision) - 1
+        if location < 0:
             return None
-        found = self.by_name[name][place]
+        found = self.by_name[name][location]
         return None if found.deleted else found
 
     def before(self, stored: Stored) -> Stored | None:
@@ -50,8 +50,8 @@ class Timeline:
     def exact(self, name: str, revision: int) -> Stored | None:
         """The change of a key at just this revision."""
         revisions = self._revisions.get(name, [])
-        place = bisect.bisect_left(revisions, revision)
-        return self.by_name[name][place] if place < len(revisions) and revisions[place] == revision else None
+        location = bisect.bisect_left(revisions, revision)
+        return self.by_name[name][location] if location < len(revisions) and revisions[location] == revision else None
 
     def state(self, revision: int) -> dict[str, Stored]:
         """Return all objects that existed at a revision."""
@@ -62,8 +62,8 @@ class Timeline:
         """Each state the key had at some revision of [first, last]."""
         yield self.at(name, first)
         revisions = self._revisions.get(name, [])
-        for place in range(bisect.bisect_right(revisions, first), bisect.bisect_right(revisions, last)):
-            found = self.by_name[name][place]
+        for location in range(bisect.bisect_right(revisions, first), bisect.bisect_right(revisions, last)):
+            found = self.by_name[name][location]
             yield None if found.deleted else found
 
 
@@ -87,8 +87,8 @@ class Bounds:
 
     def first(self, op: Operation) -> int:
         """Return the highest revision that any client had seen before the operation started."""
-        place = bisect.bisect_left(self._ends, op.begin)
-        return self._proved[place - 1] if place else 0
+        location = bisect.bisect_left(self._ends, op.begin)
+        return self._proved[location - 1] if location else 0
 
     def last(self, op: Operation) -> int:
         """Below the least revision of a write that began after the operation had ended."""

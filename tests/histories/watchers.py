@@ -59,12 +59,12 @@ class Watcher:
             query += f"&labelSelector=color%3D{self._color}"
         context = self._servers.context(server)
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=3)
-        async with session.get(f"{server.url}{COLLECTION}{query}", ssl=context, timeout=timeout) as answer:
-            if answer.status != 200:
+        async with session.get(f"{server.url}{COLLECTION}{query}", ssl=context, timeout=timeout) as response:
+            if response.status != 200:
                 return
             self._sessions.append(one)
             self._current, self._has_initial_state = one, bool(one.since)
-            async for line in answer.content:
+            async for line in response.content:
                 if line.endswith(b"\n"):
                     self._take(one, orjson.loads(line))
 
@@ -78,8 +78,8 @@ class Watcher:
             return
         revision = int(obj["metadata"]["resourceVersion"])
         initial = (obj["metadata"].get("annotations") or {}).get("k8s.io/initial-events-end") == "true"
-        told = None if kind == "BOOKMARK" else seen(obj)
-        session.events.append(Event(kind, told, revision, now, initial))
+        reported = None if kind == "BOOKMARK" else seen(obj)
+        session.events.append(Event(kind, reported, revision, now, initial))
         self._has_initial_state = self._has_initial_state or initial
         if self._has_initial_state:
             self._reached = revision

@@ -70,8 +70,8 @@ class Api:
         """GET, or POST where there is a body."""
         login = {"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"}
         request = urllib.request.Request(self._url + path, json.dumps(body).encode() if body else None, login)
-        with urllib.request.urlopen(request, context=self._trust, timeout=30) as answer:
-            return json.load(answer)
+        with urllib.request.urlopen(request, context=self._trust, timeout=30) as response:
+            return json.load(response)
 
     def collection(self, obj: Any) -> str:
         """Return the collection path for the object's kind and namespace."""
@@ -122,17 +122,17 @@ def fill(data: Path) -> dict[str, Any]:
     with control_plane(data) as api:
         for one in objects():
             try:
-                place = api.collection(one)
-                api.ask(place, one)
-            except (urllib.error.HTTPError, ValueError) as refused:
-                sys.stderr.write(f"left out: {one['kind']} {one['metadata']['name']}: {refused}\n")
+                location = api.collection(one)
+                api.ask(location, one)
+            except (urllib.error.HTTPError, ValueError) as rejected:
+                sys.stderr.write(f"left out: {one['kind']} {one['metadata']['name']}: {rejected}\n")
                 continue
-            places.append(f"{place}/{one['metadata']['name']}")
+            places.append(f"{location}/{one['metadata']['name']}")
             if one is SHIPS:
                 while not any(group["name"] == "fleet.example" for group in api.ask("/apis")["groups"]):
                     continue
     with control_plane(data) as api:
-        return {place: api.ask(place) for place in places}
+        return {location: api.ask(location) for location in places}
 
 
 def run(*argv: str) -> None:

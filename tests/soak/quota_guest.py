@@ -41,8 +41,8 @@ def fill(volume: Path) -> tuple[int, int]:
         f"dd if=/dev/zero of={volume}/file bs=64k count=512; stat --format=%s {volume}/file; stat -fc '%b %S' {volume}"
     )
     bounded = ["setpriv", "--bounding-set=-sys_resource", "sh", "-c", command]
-    told = subprocess.run(bounded, check=True, capture_output=True, text=True).stdout.split()
-    written, blocks, block = map(int, told)
+    reported = subprocess.run(bounded, check=True, capture_output=True, text=True).stdout.split()
+    written, blocks, block = map(int, reported)
     return round(written / MIB), blocks * block // MIB
 
 

@@ -106,9 +106,9 @@ async def test_long_receiver_outage(
     await quiet(found)
     process.terminate()
     await process.wait()
-    said = [
+    message = [
         line for line in capfd.readouterr().err.splitlines() if "lines because the receiver fell too far behind" in line
     ]
-    lost = sum(int(line.partition(": ")[2].split()[1]) for line in said)
+    lost = sum(int(line.partition(": ")[2].split()[1]) for line in message)
     assert (lost > 0) == loses
     assert writer.lines == len(found.got) + lost

@@ -31,19 +31,19 @@ def test_help_names_every_command(group: LazyGroup) -> None:
 
 
 def test_help_imports_no_command() -> None:
-    asked = (
+    requested = (
         "import sys; from click.testing import CliRunner; from federation.cli import federate; "
         "assert CliRunner().invoke(federate, ['--help']).exit_code == 0; "
         "print([name for name in sys.modules if name.startswith('federation.')])"
     )
-    found = subprocess.run([sys.executable, "-c", asked], capture_output=True, text=True, check=True)
+    found = subprocess.run([sys.executable, "-c", requested], capture_output=True, text=True, check=True)
     assert found.stdout.strip() == "['federation.cli']"
 
 
 def test_unknown_command_is_rejected() -> None:
-    refused = CliRunner().invoke(federate, ["marry"])
-    assert refused.exit_code == 2
-    assert "No such command 'marry'" in refused.output
+    rejected = CliRunner().invoke(federate, ["marry"])
+    assert rejected.exit_code == 2
+    assert "No such command 'marry'" in rejected.output
 
 
 @pytest.mark.parametrize("group", GROUPS, ids=lambda group: str(group.name))

@@ -26,12 +26,12 @@ print(json.dumps([sys.flags.utf8_mode, f"{os.umask(0):03o}", sys.argv[1], stream
 def test_encoding_umask_and_streams_are_normalized() -> None:
     shell = {**os.environ, "LC_ALL": "C", "PYTHONUTF8": "0"}
 
-    said = subprocess.run(
+    message = subprocess.run(
         ["sh", "-c", 'umask 077; exec "$@" <&- 2>&-', "sh", sys.executable, "-I", "-c", TELL, "Grüße"],
         env=shell, stdout=subprocess.PIPE, check=True,
     ).stdout  # fmt: skip
 
-    assert json.loads(said) == [1, "022", "Grüße", ["/dev/null", "/dev/null"]]
+    assert json.loads(message) == [1, "022", "Grüße", ["/dev/null", "/dev/null"]]
 
 
 def test_unusable_home_is_reported_in_one_line_with_fix(
@@ -64,9 +64,9 @@ def test_unusable_home_is_reported_in_one_line_with_fix(
 def test_local_errors_are_distinguished_from_bugs(error: OSError, what: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HANSE_HOME", "/srv/home")
 
-    told = describe_local_error(error)
+    reported = describe_local_error(error)
 
-    assert (told.what if told else "") == what
+    assert (reported.what if reported else "") == what
 
 
 def test_closed_output_ends_run_silently(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:

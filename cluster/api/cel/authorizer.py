@@ -38,9 +38,9 @@ class AuthorizationResult:
 
 
 class NeedsDecision(Exception):
-    def __init__(self, question: AuthorizationQuery) -> None:
-        super().__init__(f"undecided: {question}")
-        self.question = question
+    def __init__(self, query: AuthorizationQuery) -> None:
+        super().__init__(f"undecided: {query}")
+        self.question = query
 
 
 KnownDecisions = Mapping[AuthorizationQuery, AuthorizationResult]
@@ -117,10 +117,10 @@ def _narrowed(key: str) -> Callable[[Any, str], Check]:
 def _check(check: Any, verb: str) -> DecisionValue:
     if not isinstance(check, Check) or not isinstance(verb, str):
         raise no_overload()
-    question = replace(check.question, verb=verb)
-    if question not in check.known:
-        raise NeedsDecision(question)
-    return DecisionValue(check.known[question])
+    query = replace(check.question, verb=verb)
+    if query not in check.known:
+        raise NeedsDecision(query)
+    return DecisionValue(check.known[query])
 
 
 FUNCTIONS: dict[str, Callable[..., Any]] = {

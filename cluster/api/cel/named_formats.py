@@ -93,8 +93,8 @@ def _named(name: Any) -> Maybe:
 def _validate(form: NamedFormat, text: Any) -> Maybe:
     if not isinstance(text, str):
         raise no_overload()
-    faults = _FORMATS[form.name](text)
-    return Maybe(faults, True) if faults else NONE
+    errors = _FORMATS[form.name](text)
+    return Maybe(errors, True) if errors else NONE
 
 
 def _always(name: str) -> Callable[[], NamedFormat]:

@@ -57,20 +57,20 @@ def _text(value: Any) -> str:
 
 def _url(value: Any) -> Url:
     text = _text(value)
-    fault = ""
+    error = ""
     if _CONTROL.search(text):
-        fault = "net/url: invalid control character in URL"
+        error = "net/url: invalid control character in URL"
     elif not _SCHEME.match(text) and not text.startswith("/"):
-        fault = "invalid URI for request" if text else "empty url"
+        error = "invalid URI for request" if text else "empty url"
     else:
         try:
             parts = urlsplit(text)
             _ = parts.port
-            fault = 'invalid character " " in host name' if " " in parts.netloc else ""
+            error = 'invalid character " " in host name' if " " in parts.netloc else ""
         except ValueError:
-            fault = f'invalid port ":{urlsplit(text).netloc.rpartition(":")[2]}" after host'
-    if fault:
-        raise EvaluationError(f'URL parse error during conversion from string: parse "{text}": {fault}')
+            error = f'invalid port ":{urlsplit(text).netloc.rpartition(":")[2]}" after host'
+    if error:
+        raise EvaluationError(f'URL parse error during conversion from string: parse "{text}": {error}')
     return Url(text)
 
 

@@ -45,9 +45,9 @@ def _ebs(_: Object, source: Object) -> Object:
 def _gce(volume: Object, source: Object) -> Object:
     labels = volume["metadata"].get("labels") or {}
     zones = (labels.get(OLD_ZONE) or labels.get(ZONE) or _UNKNOWN).split("__")
-    place = f"zones/{zones[0]}" if len(zones) == 1 else f"regions/{zones[0].rpartition('-')[0]}"
+    location = f"zones/{zones[0]}" if len(zones) == 1 else f"regions/{zones[0].rpartition('-')[0]}"
     partition = str(source["partition"]) if source.get("partition") else ""
-    handle = f"projects/{_UNKNOWN}/{place}/disks/{source['pdName']}"
+    handle = f"projects/{_UNKNOWN}/{location}/disks/{source['pdName']}"
     return {"volumeHandle": handle, "volumeAttributes": {"partition": partition}}
 
 

@@ -85,17 +85,17 @@ def validate_rules(schema: Schema, path: str, faulty: Sequence[str] = ()) -> lis
     """
     errors: list[FieldError] = []
     costs_of: list[tuple[int, str]] = []
-    for number, place in enumerate(rule_locations(schema)):
-        if any(field.startswith(f"{path}{place.path}") for field in faulty):
+    for number, location in enumerate(rule_locations(schema)):
+        if any(field.startswith(f"{path}{location.path}") for field in faulty):
             continue
-        typed = _environments(place) if number < MAX_TYPED_LOCATIONS else (_RULES, _RULES)
-        for index, entry in enumerate(place.schema[KEY]):
-            where = f"{path}{place.path}.{KEY}[{index}]"
+        typed = _environments(location) if number < MAX_TYPED_LOCATIONS else (_RULES, _RULES)
+        for index, entry in enumerate(location.schema[KEY]):
+            where = f"{path}{location.path}.{KEY}[{index}]"
             environment = typed[bool(entry.get("optionalOldSelf"))]
             for key, wanted in (("rule", "bool"), ("messageExpression", "string")):
                 expression = entry.get(key) or ""
                 if expression.strip():
-                    found, cost = _check_expression(environment, f"{where}.{key}", expression, wanted, place)
+                    found, cost = _check_expression(environment, f"{where}.{key}", expression, wanted, location)
                     errors += found
                     costs_of.append((cost, f"{where}.{key}"))
     return errors + _over_total(costs_of, path)
@@ -117,9 +117,9 @@ def _over_total(costs_of: list[tuple[int, str]], path: str) -> list[FieldError]:
     return [*(field_errors.forbidden(where, detail) for _, where in worst), field_errors.forbidden(path, text)]
 
 
-def _environments(place: RuleLocation) -> tuple[Environment, Environment]:
+def _environments(location: RuleLocation) -> tuple[Environment, Environment]:
     """Return the environments for rules with a plain and with an optional oldSelf."""
-    return _typed(orjson.dumps(place.schema, option=orjson.OPT_SORT_KEYS), place.root)
+    return _typed(orjson.dumps(location.schema, option=orjson.OPT_SORT_KEYS), location.root)
 
 
 @functools.lru_cache(maxsize=256)  # the same CRDs are applied repeatedly
@@ -131,7 +131,7 @@ def _typed(schema: bytes, root: bool) -> tuple[Environment, Environment]:
 
 
 def _check_expression(
-    environment: Environment, path: str, expression: str, wanted: str, place: RuleLocation
+    environment: Environment, path: str, expression: str, wanted: str, location: RuleLocation
 ) -> tuple[list[FieldError], int]:
     """Compile an expression. Return its errors and its estimated cost per object."""
     subject = "messageExpression" if wanted == "string" else "cel expression"
@@ -141,9 +141,9 @@ def _check_expression(
         return [field_errors.invalid(path, expression, f"compilation failed: {error}")], 0
     if program.result not in (wanted, "dyn"):
         return [field_errors.invalid(path, expression, f"{subject} must evaluate to a {wanted}")], 0
-    bounds = sizes.of_schema(_with_root_fields(place))
+    bounds = sizes.of_schema(_with_root_fields(location))
     once = estimates.max_cost(program.checked.root, {"self": bounds, "oldSelf": bounds})
-    count = sizes.max_cardinality(place.schema) if place.count is None else place.count
+    count = sizes.max_cardinality(location.schema) if location.count is None else location.count
     cost = sizes.product(once, count)
     if cost <= estimates.RULE_LIMIT:
         return [], cost
@@ -151,17 +151,17 @@ def _check_expression(
     return [field_errors.forbidden(path, estimates.exceeded(name, cost, estimates.RULE_LIMIT))], cost
 
 
-def _with_root_fields(place: RuleLocation) -> Schema:
-    if not place.root:
-        return place.schema
-    return {**place.schema, "type": "object", "properties": {**(place.schema.get("properties") or {}), **_ROOT}}
+def _with_root_fields(location: RuleLocation) -> Schema:
+    if not location.root:
+        return location.schema
+    return {**location.schema, "type": "object", "properties": {**(location.schema.get("properties") or {}), **_ROOT}}
 
 
 def unsupported(schema: Schema) -> list[str]:
     """Return the rules that Hanse cannot enforce, each with the engine's error."""
     found = []
-    for place in rule_locations(schema):
-        for entry in place.schema[KEY]:
+    for location in rule_locations(schema):
+        for entry in location.schema[KEY]:
             for expression in filter(None, (entry.get("rule"), entry.get("messageExpression"))):
                 try:
                     _program(expression)
@@ -255,7 +255,7 @@ def _same_keys(keys: Any, left: Any, right: Any) -> bool:
 
 
 def _run(entry: Mapping[str, Any], variables: dict[str, Any], path: str, budget: _Budget) -> Iterator[FieldError]:
-    rule, place = entry.get("rule") or "", path or "<nil>"
+    rule, location = entry.get("rule") or "", path or "<nil>"
     shown = (entry.get("message") or rule).strip()
     try:
         if budget.run(rule, variables) is True:
@@ -266,7 +266,7 @@ def _run(entry: Mapping[str, Any], variables: dict[str, Any], path: str, budget:
         text = f"no further validation rules will be run due to call cost exceeds limit for rule: {shown}"
         if budget.left < costs.PER_CALL_LIMIT:
             text = "validation failed due to running out of cost budget, no further validation rules will be run"
-        raise _BudgetExceededError(FieldError("FieldValueInvalid", place, f"Invalid value: {text}")) from None
+        raise _BudgetExceededError(FieldError("FieldValueInvalid", location, f"Invalid value: {text}")) from None
     except EvaluationError as error:
         text = f"{error} evaluating rule: {shown}"
         if str(error).startswith("no such overload"):
@@ -274,13 +274,13 @@ def _run(entry: Mapping[str, Any], variables: dict[str, Any], path: str, budget:
                 f"'{error}': call arguments did not match a supported operator, function or macro signature "
                 f"for rule: {shown}"
             )
-        yield FieldError("FieldValueInvalid", place, f"Invalid value: {text}")
+        yield FieldError("FieldValueInvalid", location, f"Invalid value: {text}")
         return
     if entry.get("fieldPath"):
-        place = f"{path}{entry['fieldPath']}".removeprefix(".")
+        location = f"{path}{entry['fieldPath']}".removeprefix(".")
     reason = entry.get("reason") or "FieldValueInvalid"
     head = _REASONS.get(reason, "Invalid value")
-    yield FieldError(reason, place, f"{head}: {_message(entry, variables, budget)}")
+    yield FieldError(reason, location, f"{head}: {_message(entry, variables, budget)}")
 
 
 def _message(entry: Mapping[str, Any], variables: dict[str, Any], budget: _Budget) -> str:

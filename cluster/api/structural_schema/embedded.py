@@ -33,9 +33,9 @@ def validate_embedded(schema: Schema, value: Any, path: str = "") -> list[FieldE
     return errors
 
 
-def _check_type(place: str, value: Mapping[str, Any], name: str) -> list[FieldError]:
+def _check_type(location: str, value: Mapping[str, Any], name: str) -> list[FieldError]:
     if name not in value:
-        return [field_errors.required(place)]
+        return [field_errors.required(location)]
     if not isinstance(value[name], str):
-        return [field_errors.invalid(place, value[name], "must be a string")]
-    return [] if value[name] else [field_errors.invalid(place, "", "must not be empty")]
+        return [field_errors.invalid(location, value[name], "must be a string")]
+    return [] if value[name] else [field_errors.invalid(location, "", "must not be empty")]

@@ -20,7 +20,7 @@ def field_at(schema: Schema, path: str, *, keys: bool) -> tuple[str, Schema]:
 
     Raises BadPathError with upstream's message.
     """
-    place, signs = "", iter(_TOKEN.findall(path))
+    location, signs = "", iter(_TOKEN.findall(path))
     for sign in signs:
         if sign == "[" and not keys:
             raise BadPathError("array notation is not allowed")
@@ -33,21 +33,21 @@ def field_at(schema: Schema, path: str, *, keys: bool) -> tuple[str, Schema]:
             if len(name) < 2 or name[0] != "'" or name[-1] != "'":
                 raise BadPathError(f"expected single quoted string but got {name}")
             name = name[1:-1].replace("\\'", "'").replace("\\\\", "\\")
-        place, schema = _step(place, schema, name)
+        location, schema = _step(location, schema, name)
         if sign == "[" and (end := next(signs, None)) != "]":
             raise BadPathError("unexpected end of JSON path" if end is None else f"expected ] but got {end}")
-    return place, schema
+    return location, schema
 
 
-def _step(place: str, schema: Schema, name: str) -> tuple[str, Schema]:
+def _step(location: str, schema: Schema, name: str) -> tuple[str, Schema]:
     if properties := schema.get("properties"):
         if name not in properties:
             raise BadPathError(_NO_FIELD)
-        return (f"{place}.{name}" if place else name), properties[name]
+        return (f"{location}.{name}" if location else name), properties[name]
     rest = schema.get("additionalProperties")
     if rest is None:
         raise BadPathError(_NO_FIELD)
-    return f"{place}[{name}]", rest if isinstance(rest, dict) else {}
+    return f"{location}[{name}]", rest if isinstance(rest, dict) else {}
 
 
 def leads_to_field(schema: Schema, path: str) -> bool:

@@ -59,17 +59,17 @@ def check_keywords(schema: Schema, path: str, path_is_valid: PathCheck) -> list[
     return list(_check(schema, path, _Context(root=True), path_is_valid))
 
 
-def _check(schema: Any, path: str, place: _Context, path_is_valid: PathCheck) -> Iterator[FieldError]:
+def _check(schema: Any, path: str, location: _Context, path_is_valid: PathCheck) -> Iterator[FieldError]:
     if not isinstance(schema, Mapping):
         return
-    yield from _check_support(schema, path, place)
+    yield from _check_support(schema, path, location)
     if schema.get("uniqueItems"):
         detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
         yield field_errors.forbidden(f"{path}.uniqueItems", detail)
     if schema.get("properties") and schema.get("additionalProperties") not in (None, True):
         detail = "additionalProperties and properties are mutual exclusive"
         yield field_errors.forbidden(f"{path}.additionalProperties", detail)
-    for inner, where, at in _inner(schema, path, place):
+    for inner, where, at in _inner(schema, path, location):
         yield from _check(inner, where, at, path_is_valid)
     if schema.get("x-kubernetes-preserve-unknown-fields") is False:
         yield field_errors.invalid(f"{path}.x-kubernetes-preserve-unknown-fields", False, "must be true or undefined")
@@ -80,11 +80,11 @@ def _check(schema: Any, path: str, place: _Context, path_is_valid: PathCheck) ->
     yield from _check_rules(schema, path, path_is_valid)
 
 
-def _check_support(schema: Schema, path: str, place: _Context) -> Iterator[FieldError]:
+def _check_support(schema: Schema, path: str, location: _Context) -> Iterator[FieldError]:
     if (kind := schema.get("type")) and kind not in TYPES:
         yield field_errors.not_supported(f"{path}.type", kind, TYPES)
-    if place.no_defaults and schema.get("default") is not None:
-        yield field_errors.forbidden(f"{path}.default", f"must not be set {place.no_defaults}")
+    if location.no_defaults and schema.get("default") is not None:
+        yield field_errors.forbidden(f"{path}.default", f"must not be set {location.no_defaults}")
     for keyword in _UNSUPPORTED:
         if schema.get(keyword) not in (None, "", {}):
             yield field_errors.forbidden(f"{path}.{keyword}", f"{keyword} is not supported")
@@ -93,24 +93,24 @@ def _check_support(schema: Schema, path: str, place: _Context) -> Iterator[Field
         yield field_errors.forbidden(f"{path}.type", detail)
     if isinstance(schema.get("items"), list):
         yield field_errors.forbidden(f"{path}.items", "items must be a schema object and not an array")
-    if place.inside_metadata and schema.get("x-kubernetes-embedded-resource"):
+    if location.inside_metadata and schema.get("x-kubernetes-embedded-resource"):
         yield field_errors.forbidden(
             f"{path}.x-kubernetes-embedded-resource", "must not be used inside of resource meta"
         )
 
 
-def _inner(schema: Schema, path: str, place: _Context) -> Iterator[tuple[Any, str, _Context]]:
+def _inner(schema: Schema, path: str, location: _Context) -> Iterator[tuple[Any, str, _Context]]:
     """Yield the direct subschemas with their paths and contexts."""
-    below = replace(place, root=False)
+    below = replace(location, root=False)
     rest = below
-    if place.inside_metadata:
+    if location.inside_metadata:
         rest = replace(below, no_defaults="inside additionalProperties applying to object metadata")
     yield schema.get("additionalProperties"), f"{path}.additionalProperties", rest
     for name, part in (schema.get("properties") or {}).items():
         at = below
-        if name in _META_FIELDS and (place.root or schema.get("x-kubernetes-embedded-resource")):
+        if name in _META_FIELDS and (location.root or schema.get("x-kubernetes-embedded-resource")):
             at = replace(at, inside_metadata=True)
-            at = replace(at, no_defaults=f"in top-level {name}") if place.root else at
+            at = replace(at, no_defaults=f"in top-level {name}") if location.root else at
         yield part, f"{path}.properties[{name}]", at
     yield schema.get("not"), f"{path}.not", below
     for keyword in COMBINERS:
@@ -136,8 +136,8 @@ def _check_map_type(schema: Schema, path: str) -> Iterator[FieldError]:
 
 def _other_type(schema: Schema, path: str, detail: str) -> FieldError:
     kind = schema.get("type")
-    place = f"{path}.type"
-    return field_errors.invalid(place, kind, detail) if kind else field_errors.required(place, detail)
+    location = f"{path}.type"
+    return field_errors.invalid(location, kind, detail) if kind else field_errors.required(location, detail)
 
 
 def _check_list_type(schema: Schema, path: str) -> Iterator[FieldError]:
@@ -164,8 +164,10 @@ def _items(schema: Schema) -> Schema | None:
 def _check_map_keys(schema: Schema, path: str) -> Iterator[FieldError]:
     found, keys, items = schema.get(_LIST_TYPE), schema.get(_KEYS) or (), _items(schema)
     if keys and found != "map":
-        place, detail = f"{path}.{_LIST_TYPE}", "must be map if x-kubernetes-list-map-keys is non-empty"
-        yield field_errors.required(place, detail) if found is None else field_errors.invalid(place, found, detail)
+        location, detail = f"{path}.{_LIST_TYPE}", "must be map if x-kubernetes-list-map-keys is non-empty"
+        yield (
+            field_errors.required(location, detail) if found is None else field_errors.invalid(location, found, detail)
+        )
     if found != "map":
         return
     if not keys:
@@ -203,40 +205,42 @@ def _check_nullable_items(schema: Schema, path: str) -> Iterator[FieldError]:
         part = (items.get("properties") or {}).get(key)
         if part is None:
             continue
-        place = f"{path}.items.properties[{key}]"
+        location = f"{path}.items.properties[{key}]"
         if key not in (items.get("required") or ()) and part.get("default") is None:
             detail = f"this property is in {_KEYS}, so it must have a default or be a required property"
-            yield field_errors.required(f"{place}.default", detail)
+            yield field_errors.required(f"{location}.default", detail)
         if part.get("nullable"):
-            yield field_errors.forbidden(f"{place}.nullable", f"this property is in {_KEYS}, so it cannot be nullable")
+            yield field_errors.forbidden(
+                f"{location}.nullable", f"this property is in {_KEYS}, so it cannot be nullable"
+            )
 
 
 def _check_rules(schema: Schema, path: str, path_is_valid: PathCheck) -> Iterator[FieldError]:
     """Validate the fields of each rule, without compiling its expressions."""
     for index, entry in enumerate(schema.get(RULES) or ()):
-        place = f"{path}.{RULES}[{index}]"
+        location = f"{path}.{RULES}[{index}]"
         rule, message = entry.get("rule") or "", entry.get("message") or ""
         where, expression = entry.get("fieldPath") or "", entry.get("messageExpression") or ""
         if not rule.strip():
-            yield field_errors.required(f"{place}.rule", "rule is not specified")
+            yield field_errors.required(f"{location}.rule", "rule is not specified")
         elif message and not message.strip():
-            yield field_errors.invalid(f"{place}.message", message, "must be non-empty if specified")
+            yield field_errors.invalid(f"{location}.message", message, "must be non-empty if specified")
         elif _has_breaks(message.strip()):
-            yield field_errors.invalid(f"{place}.message", message, "must not contain line breaks")
+            yield field_errors.invalid(f"{location}.message", message, "must not contain line breaks")
         elif _has_breaks(rule.strip()) and not message.strip():
             detail = "message must be specified if rule contains line breaks"
-            yield field_errors.required(f"{place}.message", detail)
+            yield field_errors.required(f"{location}.message", detail)
         if expression and not expression.strip():
             detail = "messageExpression must be non-empty if specified"
-            yield field_errors.required(f"{place}.messageExpression", detail)
+            yield field_errors.required(f"{location}.messageExpression", detail)
         if (reason := entry.get("reason")) is not None and reason not in _REASONS:
-            yield field_errors.not_supported(f"{place}.reason", reason, _REASONS)
+            yield field_errors.not_supported(f"{location}.reason", reason, _REASONS)
         if where and not where.strip():
-            yield field_errors.invalid(f"{place}.fieldPath", where, "must be non-empty if specified")
+            yield field_errors.invalid(f"{location}.fieldPath", where, "must be non-empty if specified")
         if _has_breaks(where):
-            yield field_errors.invalid(f"{place}.fieldPath", where, "must not contain line breaks")
+            yield field_errors.invalid(f"{location}.fieldPath", where, "must not contain line breaks")
         if where and not path_is_valid(schema, where):
-            yield field_errors.invalid(f"{place}.fieldPath", where, "must be a valid path")
+            yield field_errors.invalid(f"{location}.fieldPath", where, "must be a valid path")
 
 
 def _has_breaks(text: str) -> bool:

@@ -51,12 +51,12 @@ def validate_schema(schema: Schema, path: str, *, status: bool = False) -> list[
     structure = _sorted(_check_structure(schema, path, "root") + _check_complete(schema, path)) if readable else []
     if readable and not structure:
         # Defaults are validated only against a structural schema.
-        structure = [fault for where, part in _parts(schema, path) for fault in _check_default(part, where)]
+        structure = [error for where, part in _parts(schema, path) for error in _check_default(part, where)]
     errors += structure + keyword_errors
     if readable and not structure and any(RULES in part for _, part in _parts(schema, path)):
         from cluster.api.structural_schema.cel_rules import validate_rules  # few definitions have rules
 
-        errors += validate_rules(schema, path, [fault.field for fault in keyword_errors])
+        errors += validate_rules(schema, path, [error.field for error in keyword_errors])
     if not errors and not readable:
         errors.append(field_errors.invalid(path, "", "OpenAPIV3Schema 'schema' is not supported"))
     return errors
@@ -128,19 +128,19 @@ def _check_structure(schema: Schema, path: str, level: str) -> list[FieldError]:
 def _check_type(schema: Schema, path: str, level: str, declared: str) -> list[FieldError]:
     errors: list[FieldError] = []
     embedded, preserves = schema.get(_EMBEDDED), schema.get(_PRESERVES)
-    place = f"{path}.type"
+    location = f"{path}.type"
     if embedded and declared != "object":
         detail = f"must be object if {_EMBEDDED} is true"
         errors.append(
-            field_errors.invalid(place, declared, detail) if declared else field_errors.required(place, detail)
+            field_errors.invalid(location, declared, detail) if declared else field_errors.required(location, detail)
         )
     elif not declared and not schema.get(_EITHER) and not preserves:
-        errors.append(field_errors.required(place, _NOT_EMPTY[level]))
+        errors.append(field_errors.required(location, _NOT_EMPTY[level]))
     if embedded and schema.get("additionalProperties") is not None:
         detail = f"must not be used if {_EMBEDDED} is set"
         errors.append(field_errors.forbidden(f"{path}.additionalProperties", detail))
     if level == "root" and declared and declared != "object":
-        errors.append(field_errors.invalid(place, declared, "must be object at the root"))
+        errors.append(field_errors.invalid(location, declared, "must be object at the root"))
     if embedded and not preserves and not schema.get("properties"):
         detail = f"must not be empty if {_EMBEDDED} is true without {_PRESERVES}"
         errors.append(field_errors.required(f"{path}.properties", detail))
@@ -158,14 +158,14 @@ def _check_metadata(schema: Schema, path: str, level: str) -> list[FieldError]:
     metadata = properties.get("metadata")
     if metadata is None:
         return errors
-    place = f"{path}.properties[metadata]"
+    location = f"{path}.properties[metadata]"
     if metadata.get("type") != "object":
-        errors.append(field_errors.invalid(f"{place}.type", metadata.get("type") or "", "must be object"))
+        errors.append(field_errors.invalid(f"{location}.type", metadata.get("type") or "", "must be object"))
     extra = {key for key, value in metadata.items() if value not in (None, "", False, [], {})}
     named = set(metadata.get("properties") or {})
     if level == "root" and (extra - {"type", "properties", "default"} or named - {"name", "generateName"}):
         detail = "must not specify anything other than name and generateName, but metadata is implicitly specified"
-        errors.append(field_errors.forbidden(place, detail))
+        errors.append(field_errors.forbidden(location, detail))
     return errors
 
 
@@ -226,11 +226,11 @@ def _check_specified_outside(part: Schema, path: str, outer: Schema, outer_path:
     errors: list[FieldError] = []
     known = outer.get("properties") or {}
     for name, inner in (part.get("properties") or {}).items():
-        place, where = f"{outer_path}.properties[{name}]", f"{path}.properties[{name}]"
+        location, where = f"{outer_path}.properties[{name}]", f"{path}.properties[{name}]"
         if name in known:
-            errors += _check_specified_outside(inner, where, known[name], place)
+            errors += _check_specified_outside(inner, where, known[name], location)
         else:
-            errors.append(field_errors.required(place, f"because it is defined in {where}"))
+            errors.append(field_errors.required(location, f"because it is defined in {where}"))
     if isinstance(inner := part.get("items"), dict):
         if isinstance(outer.get("items"), dict):
             errors += _check_specified_outside(inner, f"{path}.items", outer["items"], f"{outer_path}.items")
@@ -246,23 +246,23 @@ def _check_specified_outside(part: Schema, path: str, outer: Schema, outer_path:
 
 def _check_default(schema: Schema, path: str) -> list[FieldError]:
     """A default must be valid itself, complete and without unknown fields."""
-    place, value = f"{path}.default", schema.get("default")
+    location, value = f"{path}.default", schema.get("default")
     if value is None:
         return []
     holder = {"value": copy_object(value)}
     wrapper = {"type": "object", "properties": {"value": {k: v for k, v in schema.items() if k != "default"}}}
     typed.normalize(Shape({**wrapper, "x-lenient": True}, _no_reference), holder)
     if canonical(holder["value"]) != canonical(value):
-        return [field_errors.invalid(place, value, "must not have unknown fields")]
+        return [field_errors.invalid(location, value, "must not have unknown fields")]
     apply_defaults(schema, holder["value"])
-    faults = validate(schema, holder["value"], "") + validate_lists(schema, holder["value"], "")
-    return [_moved(fault, place) for fault in faults]
+    errors = validate(schema, holder["value"], "") + validate_lists(schema, holder["value"], "")
+    return [_moved(error, location) for error in errors]
 
 
-def _moved(fault: FieldError, place: str) -> FieldError:
-    inner = "" if fault.field == "<nil>" else fault.field
+def _moved(error: FieldError, location: str) -> FieldError:
+    inner = "" if error.field == "<nil>" else error.field
     separator = "" if not inner or inner.startswith("[") else "."
-    return FieldError(fault.reason, f"{place}{separator}{inner}", fault.message)
+    return FieldError(error.reason, f"{location}{separator}{inner}", error.message)
 
 
 def _no_reference(reference: str) -> Shape:

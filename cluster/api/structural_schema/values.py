@@ -151,27 +151,27 @@ def same(left: Any, right: Any) -> bool:
 
 def _check_string(schema: Schema, value: str, path: str) -> list[FieldError]:
     errors: list[FieldError] = []
-    place = _error_path(path)
+    location = _error_path(path)
     longest, shortest, pattern = schema.get("maxLength"), schema.get("minLength"), schema.get("pattern")
     if longest is not None and len(value) > longest:
-        errors.append(field_errors.too_long(place, longest))
+        errors.append(field_errors.too_long(location, longest))
     elif shortest is not None and len(value) < shortest:
-        errors.append(field_errors.invalid(place, value, f"{path} in body should be at least {shortest} chars long"))
+        errors.append(field_errors.invalid(location, value, f"{path} in body should be at least {shortest} chars long"))
     elif pattern and not searcher(pattern)(value):
-        errors.append(field_errors.invalid(place, value, f"{path} in body should match '{pattern}'"))
+        errors.append(field_errors.invalid(location, value, f"{path} in body should match '{pattern}'"))
     name = schema.get("format")
     if name and not formats.fits(name, value):
         text = f"{path} in body must be of type {name}: {field_errors.quoted(value)}"
-        errors.append(field_errors.type_invalid(place, value, text))
+        errors.append(field_errors.type_invalid(location, value, text))
     return errors
 
 
 def _check_number(schema: Schema, value: int | float, path: str) -> list[FieldError]:
     errors: list[FieldError] = []
-    place = _error_path(path)
+    location = _error_path(path)
 
     def refuse(text: str) -> None:
-        errors.append(field_errors.invalid(place, value, f"{path} in body {text}"))
+        errors.append(field_errors.invalid(location, value, f"{path} in body {text}"))
 
     def fits(number: int | float, what: str) -> None:
         """Report an error if the number does not fit the Go type of the schema's format."""
@@ -228,7 +228,7 @@ def _scientific(number: float) -> str:
 
 
 def _check_list(schema: Schema, value: list[Any], path: str, result: _Result, old: Any) -> None:
-    place, count = _error_path(path), len(value)
+    location, count = _error_path(path), len(value)
     items = schema.get("items")
     if isinstance(items, dict):
         before = _by_key(schema, old)
@@ -237,12 +237,12 @@ def _check_list(schema: Schema, value: list[Any], path: str, result: _Result, ol
     fewest, most = schema.get("minItems"), schema.get("maxItems")
     if fewest is not None and count < fewest:
         text = f"{path} in body should have at least {fewest} items"
-        result.errors.append(field_errors.invalid(place, count, text))
+        result.errors.append(field_errors.invalid(location, count, text))
     if most is not None and count > most:
-        result.errors.append(field_errors.too_many(place, count, most))
+        result.errors.append(field_errors.too_many(location, count, most))
     if schema.get("uniqueItems") and _has_duplicates(value):
         text = f"{path} in body shouldn't contain duplicates"
-        result.errors.append(field_errors.invalid(place, "", text))
+        result.errors.append(field_errors.invalid(location, "", text))
 
 
 def _key(schema: Schema, item: Any) -> bytes:
@@ -275,13 +275,13 @@ def canonical(value: Any) -> bytes:
 
 
 def _check_object(schema: Schema, value: dict[str, Any], path: str, result: _Result, old: Any) -> None:
-    place, count = _error_path(path), len(value)
+    location, count = _error_path(path), len(value)
     fewest, most = schema.get("minProperties"), schema.get("maxProperties")
     if fewest is not None and count < fewest:
         text = f"{path} in body should have at least {fewest} properties"
-        result.errors.append(field_errors.invalid(place, count, text))
+        result.errors.append(field_errors.invalid(location, count, text))
     if most is not None and count > most:
-        result.errors.append(field_errors.too_many(place, count, most))
+        result.errors.append(field_errors.too_many(location, count, most))
     properties = schema.get("properties") or {}
     rest = schema.get("additionalProperties")
     before = old if isinstance(old, dict) else {}

@@ -41,8 +41,8 @@ def _check_local_review(spec: Object, namespace: str) -> Errors:
     errors: Errors = []
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     if resource is not None and text(resource, "namespace") != namespace:
-        place = "spec.resourceAttributes.namespace"
-        errors.append(field_errors.invalid(place, text(resource, "namespace"), "must match metadata.namespace"))
+        location = "spec.resourceAttributes.namespace"
+        errors.append(field_errors.invalid(location, text(resource, "namespace"), "must match metadata.namespace"))
     if path is not None:
         detail = "disallowed on this kind of request"
         errors.append(field_errors.invalid("spec.nonResourceAttributes", shown(_PATH, path), detail))
@@ -59,14 +59,14 @@ def _check_selector(path: str, selector: Object, *, of_labels: bool) -> Errors:
         detail = f"when {path} is specified, requirements or rawSelector is required"
         errors.append(field_errors.required(f"{path}.requirements", detail))
     for index, requirement in enumerate(requirements):
-        place, key = f"{path}.requirements[{index}]", text(requirement, "key")
+        location, key = f"{path}.requirements[{index}]", text(requirement, "key")
         values = listed(requirement, "values")
         if not of_labels and not key:
-            errors.append(field_errors.required(f"{place}.key", "must be specified"))
+            errors.append(field_errors.required(f"{location}.key", "must be specified"))
         # Unknown operators are allowed, because a newer client may send them.
-        errors += check_presence_of_values(place, text(requirement, "operator"), values)
+        errors += check_presence_of_values(location, text(requirement, "operator"), values)
         if of_labels:
-            errors += named(f"{place}.key", key, names.qualified_name)
+            errors += named(f"{location}.key", key, names.qualified_name)
             for number, value in enumerate(values):
-                errors += named(f"{place}.values[{number}]", value, names.label_value)
+                errors += named(f"{location}.values[{number}]", value, names.label_value)
     return errors

@@ -98,14 +98,14 @@ def _check_json(key: str, data: Object) -> Errors:
     content = base64.b64decode(data[key] or "")
     try:
         document = json.loads(content)
-        fault = (
+        error = (
             ""
             if document is None or isinstance(document, dict)
             else f"json: cannot unmarshal {go_kind(document)} into Go value of type map[string]interface {{}}"
         )
     except ValueError:
-        fault = syntax_error(content) or "invalid JSON"
-    return [field_errors.invalid(f"data[{key}]", "<secret contents redacted>", fault)] if fault else []
+        error = syntax_error(content) or "invalid JSON"
+    return [field_errors.invalid(f"data[{key}]", "<secret contents redacted>", error)] if error else []
 
 
 def validate_secret_update(new: Object, old: Object) -> Errors:

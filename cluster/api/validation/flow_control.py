@@ -107,20 +107,20 @@ def _check_subject(path: str, subject: Object) -> Errors:
     key = _SUBJECTS.get(kind)
     if key is None:
         return [field_errors.not_supported(f"{path}.kind", kind, ("Group", "ServiceAccount", "User"))]
-    found, place = subject.get(key), f"{path}.{key}"
+    found, location = subject.get(key), f"{path}.{key}"
     errors: Errors = []
     if found is None:
-        errors.append(field_errors.required(place, f"{key} is required when subject kind is '{kind}'"))
+        errors.append(field_errors.required(location, f"{key} is required when subject kind is '{kind}'"))
     elif not text(found, "name"):
-        errors.append(field_errors.required(f"{place}.name"))
+        errors.append(field_errors.required(f"{location}.name"))
     elif kind == "ServiceAccount" and found["name"] != "*":
-        errors += named(f"{place}.name", found["name"], names.dns_subdomain)
+        errors += named(f"{location}.name", found["name"], names.dns_subdomain)
     if kind == "ServiceAccount" and found is not None:
         namespace = text(found, "namespace")
         errors += (
-            named(f"{place}.namespace", namespace, names.dns_label)
+            named(f"{location}.namespace", namespace, names.dns_label)
             if namespace
-            else [field_errors.required(f"{place}.namespace", "must specify namespace for service account")]
+            else [field_errors.required(f"{location}.namespace", "must specify namespace for service account")]
         )
     return errors + [
         field_errors.forbidden(f"{path}.{other}", f"{other} is forbidden when subject kind is not '{wanted}'")
@@ -150,28 +150,28 @@ def _check_resources(path: str, rule: Object) -> Errors:
             errors += _check_wildcard(f"{path}.{key}", found, f"{what}s")
         else:
             errors.append(field_errors.required(f"{path}.{key}", f"resource rules must supply at least one {what}"))
-    namespaces, place = listed(rule, "namespaces"), f"{path}.namespaces"
+    namespaces, location = listed(rule, "namespaces"), f"{path}.namespaces"
     if not namespaces and not rule.get("clusterScope"):
         detail = "resource rules that are not cluster scoped must supply at least one namespace"
-        errors.append(field_errors.required(place, detail))
+        errors.append(field_errors.required(location, detail))
     if "*" in namespaces:
-        return errors + _check_wildcard(place, namespaces, "namespaces")
+        return errors + _check_wildcard(location, namespaces, "namespaces")
     return errors + [
-        field_errors.invalid(f"{place}[{index}]", namespace, _NAMESPACE + fault)
+        field_errors.invalid(f"{location}[{index}]", namespace, _NAMESPACE + error)
         for index, namespace in enumerate(namespaces)
-        for fault in names.dns_label(namespace)
+        for error in names.dns_label(namespace)
     ]
 
 
 def _check_paths(path: str, rule: Object) -> Errors:
     errors = _check_verbs(f"{path}.verbs", listed(rule, "verbs"))
-    urls, place = listed(rule, "nonResourceURLs"), f"{path}.nonResourceURLs"
+    urls, location = listed(rule, "nonResourceURLs"), f"{path}.nonResourceURLs"
     if not urls:
-        return [*errors, field_errors.required(place, "nonResourceURLs must contain at least one value")]
+        return [*errors, field_errors.required(location, "nonResourceURLs must contain at least one value")]
     if "*" in urls:
-        return errors + _check_wildcard(place, urls, "non-resource URLs")
+        return errors + _check_wildcard(location, urls, "non-resource URLs")
     faults = [(index, url, _path_error(url)) for index, url in enumerate(urls)]
-    return errors + [field_errors.invalid(f"{place}[{index}]", url, fault) for index, url, fault in faults if fault]
+    return errors + [field_errors.invalid(f"{location}[{index}]", url, error) for index, url, error in faults if error]
 
 
 def _path_error(url: str) -> str:
@@ -257,20 +257,20 @@ def _check_limited(path: str, limited: Object) -> Errors:
 
 def _check_queuing(path: str, queuing: Object) -> Errors:
     length, queues, hand = (queuing.get(key) or 0 for key in ("queueLengthLimit", "queues", "handSize"))
-    faults: list[tuple[str, Any, str]] = []
+    errors: list[tuple[str, Any, str]] = []
     if length <= 0:
-        faults.append(("queueLengthLimit", length, "must be positive"))
+        errors.append(("queueLengthLimit", length, "must be positive"))
     if queues <= 0:
-        faults.append(("queues", queues, "must be positive"))
+        errors.append(("queues", queues, "must be positive"))
     elif queues > _QUEUES_LIMIT:
-        faults.append(("queues", queues, f"must not be greater than {_QUEUES_LIMIT}"))
+        errors.append(("queues", queues, f"must not be greater than {_QUEUES_LIMIT}"))
     if hand <= 0:
-        faults.append(("handSize", hand, "must be positive"))
+        errors.append(("handSize", hand, "must be positive"))
     elif hand > queues:
-        faults.append(("handSize", hand, f"should not be greater than queues ({queues})"))
+        errors.append(("handSize", hand, f"should not be greater than queues ({queues})"))
     elif math.ceil(math.log2(queues) * hand) > _HASH_BITS:
         detail = (
             f"required entropy bits of deckSize {queues} and handSize {hand} should not be greater than {_HASH_BITS}"
         )
-        faults.append(("handSize", hand, detail))
-    return [field_errors.invalid(f"{path}.{key}", value, detail) for key, value, detail in faults]
+        errors.append(("handSize", hand, detail))
+    return [field_errors.invalid(f"{path}.{key}", value, detail) for key, value, detail in errors]

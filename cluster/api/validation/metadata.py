@@ -117,7 +117,7 @@ def validate_annotations(annotations: Mapping[str, str], path: str) -> Errors:
     total = 0
     for key in sorted(annotations):
         if not _is_label(key.lower(), ""):
-            errors += [field_errors.invalid(path, key, fault) for fault in names.qualified_name(key.lower())]
+            errors += [field_errors.invalid(path, key, error) for error in names.qualified_name(key.lower())]
         total += len(key.encode()) + len((annotations[key] or "").encode())
     if total > ANNOTATIONS_LIMIT:
         errors.append(field_errors.too_long(path, ANNOTATIONS_LIMIT))

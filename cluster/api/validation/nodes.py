@@ -71,9 +71,9 @@ def _check_taints(path: str, taints: Sequence[Object]) -> Errors:
         where_effect = f"{where}.effect"
         errors += one_of(where_effect, effect, _EFFECTS) if effect else [field_errors.required(where_effect)]
         if (key, effect) in seen:
-            fault = field_errors.duplicate(where, shown("core.Taint", taint))
-            detail = f"{fault.message}: taints must be unique by key and effect pair"
-            errors.append(field_errors.FieldError(fault.reason, where, detail))
+            error = field_errors.duplicate(where, shown("core.Taint", taint))
+            detail = f"{error.message}: taints must be unique by key and effect pair"
+            errors.append(field_errors.FieldError(error.reason, where, detail))
         seen.add((key, effect))
     return errors
 

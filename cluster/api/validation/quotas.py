@@ -208,7 +208,7 @@ def _check_order(path: str, name: str, given: dict[str, str]) -> Errors:
                 errors.append(field_errors.invalid(where, ratio, f"ratio {ratio} is greater than max/min = {most:.6f}"))
     fixed = not is_native(name) or name.startswith("hugepages-")
     if fixed and "default" in given and "defaultRequest" in given and amounts["default"] != amounts["defaultRequest"]:
-        asked, limit = canonical(given["defaultRequest"]), canonical(given["default"])
-        detail = f"default value {limit} must equal to defaultRequest value {asked} in {name}"
-        errors.append(field_errors.invalid(f"{path}.defaultRequest[{name}]", asked, detail))
+        requested, limit = canonical(given["defaultRequest"]), canonical(given["default"])
+        detail = f"default value {limit} must equal to defaultRequest value {requested} in {name}"
+        errors.append(field_errors.invalid(f"{path}.defaultRequest[{name}]", requested, detail))
     return errors

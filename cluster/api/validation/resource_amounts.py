@@ -123,12 +123,12 @@ def check_amount(path: str, name: str, amount: Any) -> Errors:
 
 
 def _check_against_limit(path: str, name: str, request: Any, limit: Any) -> Errors:
-    (asked, bad_request), (allowed, bad_limit) = quantity(path, request), quantity(path, limit)
+    (requested, bad_request), (allowed, bad_limit) = quantity(path, request), quantity(path, limit)
     if bad_request or bad_limit:
         return []
-    if not _may_overcommit(name) and asked != allowed:
+    if not _may_overcommit(name) and requested != allowed:
         detail = f"must be equal to {name} limit of {canonical(limit)}"
-    elif asked > allowed:
+    elif requested > allowed:
         detail = f"must be less than or equal to {name} limit of {canonical(limit)}"
     else:
         return []
@@ -155,9 +155,9 @@ def _check_claims(path: str, used: Sequence[Object], known: Collection[str]) -> 
             seen.add(key)
         if name not in known:
             those = f": {', '.join(sorted(known))}" if known else " which is empty"
-            fault = field_errors.not_found(where, name)
-            detail = f"{fault.message}: must be one of the names in pod.spec.resourceClaims{those}"
-            errors.append(field_errors.FieldError(fault.reason, where, detail))
+            error = field_errors.not_found(where, name)
+            detail = f"{error.message}: must be one of the names in pod.spec.resourceClaims{those}"
+            errors.append(field_errors.FieldError(error.reason, where, detail))
     return errors
 
 

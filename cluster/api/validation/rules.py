@@ -59,7 +59,7 @@ def text(holder: Object, key: str) -> str:
 
 
 def named(path: str, value: str, check: NameCheck) -> Errors:
-    return [field_errors.invalid(path, value, fault) for fault in check(value)]
+    return [field_errors.invalid(path, value, error) for error in check(value)]
 
 
 def required_name(path: str, value: str, check: NameCheck, detail: str = "") -> Errors:
@@ -112,33 +112,33 @@ def duplicates(path: str, values: Iterable[tuple[int, Any]]) -> Errors:
 
 def port_name(name: str) -> list[str]:
     """IANA service names: at most 15 characters with a letter among them."""
-    faults = ["must be no more than 15 characters"] if len(name) > 15 else []
+    errors = ["must be no more than 15 characters"] if len(name) > 15 else []
     if not _PORT_NAME_CHARACTERS.fullmatch(name):
-        faults.append("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)")
+        errors.append("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)")
     if not any("a" <= character <= "z" for character in name):
-        faults.append("must contain at least one letter (a-z)")
+        errors.append("must contain at least one letter (a-z)")
     if "--" in name:
-        faults.append("must not contain consecutive hyphens")
+        errors.append("must not contain consecutive hyphens")
     if name and (name[0] == "-" or name[-1] == "-"):
-        faults.append("must not begin or end with a hyphen")
-    return faults
+        errors.append("must not begin or end with a hyphen")
+    return errors
 
 
 def config_key(key: str) -> list[str]:
     """Keys of ConfigMaps and Secrets: they become file names."""
-    faults = ["must be no more than 253 bytes"] if len(key) > 253 else []
+    errors = ["must be no more than 253 bytes"] if len(key) > 253 else []
     if not _CONFIG_KEY.fullmatch(key):
-        faults.append(
+        errors.append(
             "a valid config key must consist of alphanumeric characters, '-', '_' or '.' "
             "(e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')"
         )
     if key == ".":
-        faults.append("must not be '.'")
+        errors.append("must not be '.'")
     elif key == "..":
-        faults.append("must not be '..'")
+        errors.append("must not be '..'")
     elif key.startswith(".."):
-        faults.append("must not start with '..'")
-    return faults
+        errors.append("must not start with '..'")
+    return errors
 
 
 def environment_name(name: str) -> list[str]:
@@ -216,8 +216,8 @@ def cidr(path: str, value: str) -> Errors:
     network = parsed_cidr(value)
     if network is None:
         sloppy = parsed_cidr(LEADING_ZEROS.sub("", value))
-        fault = "must not have leading 0s in IP or prefix length" if sloppy else _CIDR_ERROR
-        return [field_errors.invalid(path, value, fault)]
+        error = "must not have leading 0s in IP or prefix length" if sloppy else _CIDR_ERROR
+        return [field_errors.invalid(path, value, error)]
     if getattr(network.ip, "ipv4_mapped", None):
         return [field_errors.invalid(path, value, "must not have an IPv4-mapped IPv6 address")]
     if network.ip != network.network.network_address:

@@ -27,8 +27,8 @@ _BLOCK = re.compile(r"-----BEGIN ([^-]*)-----(.*?)-----END \1-----", re.DOTALL)
 def validate_signing_request(request: Object) -> Errors:
     spec = mapping(request, "spec")
     wanted, usages, signer = spec.get("request"), listed(spec, "usages"), text(spec, "signerName")
-    fault = _request_error(wanted or "")
-    errors = [field_errors.invalid("spec.request", wanted, fault)] if fault else []
+    error = _request_error(wanted or "")
+    errors = [field_errors.invalid("spec.request", wanted, error)] if error else []
     if not usages:
         errors.append(field_errors.required("spec.usages"))
     errors += [
@@ -89,9 +89,9 @@ def signer_name(path: str, signer: str) -> Errors:
 def _check_labels(path: str, value: str, check: names.NameCheck) -> Errors:
     """Validate dot-separated labels and report the first invalid one."""
     for label in value.split("."):
-        if faults := check(label):
+        if errors := check(label):
             shown = field_errors.quoted(label)
-            return [field_errors.invalid(path, value, f"validating label {shown}: {fault}") for fault in faults]
+            return [field_errors.invalid(path, value, f"validating label {shown}: {error}") for error in errors]
     return []
 
 
@@ -100,19 +100,19 @@ def _check_conditions(conditions: Sequence[Object]) -> Errors:
     errors: Errors = []
     kinds = [text(condition, "type") for condition in conditions]
     for index, condition in enumerate(conditions):
-        place, kind, status = f"{path}[{index}]", kinds[index], text(condition, "status")
+        location, kind, status = f"{path}[{index}]", kinds[index], text(condition, "status")
         if not kind:
-            errors.append(field_errors.required(f"{place}.type"))
+            errors.append(field_errors.required(f"{location}.type"))
         allowed = ("True",) if kind in (*_DECISIONS, "Failed") else ("False", "True", "Unknown")
         if not status:
-            errors.append(field_errors.required(f"{place}.status"))
+            errors.append(field_errors.required(f"{location}.status"))
         elif status not in allowed:
-            errors.append(field_errors.not_supported(f"{place}.status", status, allowed))
+            errors.append(field_errors.not_supported(f"{location}.status", status, allowed))
         if kind in _DECISIONS and any(other in _DECISIONS and other != kind for other in kinds[:index]):
             detail = "Approved and Denied conditions are mutually exclusive"
             errors.append(field_errors.invalid(path, kind, detail))
         if kind in kinds[:index]:
-            errors.append(field_errors.duplicate(f"{place}.type", kind))
+            errors.append(field_errors.duplicate(f"{location}.type", kind))
     return errors
 
 
@@ -152,8 +152,8 @@ def _check_update(new: Object, old: Object, *, signs: bool = False, decides: boo
     if known:
         detail = "updates may not modify existing certificate content"
         return [*errors, field_errors.forbidden("status.certificate", detail)]
-    fault = _certificate_error(certificate)
-    return errors + ([field_errors.invalid("status.certificate", "<certificate data>", fault)] if fault else [])
+    error = _certificate_error(certificate)
+    return errors + ([field_errors.invalid("status.certificate", "<certificate data>", error)] if error else [])
 
 
 def _count(status: Object, kind: str) -> int:

@@ -17,7 +17,7 @@ def finalizer_warnings(obj: Object, old: Object | None) -> list[str]:
     found = []
     for name in sorted({*((obj.get("metadata") or {}).get("finalizers") or ())} - {*before}):
         where = f"metadata.finalizers: {quoted(name)}: "
-        found += [where + fault for fault in names.qualified_name(name)]
+        found += [where + error for error in names.qualified_name(name)]
         if "/" not in name and name not in _STANDARD:
             wanted = "finalizer name including a path (/)" if "." in name else "finalizer name"
             found.append(

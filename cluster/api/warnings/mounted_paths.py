@@ -67,8 +67,8 @@ def _file_paths(source: Object) -> list[_FilePath]:
 def _clashes(known: list[_FilePath], places: Iterable[_FilePath]) -> list[str]:
     """Compare each path with all earlier ones, and append it to `known`."""
     found = []
-    for place in places:
-        new = place._replace(path=place.path.rstrip("/"))
+    for location in places:
+        new = location._replace(path=location.path.rstrip("/"))
         if new.path:
             found += [
                 f"{new} with {old}"

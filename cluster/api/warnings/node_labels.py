@@ -31,8 +31,8 @@ def of_terms(path: str, terms: Iterable[Object], *, preferred: bool = False, sin
     """
     found = []
     for index, term in enumerate(terms):
-        place = path if single else f"{path}[{index}]"
-        where = f"{place}.preference" if preferred else place
+        location = path if single else f"{path}[{index}]"
+        where = f"{location}.preference" if preferred else location
         for number, requirement in enumerate(
             (term.get("preference") or {} if preferred else term).get("matchExpressions") or ()
         ):
@@ -41,8 +41,8 @@ def of_terms(path: str, terms: Iterable[Object], *, preferred: bool = False, sin
                 found.append(f"{at}.key: {key} is {text}")
             if preferred:
                 found += [
-                    f"{at}.values[{position}]: {value} is invalid, {fault}"
+                    f"{at}.values[{position}]: {value} is invalid, {error}"
                     for position, value in enumerate(requirement.get("values") or ())
-                    for fault in names.label_value(value)
+                    for error in names.label_value(value)
                 ]
     return found

@@ -81,24 +81,26 @@ def _csi_driver(new: Object, old: Object | None) -> list[str]:
 def _storage_capacity(new: Object, old: Object | None) -> list[str]:
     selector = mapping(new, "nodeTopology")
     return node_labels.of_terms("nodeTopology", [selector], single=True) + [
-        f"nodeTopology.matchLabels.{label}: {said}"
+        f"nodeTopology.matchLabels.{label}: {message}"
         for label in sorted(mapping(selector, "matchLabels"))
-        if (said := node_labels.renamed(label))
+        if (message := node_labels.renamed(label))
     ]
 
 
 def _storage_class(new: Object, old: Object | None) -> list[str]:
     return [
-        f"allowedTopologies[{index}].matchLabelExpressions[{number}].key: {said}"
+        f"allowedTopologies[{index}].matchLabelExpressions[{number}].key: {message}"
         for index, term in enumerate(listed(new, "allowedTopologies"))
         for number, expression in enumerate(listed(term, "matchLabelExpressions"))
-        if (said := node_labels.renamed(text(expression, "key")))
+        if (message := node_labels.renamed(text(expression, "key")))
     ]
 
 
 def _runtime_class(new: Object, old: Object | None) -> list[str]:
     selector = mapping(mapping(new, "scheduling"), "nodeSelector")
-    return [f"scheduling.nodeSelector: {said}" for label in sorted(selector) if (said := node_labels.renamed(label))]
+    return [
+        f"scheduling.nodeSelector: {message}" for label in sorted(selector) if (message := node_labels.renamed(label))
+    ]
 
 
 def _definition(new: Object, old: Object | None) -> list[str]:

@@ -29,8 +29,8 @@ _SURPRISING = "which can result in surprising behavior; a DNS label is recommend
 
 
 def _hostname(metadata: Object, used_in: str) -> list[str]:
-    faults = names.dns_label(metadata.get("name") or "")
-    return [f"metadata.name: this is used in {used_in}, {_SURPRISING}: [{' '.join(faults)}]"] if faults else []
+    errors = names.dns_label(metadata.get("name") or "")
+    return [f"metadata.name: this is used in {used_in}, {_SURPRISING}: [{' '.join(errors)}]"] if errors else []
 
 
 def _pod(new: Object, old: Object | None) -> list[str]:
@@ -205,8 +205,8 @@ def _endpoints(new: Object, old: Object | None) -> list[str]:
         return found
     for index, subset in enumerate(new.get("subsets") or ()):
         for field in ("addresses", "notReadyAddresses"):
-            for place, address in enumerate(subset.get(field) or ()):
-                found += of_address(f"subsets[{index}].{field}[{place}].ip", address["ip"])
+            for location, address in enumerate(subset.get(field) or ()):
+                found += of_address(f"subsets[{index}].{field}[{location}].ip", address["ip"])
     return found
 
 

@@ -112,7 +112,7 @@ async def _run(config: ExecConfig, info: str) -> bytes:
     spec: dict[str, Any] = {"interactive": interactive}
     if info:
         spec["cluster"] = json.loads(info)
-    told = json.dumps({"kind": "ExecCredential", "apiVersion": config.api_version, "spec": spec})
+    reported = json.dumps({"kind": "ExecCredential", "apiVersion": config.api_version, "spec": spec})
     path = shutil.which(config.command)
     if path is None:
         hint = config.install_hint or "Install it, or use a kubeconfig with a client certificate or a token."
@@ -121,7 +121,7 @@ async def _run(config: ExecConfig, info: str) -> bytes:
         process = await asyncio.create_subprocess_exec(
             path,
             *config.args,
-            env={**os.environ, **dict(config.env), INFO: told},
+            env={**os.environ, **dict(config.env), INFO: reported},
             stdin=None if interactive else asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
         )

@@ -113,7 +113,7 @@ def _require_ordered(change: list[Any] | None, order: list[Any], key: str) -> No
     """Require that the patched items appear in the order directive, in the same sequence."""
     kept = [item for item in change or () if not (isinstance(item, dict) and item.get(_PATCH) == "delete")]
     places = [_place(item, order, key) for item in kept if not (isinstance(item, dict) and _PATCH in item)]
-    if any(place < 0 for place in places) or places != sorted(places):
+    if any(location < 0 for location in places) or places != sorted(places):
         listed = f"{format_go_value(kept)}\n doesn't match $setElementOrder list:\n{format_go_value(list(order))}\n"
         raise _failed(f"The order in patch list:\n{listed}")
 

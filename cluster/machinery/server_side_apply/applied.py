@@ -17,18 +17,18 @@ from cluster.machinery.status_errors import ApiError
 
 def require_typed(resource: Shaped, applied: Object) -> None:
     """Raise an ApiError that lists every schema violation (500 without a reason, as upstream)."""
-    faults: list[str] = []
-    _check(resource.shape, applied, "", faults)
-    if faults:
-        listed = faults[0] if len(faults) == 1 else "errors:" + "".join(f"\n  {fault}" for fault in faults)
+    errors: list[str] = []
+    _check(resource.shape, applied, "", errors)
+    if errors:
+        listed = errors[0] if len(errors) == 1 else "errors:" + "".join(f"\n  {error}" for error in errors)
         raise ApiError(f"failed to create typed patch object ({_named(resource, applied)}): {listed}", reason="")
 
 
 def untyped_live(resource: Shaped, live: Object, error: field_sets.UnkeyedItemError) -> ApiError:
     """Return the error for applying to a live object that has a keyed list item without a key."""
-    faults: list[str] = []
-    _check(resource.shape, live, "", faults)
-    fault = next((fault for fault in faults if str(error) in fault), str(error))
+    errors: list[str] = []
+    _check(resource.shape, live, "", errors)
+    fault = next((fault for fault in errors if str(error) in fault), str(error))
     what = f"failed to convert new object ({_named(resource, live)}) to smd typed: {fault}"
     return ApiError(f"failed to create manager for existing fields: {what}", reason="")
 
@@ -40,55 +40,55 @@ def _named(resource: Shaped, obj: Object) -> str:
     return f"{where}; {group}, Kind={resource.kind}"
 
 
-def _check(shape: Shape, value: Any, path: str, faults: list[str]) -> None:
+def _check(shape: Shape, value: Any, path: str, errors: list[str]) -> None:
     if value is None or (shape.lenient and shape.schema.get("nullable")):
         return  # apply does not type-check nullable CRD fields
     match shape.kind:
         case "object" | "map":
             if not isinstance(value, dict):
-                faults.append(f"{path}: expected map, got {_shown(value)}")
+                errors.append(f"{path}: expected map, got {_shown(value)}")
                 return
             for name, child in value.items():
                 if shape.kind == "object" and name not in shape.fields:
                     if not shape.preserves:
-                        faults.append(f"{path}.{name}: field not declared in schema")
+                        errors.append(f"{path}.{name}: field not declared in schema")
                     continue
-                _check(shape.child(name), child, f"{path}.{name}", faults)
+                _check(shape.child(name), child, f"{path}.{name}", errors)
         case "list":
-            _check_list(shape, value, path, faults)
+            _check_list(shape, value, path, errors)
         case "string" | "time" | "micro-time" | "bytes":
             if not isinstance(value, str):
-                faults.append(f"{path}: expected string, got &value.valueUnstructured{{Value:{_in_go(value)}}}")
+                errors.append(f"{path}: expected string, got &value.valueUnstructured{{Value:{_in_go(value)}}}")
         case "integer" | "number":
             if isinstance(value, bool) or not isinstance(value, (int, float)):
-                faults.append(f"{path}: expected numeric (int or float), got {_go_type(value)}")
+                errors.append(f"{path}: expected numeric (int or float), got {_go_type(value)}")
         case "boolean":
             if not isinstance(value, bool):
-                faults.append(f"{path}: expected boolean, got {_shown(value)}")
+                errors.append(f"{path}: expected boolean, got {_shown(value)}")
         case _:
             pass
 
 
-def _check_list(shape: Shape, value: Any, path: str, faults: list[str]) -> None:
+def _check_list(shape: Shape, value: Any, path: str, errors: list[str]) -> None:
     if not isinstance(value, list):
         got = f"&{{{format_go_value(value)}}}" if isinstance(value, dict) else _shown(value)
-        faults.append(f"{path}: expected list, got {got}")
+        errors.append(f"{path}: expected list, got {got}")
         return
     seen: set[str] = set()
     for index, item in enumerate(value):
-        place = f"{path}[{index}]"
+        location = f"{path}[{index}]"
         if not shape.atomic:
             try:
                 key = field_sets.item_key(shape, item)
             except ValueError as error:
-                faults.append(f"{path}: element {index}: {error}")
+                errors.append(f"{path}: element {index}: {error}")
                 continue
             shown = next(field_sets.paths({key: {}}))
             if key in seen:
-                faults.append(f"{path}: duplicate entries for key {shown}")
+                errors.append(f"{path}: duplicate entries for key {shown}")
             seen.add(key)
-            place = path + shown
-        _check(shape.element, item, place, faults)
+            location = path + shown
+        _check(shape.element, item, location, errors)
 
 
 def _in_go(value: Any) -> str:

@@ -59,9 +59,9 @@ def union(left: FieldSet, right: FieldSet) -> FieldSet:
         if key == MEMBER:
             both[MEMBER] = {}
         elif key in both:
-            mine = both[key]
-            merged = union(mine, node) if mine and node else mine or node
-            both[key] = _as_member(merged) if is_member(mine) or is_member(node) else merged
+            own = both[key]
+            merged = union(own, node) if own and node else own or node
+            both[key] = _as_member(merged) if is_member(own) or is_member(node) else merged
         else:
             both[key] = node
     return both
@@ -289,9 +289,9 @@ def _compare_changed(shape: Shape, key: str, old: Any, new: Any, result: Compari
         return
     below = Comparison({}, {}, {})
     _compare_members(shape, old, new, below)
-    for mine, theirs in zip(result, below, strict=True):
-        if theirs:
-            mine[key] = theirs
+    for own, foreign in zip(result, below, strict=True):
+        if foreign:
+            own[key] = foreign
 
 
 def _everything(shape: Shape, value: Any) -> FieldSet:
@@ -352,8 +352,8 @@ def _created_part(shape: Shape, zero: Any, value: Any) -> Node:
         return _all_of(shape, value)
     if zero == value and type(zero) is type(value):
         return None
-    there = [each for each in (zero, value) if each is not None]
-    if not any(there) or not all(is_granular(shape, each) for each in there):
+    existing = [each for each in (zero, value) if each is not None]
+    if not any(existing) or not all(is_granular(shape, each) for each in existing):
         return {}
     if type(value) is dict:
         before = zero or {}

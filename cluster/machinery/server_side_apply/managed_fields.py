@@ -426,11 +426,11 @@ def _came_from_kubectl(resource: Managed, live: Object, conflicts: Sequence[Entr
     annotations = (live.get("metadata") or {}).get("annotations") or {}
     try:
         last_applied = orjson.loads(annotations.get(CLIENT_SIDE_APPLY, ""))
-        theirs = field_sets.field_set(resource.shape, last_applied)
+        foreign = field_sets.field_set(resource.shape, last_applied)
     except (orjson.JSONDecodeError, AttributeError, TypeError):
         return False
     differing = field_sets.compare(resource.shape, live, merge(resource.shape, live, last_applied)).taken
-    allowed = field_sets.difference(theirs, differing)
+    allowed = field_sets.difference(foreign, differing)
     return not any(field_sets.difference(conflict.fields, allowed) for conflict in conflicts)
 
 

@@ -38,18 +38,18 @@ def _merge_list(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]:
     merged: list[Any] = []
     at_left = at_right = 0
     while at_left < len(left_keys) or at_right < len(right_keys):
-        mine = left_keys[at_left] if at_left < len(left_keys) else None
-        if mine is not None and mine not in right:
-            merged += left[mine] if type(left[mine]) is field_sets.Repeated else (left[mine],)
+        own = left_keys[at_left] if at_left < len(left_keys) else None
+        if own is not None and own not in right:
+            merged += left[own] if type(left[own]) is field_sets.Repeated else (left[own],)
             at_left += 1
             continue
         upcoming = next((key for key in right_keys[at_right:] if key in left), None)
-        if mine is not None and mine != upcoming:
+        if own is not None and own != upcoming:
             at_left += 1  # a shared item that the applied order puts elsewhere
             continue
         key = right_keys[at_right]
         merged.append(_merge_value(shape.element, left[key], right[key]) if key in left else right[key])
         at_right += 1
-        if key == mine:
+        if key == own:
             at_left += 1
     return merged

@@ -26,7 +26,7 @@ class Address:
 
 def parse_address(text: str) -> Address:
     """Parse an embedded store URL. Raises ValueError."""
-    place, _, query = text.removeprefix(SCHEME).partition("?")
+    location, _, query = text.removeprefix(SCHEME).partition("?")
     settings = dict(parse_qsl(query, keep_blank_values=True))
     synchronous = settings.pop("synchronous", "full")
     quota = settings.pop("quota", str(DEFAULT_QUOTA))
@@ -36,9 +36,9 @@ def parse_address(text: str) -> Address:
         raise ValueError(f"{text}: synchronous is {synchronous!r}; use {' or '.join(_SYNCHRONOUS)}")
     if not quota.isdecimal() or int(quota) == 0:
         raise ValueError(f"{text}: quota is {quota!r}; expected a number of bytes")
-    if place == ":memory:":
+    if location == ":memory:":
         return Address(None, synchronous, int(quota))
-    path = Path(unquote(place))
-    if not path.is_absolute() or place.endswith("/"):
+    path = Path(unquote(location))
+    if not path.is_absolute() or location.endswith("/"):
         raise ValueError(f"{text} does not specify an absolute file path; {_EXAMPLE}")
     return Address(path, synchronous, int(quota))

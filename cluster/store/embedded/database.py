@@ -117,19 +117,19 @@ class Database:
     def _range(self, request: Any, revision: int) -> Any:
         at, values = _values(request)
         values["before"] = (revision + 1) << _SHIFT
-        answer = pb.RangeResponse(header=self.header())
+        response = pb.RangeResponse(header=self.header())
         if not request.count_only:
             values["limit"] = request.limit or -1
             query = (_KEYS if request.keys_only else _ROWS)[at]
             rows = self._connection.execute(query, values).fetchall()
             rows.sort(key=lambda row: bytes(row[0]))
-            answer.kvs.extend([_key_value(row) for row in rows])
-            answer.count = len(rows)
+            response.kvs.extend([_key_value(row) for row in rows])
+            response.count = len(rows)
             if not request.limit or len(rows) < request.limit:
-                return answer
-        answer.count = self._connection.execute(_COUNTS[at], values).fetchone()[0]
-        answer.more = not request.count_only and answer.count > len(answer.kvs)
-        return answer
+                return response
+        response.count = self._connection.execute(_COUNTS[at], values).fetchone()[0]
+        response.more = not request.count_only and response.count > len(response.kvs)
+        return response
 
     def txn(self, request: Any) -> Any:
         """Run a transaction and return a TxnResponse. If StoreError is raised, nothing was applied."""

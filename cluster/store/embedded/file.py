@@ -117,15 +117,15 @@ def _number(connection: sqlite3.Connection, query: str) -> int:
     return int(connection.execute(query).fetchone()[0])
 
 
-def _explanation(fault: sqlite3.Error, path: Path) -> str:
-    code = fault.sqlite_errorcode & 0xFF if hasattr(fault, "sqlite_errorcode") else 0
+def _explanation(error: sqlite3.Error, path: Path) -> str:
+    code = error.sqlite_errorcode & 0xFF if hasattr(error, "sqlite_errorcode") else 0
     if code in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED):
         return f"{path} is in use by another process; stop that one, or choose another path"
     if code == sqlite3.SQLITE_NOTADB:
         return f"{path} is not an SQLite file; choose another path for the store"
     if code == sqlite3.SQLITE_CORRUPT:
-        return f"{path} is damaged: {fault}; restore it from a copy, or move it aside to start empty"
-    return f"{path} cannot be opened: {fault}"
+        return f"{path} is damaged: {error}; restore it from a copy, or move it aside to start empty"
+    return f"{path} cannot be opened: {error}"
 
 
 class Reserve:

@@ -227,23 +227,23 @@ class Writer:
                     job.future.set_result(job.answer)
 
 
-def translate(fault: Exception) -> StoreError:
+def translate(error: Exception) -> StoreError:
     """Convert a SQLite error to a StoreError."""
-    if isinstance(fault, StoreError):
-        return fault
-    if _is_full(fault):
-        return StoreError(f"etcdserver: mvcc: database space exceeded: {fault}", full=True)
-    log.error("the embedded store failed", exc_info=fault)
+    if isinstance(error, StoreError):
+        return error
+    if _is_full(error):
+        return StoreError(f"etcdserver: mvcc: database space exceeded: {error}", full=True)
+    log.error("the embedded store failed", exc_info=error)
     # After an I/O error, it is unknown whether the write reached the disk.
-    return StoreError(f"the embedded store failed: {fault}", ambiguous=_code(fault) == sqlite3.SQLITE_IOERR)
+    return StoreError(f"the embedded store failed: {error}", ambiguous=_code(error) == sqlite3.SQLITE_IOERR)
 
 
-def _is_full(fault: Exception) -> bool:
-    return _code(fault) == sqlite3.SQLITE_FULL
+def _is_full(error: Exception) -> bool:
+    return _code(error) == sqlite3.SQLITE_FULL
 
 
-def _code(fault: Exception) -> int:
-    return int(getattr(fault, "sqlite_errorcode", 0)) & 0xFF
+def _code(error: Exception) -> int:
+    return int(getattr(error, "sqlite_errorcode", 0)) & 0xFF
 
 
 def _settle(future: "asyncio.Future[None]") -> None:

@@ -43,17 +43,17 @@ class ServerUnderTest:
 
     def changed_since(self, revision: int) -> list[str]:
         """Keys that clients changed after `revision`."""
-        question = {
+        query = {
             "key": _encoded("/registry/"), "range_end": _encoded("/registry0"), "keys_only": True,
             "min_mod_revision": str(revision + 1),
         }  # fmt: skip
-        keys = [base64.b64decode(entry["key"]).decode() for entry in self._range(question).get("kvs", [])]
+        keys = [base64.b64decode(entry["key"]).decode() for entry in self._range(query).get("kvs", [])]
         return [key for key in keys if not key.startswith(_OWN_KEYS)]
 
-    def _range(self, question: dict[str, Any]) -> Any:
-        request = urllib.request.Request(f"{self.plane.etcd_url}/v3/kv/range", json.dumps(question).encode())
-        with urllib.request.urlopen(request, timeout=TIMEOUT) as answer:
-            return json.load(answer)
+    def _range(self, query: dict[str, Any]) -> Any:
+        request = urllib.request.Request(f"{self.plane.etcd_url}/v3/kv/range", json.dumps(query).encode())
+        with urllib.request.urlopen(request, timeout=TIMEOUT) as response:
+            return json.load(response)
 
     @contextlib.contextmanager
     def stays_healthy(self, *, stored: bool = False) -> Iterator[None]:
@@ -62,12 +62,17 @@ class ServerUnderTest:
 
         Unless `stored` is set, the store must also be unchanged.
         """
-        process, memory, revision, told = self.plane.apiserver, self.plane.resident(), self.revision(), self.plane.log()
+        process, memory, revision, reported = (
+            self.plane.apiserver,
+            self.plane.resident(),
+            self.revision(),
+            self.plane.log(),
+        )
         yield
         assert process.poll() is None, f"the API server exited with {process.returncode}: {self.plane.log()[-2000:]}"
         if not stored:
             assert self.changed_since(revision) == []
-        news = self.plane.log()[len(told) :]
+        news = self.plane.log()[len(reported) :]
         assert "Traceback" not in news, news[:4000]
         assert TOKEN not in news
         deadline = time.monotonic() + INTERVAL + 10  # memory is released to the OS periodically
@@ -80,22 +85,22 @@ def _encoded(key: str) -> str:
     return base64.b64encode(key.encode()).decode()
 
 
-def check_rejection(answer: Response, what: str, *, within: float = 1) -> None:
+def check_rejection(response: Response, what: str, *, within: float = 1) -> None:
     """Assert that an error is a Status with the response's code, or an upstream plain-text page, with no secret."""
-    assert TOKEN.encode() not in answer.body, what
-    assert answer.seconds < within, f"{what}: took {answer.seconds:.2f} s of work"
-    if answer.status < 400:
+    assert TOKEN.encode() not in response.body, what
+    assert response.seconds < within, f"{what}: took {response.seconds:.2f} s of work"
+    if response.status < 400:
         return
-    kind = answer.headers.get("content-type", "")
+    kind = response.headers.get("content-type", "")
     if kind != "application/json":
-        phrase = f"{answer.status} {http.HTTPStatus(answer.status).phrase}".encode()
-        assert answer.status in (404, 405) or answer.body == phrase, (
-            f"{what}: {answer.status} {kind} {answer.body[:200]!r}"
+        phrase = f"{response.status} {http.HTTPStatus(response.status).phrase}".encode()
+        assert response.status in (404, 405) or response.body == phrase, (
+            f"{what}: {response.status} {kind} {response.body[:200]!r}"
         )
         return
-    status = json.loads(answer.body)
+    status = json.loads(response.body)
     assert (status["kind"], status["apiVersion"], status["status"]) == ("Status", "v1", "Failure"), what
-    assert status["code"] == answer.status, what
+    assert status["code"] == response.status, what
     assert status["message"], what
     assert not _UNHANDLED_ERROR.fullmatch(status["message"]), f"{what}: {status['message']}"
 

@@ -35,8 +35,8 @@ def mutations(obj: dict[str, Any]) -> Iterator[Mutation]:
         where = ".".join(map(str, path))
         yield Mutation(f"without {where}", _changed(obj, path, None, drop=True))
         for odd in _ODD:
-            refused = _fits_never(value, odd) and path[0] not in ("apiVersion", "kind") and not _is_free(path)
-            yield Mutation(f"{where} = {odd!r}", _changed(obj, path, odd), refused)
+            rejected = _fits_never(value, odd) and path[0] not in ("apiVersion", "kind") and not _is_free(path)
+            yield Mutation(f"{where} = {odd!r}", _changed(obj, path, odd), rejected)
         if isinstance(value, str):
             for text in _TEXTS:
                 yield Mutation(f"{where} = {text!r}", _changed(obj, path, text))

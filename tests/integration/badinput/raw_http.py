@@ -95,9 +95,9 @@ class Connection:
         data = body if isinstance(body, bytes) or body is None else json.dumps(body).encode()
         worked = self._plane.cpu_seconds()
         self._connection.request(method, path, data, headers)
-        answer = self._connection.getresponse()
-        content = answer.read()
+        response = self._connection.getresponse()
+        content = response.read()
         found: dict[str, str] = {}
-        for name, value in answer.getheaders():
+        for name, value in response.getheaders():
             found[name.lower()] = f"{found[name.lower()]}, {value}" if name.lower() in found else value
-        return Response(answer.status, found, content, self._plane.cpu_seconds() - worked)
+        return Response(response.status, found, content, self._plane.cpu_seconds() - worked)

@@ -15,9 +15,9 @@ def send(under_test: ServerUnderTest, method: str, path: str, content_type: str,
     return exchange(under_test.plane, head.encode() + data)
 
 
-def check(answer: Response, body: Body, what: str) -> None:
+def check(response: Response, body: Body, what: str) -> None:
     """Check a rejection, allowing more time for bodies near the size limit."""
-    check_rejection(answer, what, within=5 if len(body.data) > 1 << 20 else 1)
+    check_rejection(response, what, within=5 if len(body.data) > 1 << 20 else 1)
 
 
 def stored_map(under_test: ServerUnderTest, name: str, **data: str) -> str:
@@ -32,11 +32,13 @@ def test_hostile_bodies_get_expected_status(under_test: ServerUnderTest) -> None
     wrong, seen = [], 0
     with under_test.stays_healthy():
         for body in all_bodies():
-            answer = send(under_test, "POST", f"{MAPS}?dryRun=All&fieldValidation=Strict", body.content_type, body.data)
-            check(answer, body, body.name)
+            response = send(
+                under_test, "POST", f"{MAPS}?dryRun=All&fieldValidation=Strict", body.content_type, body.data
+            )
+            check(response, body, body.name)
             seen += 1
-            if answer.status not in body.want:
-                wrong.append(f"{body.name}: {answer.status}, not {body.want}: {answer.body[:200]!r}")
+            if response.status not in body.want:
+                wrong.append(f"{body.name}: {response.status}, not {body.want}: {response.body[:200]!r}")
 
     assert wrong == []
     assert seen >= 140
@@ -48,16 +50,16 @@ def test_hostile_bodies_as_patches(under_test: ServerUnderTest) -> None:
     with under_test.stays_healthy():
         for kind in media:
             for body in json_bodies():
-                answer = send(under_test, "PATCH", f"{path}?dryRun=All", f"application/{kind}", body.data)
-                check(answer, body, f"{body.name} as {kind}")
-                assert answer.status in (200, 400, 409, 413, 422), f"{body.name} as {kind}: {answer}"
+                response = send(under_test, "PATCH", f"{path}?dryRun=All", f"application/{kind}", body.data)
+                check(response, body, f"{body.name} as {kind}")
+                assert response.status in (200, 400, 409, 413, 422), f"{body.name} as {kind}: {response}"
         for body in yaml_bodies():
             target = f"{path}?dryRun=All&fieldManager=fire"
-            answer = send(under_test, "PATCH", target, "application/apply-patch+yaml", body.data)
-            check(answer, body, f"{body.name} applied")
+            response = send(under_test, "PATCH", target, "application/apply-patch+yaml", body.data)
+            check(response, body, f"{body.name} applied")
             # As upstream, an apply that violates the schema gets a 500.
-            no_schema = answer.status == 500 and b"failed to create typed patch object" in answer.body
-            assert no_schema or answer.status in (200, 400, 409, 413, 422), f"{body.name} applied: {answer}"
+            no_schema = response.status == 500 and b"failed to create typed patch object" in response.body
+            assert no_schema or response.status in (200, 400, 409, 413, 422), f"{body.name} applied: {response}"
 
 
 def test_hostile_bodies_as_options_reviews_and_scales(under_test: ServerUnderTest) -> None:
@@ -75,9 +77,9 @@ def test_hostile_bodies_as_options_reviews_and_scales(under_test: ServerUnderTes
             for body in json_bodies():
                 if len(body.data) > 1 << 20:
                     continue  # the size limit is the same everywhere, and these are slow
-                answer = send(under_test, method, path, body.content_type, body.data)
-                check(answer, body, f"{body.name} to {path}")
-                assert answer.status < 500, f"{body.name} to {path}: {answer}"
+                response = send(under_test, method, path, body.content_type, body.data)
+                check(response, body, f"{body.name} to {path}")
+                assert response.status < 500, f"{body.name} to {path}: {response}"
 
 
 def test_delete_options_are_type_checked(under_test: ServerUnderTest) -> None:
@@ -91,9 +93,9 @@ def test_delete_options_are_type_checked(under_test: ServerUnderTest) -> None:
     ]  # fmt: skip
     with under_test.stays_healthy():
         for options in wrong:
-            answer = send(under_test, "DELETE", path, "application/json", json.dumps(options).encode())
-            check_rejection(answer, str(options))
-            assert answer.status in (400, 409, 422), f"{options}: {answer}"
+            response = send(under_test, "DELETE", path, "application/json", json.dumps(options).encode())
+            check_rejection(response, str(options))
+            assert response.status in (400, 409, 422), f"{options}: {response}"
 
 
 def test_object_over_store_size_limit_is_rejected(under_test: ServerUnderTest) -> None:
@@ -101,6 +103,6 @@ def test_object_over_store_size_limit_is_rejected(under_test: ServerUnderTest) -
     body = json.dumps({"metadata": {"name": "beyond"}, "data": keys}).encode()
     assert len(body) < 3 << 20
     with under_test.stays_healthy():
-        answer = send(under_test, "POST", MAPS, "application/json", body)
+        response = send(under_test, "POST", MAPS, "application/json", body)
 
-    assert answer.status == 413, answer.body[:300]
+    assert response.status == 413, response.body[:300]

@@ -58,16 +58,16 @@ def send(talk: Connection, case: Any) -> None:
         query["dryRun"] = "All"
     path = f"{case.formatted_path}?{urllib.parse.urlencode(query, doseq=True)}"
     body = None if isinstance(case.body, NotSet) else json.dumps(case.body).encode()
-    answer = talk.ask(case.method, path, body, case.media_type or "application/json")
+    response = talk.ask(case.method, path, body, case.media_type or "application/json")
     what = f"{case.method} {path} {(body or b'')[:500]!r}"
-    if answer.status == 500 and any(words in answer.body.decode() for words in _UPSTREAMS_OWN):
+    if response.status == 500 and any(words in response.body.decode() for words in _UPSTREAMS_OWN):
         return
-    check_rejection(answer, what)
-    assert answer.status < 500, f"{what}: {answer}"
+    check_rejection(response, what)
+    assert response.status < 500, f"{what}: {response}"
 
 
 def test_documented_operations_handle_generated_requests(under_test: ServerUnderTest) -> None:
-    asked = 0
+    requested = 0
     with under_test.stays_healthy(), Connection(under_test.plane) as talk:
         paths = json.loads(talk.ask("GET", "/openapi/v3").body)["paths"]
         assert len(paths) >= 20
@@ -76,9 +76,9 @@ def test_documented_operations_handle_generated_requests(under_test: ServerUnder
             for operation in itertools.islice(operations(document), 0, None, EACH):
                 for case in cases(operation):
                     send(talk, case)
-                    asked += 1
+                    requested += 1
 
-    assert asked >= 300
+    assert requested >= 300
 
 
 def test_documented_operations_reject_anonymous_requests(under_test: ServerUnderTest) -> None:
@@ -91,10 +91,10 @@ def test_documented_operations_reject_anonymous_requests(under_test: ServerUnder
         for name in json.loads(talk.ask("GET", "/openapi/v3").body)["paths"]:
             for path, known in json.loads(talk.ask("GET", f"/openapi/v3/{name}").body)["paths"].items():
                 for method in known.keys() & {"get", "put", "post", "patch", "delete"}:
-                    answer = stranger.ask(method.upper(), path.replace("{", "").replace("}", ""))
+                    response = stranger.ask(method.upper(), path.replace("{", "").replace("}", ""))
                     tried += 1
-                    if answer.status not in (401, 403):
-                        opened.append(f"{method} {path}: {answer.status}")
+                    if response.status not in (401, 403):
+                        opened.append(f"{method} {path}: {response.status}")
 
     assert tried > 500
     assert [entry for entry in opened if "/version" not in entry] == []

@@ -15,10 +15,10 @@ def test_malformed_requests_get_expected_status(under_test: ServerUnderTest) -> 
     wrong = []
     with under_test.stays_healthy():
         for case in CASES:
-            answer = exchange(under_test.plane, expand(case["send"]))
-            check_rejection(answer, case["name"])
-            if answer.status not in case["want"]:
-                wrong.append(f"{case['name']}: {answer.status}, not {case['want']}: {answer.body[:200]!r}")
+            response = exchange(under_test.plane, expand(case["send"]))
+            check_rejection(response, case["name"])
+            if response.status not in case["want"]:
+                wrong.append(f"{case['name']}: {response.status}, not {case['want']}: {response.body[:200]!r}")
 
     assert wrong == []
     assert len(CASES) >= 150
@@ -50,22 +50,22 @@ def test_gzip_bomb_is_not_decompressed(under_test: ServerUnderTest) -> None:
     assert len(bomb) < 2 << 20
     head = f"{HEAD}Content-Type: application/json\r\nContent-Encoding: gzip\r\nContent-Length: {len(bomb)}\r\n\r\n"
     with under_test.stays_healthy():
-        answer = exchange(under_test.plane, f"POST /api/v1/namespaces HTTP/1.1\r\n{head}".encode() + bomb)
+        response = exchange(under_test.plane, f"POST /api/v1/namespaces HTTP/1.1\r\n{head}".encode() + bomb)
 
-    check_rejection(answer, "gzip bomb")
-    assert answer.status == 400
+    check_rejection(response, "gzip bomb")
+    assert response.status == 400
 
 
 def test_oversized_body_is_rejected_while_streaming(under_test: ServerUnderTest) -> None:
     chunk = b"10000\r\n" + b" " * 65536 + b"\r\n"
     head = f"POST /api/v1/namespaces HTTP/1.1\r\n{HEAD}Content-Type: application/json\r\n".encode()
     with under_test.stays_healthy():
-        answers = [
+        responses = [
             exchange(under_test.plane, head + b"Transfer-Encoding: chunked\r\n\r\n" + chunk * 60),
             exchange(under_test.plane, head + b"Content-Length: 3145729\r\n\r\n" + b" " * 3145729),
         ]
 
-    assert [answer.status for answer in answers] == [413, 413]
+    assert [response.status for response in responses] == [413, 413]
 
 
 def test_headers_up_to_upstream_limit_are_accepted(under_test: ServerUnderTest) -> None:
@@ -94,6 +94,6 @@ def test_expect_100_continue_is_supported(under_test: ServerUnderTest) -> None:
 
 def test_endless_headers_are_rejected(under_test: ServerUnderTest) -> None:
     with under_test.stays_healthy():
-        answer = exchange(under_test.plane, b"GET /version HTTP/1.1\r\nX-A: " + b"a" * (3 << 20))
+        response = exchange(under_test.plane, b"GET /version HTTP/1.1\r\nX-A: " + b"a" * (3 << 20))
 
-    assert answer.status in (431, 0)
+    assert response.status in (431, 0)

@@ -15,8 +15,8 @@ EACH = int(os.environ.get("HANSE_CORPUS_SIZE", "40"))
 def test_valid_object_of_every_kind_is_accepted(under_test: ServerUnderTest) -> None:
     with under_test.stays_healthy(), Connection(under_test.plane) as talk:
         for obj in valid_objects():
-            answer = talk.ask("POST", f"{collection(obj)}?dryRun=All&fieldValidation=Strict", obj)
-            assert answer.status == 201, f"{obj['apiVersion']} {obj['kind']}: {answer.body[:500]!r}"
+            response = talk.ask("POST", f"{collection(obj)}?dryRun=All&fieldValidation=Strict", obj)
+            assert response.status == 201, f"{obj['apiVersion']} {obj['kind']}: {response.body[:500]!r}"
     assert len({(obj["apiVersion"], obj["kind"]) for obj in valid_objects()}) >= 60
 
 
@@ -27,8 +27,8 @@ def test_mutated_objects_get_well_formed_response(under_test: ServerUnderTest) -
             path = f"{collection(obj)}?dryRun=All&fieldValidation=Strict"
             cases = list(mutations(obj))
             for case in choice.sample(cases, min(EACH, len(cases))):
-                answer = talk.ask("POST", path, case.obj)
+                response = talk.ask("POST", path, case.obj)
                 what = f"{obj['apiVersion']} {obj['kind']} {case.name}"
-                check_rejection(answer, what)
-                assert answer.status in (201, 400, 403, 404, 409, 413, 422), f"{what}: {answer}"
-                assert not (case.refused and answer.status == 201), f"{what} was taken"
+                check_rejection(response, what)
+                assert response.status in (201, 400, 403, 404, 409, 413, 422), f"{what}: {response}"
+                assert not (case.refused and response.status == 201), f"{what} was taken"

@@ -21,16 +21,20 @@ def filled(value: Any) -> Any:
     return json.loads(expand(json.dumps(value)).decode())
 
 
-def verdict(case: dict[str, Any], answer: Response, found: Any) -> str:
+def verdict(case: dict[str, Any], response: Response, found: Any) -> str:
     """Describe a mismatch, or return an empty string if the response is as expected."""
-    check_rejection(answer, case["name"], within=5)
+    check_rejection(response, case["name"], within=5)
     want = case["want"]
     codes = [want] if isinstance(want, int) else want if isinstance(want, list) and isinstance(want[0], int) else []
     if codes:
-        return "" if answer.status in codes else f"{case['name']}: {answer.status}, not {want}: {answer.body[:300]!r}"
-    if answer.status != 200:
-        return f"{case['name']}: {answer.status} {answer.body[:300]!r}"
-    return "" if found(json.loads(answer.body)) == want else f"{case['name']}: {answer.body[:500]!r}"
+        return (
+            ""
+            if response.status in codes
+            else f"{case['name']}: {response.status}, not {want}: {response.body[:300]!r}"
+        )
+    if response.status != 200:
+        return f"{case['name']}: {response.status} {response.body[:300]!r}"
+    return "" if found(json.loads(response.body)) == want else f"{case['name']}: {response.body[:500]!r}"
 
 
 def test_json_patches_follow_the_rfc(under_test: ServerUnderTest) -> None:
@@ -40,8 +44,8 @@ def test_json_patches_follow_the_rfc(under_test: ServerUnderTest) -> None:
             start = {"metadata": {"name": f"jp-{number}"}, "data": filled(case["start"])}
             assert talk.ask("POST", MAPS, start).status == 201
             patch = filled(case["patch"]) * case.get("repeat", 1)
-            answer = talk.ask("PATCH", f"{MAPS}/jp-{number}?{STRICT}", patch, "application/json-patch+json")
-            wrong.append(verdict(case, answer, lambda obj: obj.get("data")))
+            response = talk.ask("PATCH", f"{MAPS}/jp-{number}?{STRICT}", patch, "application/json-patch+json")
+            wrong.append(verdict(case, response, lambda obj: obj.get("data")))
 
     assert [fault for fault in wrong if fault] == []
 
@@ -58,9 +62,9 @@ def test_strategic_merge_patches_match_upstream(under_test: ServerUnderTest) -> 
         wrong = []
         for case in CASES["strategic"]:
             media = "application/strategic-merge-patch+json"
-            answer = talk.ask("PATCH", f"{DEPLOYMENTS}/sp?{STRICT}", case["patch"], media)
+            response = talk.ask("PATCH", f"{DEPLOYMENTS}/sp?{STRICT}", case["patch"], media)
             names = lambda obj: [c["name"] for c in obj["spec"]["template"]["spec"]["containers"]]  # noqa: E731
-            wrong.append(verdict(case, answer, names))
+            wrong.append(verdict(case, response, names))
 
     assert [fault for fault in wrong if fault] == []
 
@@ -105,14 +109,14 @@ def test_conflicting_applies_fail_until_forced(under_test: ServerUnderTest) -> N
             made = talk.ask("PATCH", f"{MAPS}/shared?fieldManager={manager}", applied(manager, **data), media)
             assert made.status in (200, 201)
         before = under_test.revision()
-        refused = talk.ask("PATCH", f"{MAPS}/shared?fieldManager=three", applied("three", a="2", b="2", c="2"), media)
+        rejected = talk.ask("PATCH", f"{MAPS}/shared?fieldManager=three", applied("three", a="2", b="2", c="2"), media)
         assert under_test.changed_since(before) == []
         forced = talk.ask(
             "PATCH", f"{MAPS}/shared?fieldManager=three&force=true", applied("three", a="2", b="2"), media
         )
 
-    causes = json.loads(refused.body)["details"]["causes"]
-    assert refused.status == 409
+    causes = json.loads(rejected.body)["details"]["causes"]
+    assert rejected.status == 409
     assert [(cause["reason"], cause["field"]) for cause in causes] == [
         ("FieldManagerConflict", field) for field in (".data.a", ".data.b", ".data.b", ".data.c")
     ]

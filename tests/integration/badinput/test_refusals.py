@@ -37,10 +37,10 @@ def test_invalid_objects_are_rejected_on_create(under_test: ServerUnderTest) -> 
     with under_test.stays_healthy(), Connection(under_test.plane) as talk:
         for case in TABLE["new"]:
             obj = changed(valid(case["kind"]), case)
-            answer = talk.ask("POST", f"{collection(obj)}?dryRun=All", obj)
-            check_rejection(answer, str(case))
-            if answer.status not in (400, 422) or case["says"] not in json.loads(answer.body)["message"]:
-                wrong.append(f"{case}: {answer.status} {answer.body[-700:].decode()}")
+            response = talk.ask("POST", f"{collection(obj)}?dryRun=All", obj)
+            check_rejection(response, str(case))
+            if response.status not in (400, 422) or case["says"] not in json.loads(response.body)["message"]:
+                wrong.append(f"{case}: {response.status} {response.body[-700:].decode()}")
 
     assert not wrong, "\n".join(wrong)
 
@@ -58,11 +58,11 @@ def test_immutable_fields_are_rejected_on_update(under_test: ServerUnderTest) ->
             path = f"{collection(obj)}/{obj['metadata']['name']}"
             for _ in range(5):
                 stored = json.loads(talk.ask("GET", path).body)
-                answer = talk.ask("PUT", path, changed(stored, case))
-                if answer.status != 409:
+                response = talk.ask("PUT", path, changed(stored, case))
+                if response.status != 409:
                     break  # on a conflict, a controller just wrote the status: retry
-            check_rejection(answer, str(case))
-            if answer.status not in (400, 403, 422) or case["says"] not in json.loads(answer.body)["message"]:
-                wrong.append(f"{case}: {answer.status} {answer.body[-700:].decode()}")
+            check_rejection(response, str(case))
+            if response.status not in (400, 403, 422) or case["says"] not in json.loads(response.body)["message"]:
+                wrong.append(f"{case}: {response.status} {response.body[-700:].decode()}")
 
     assert not wrong, "\n".join(wrong)

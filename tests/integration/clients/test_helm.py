@@ -69,7 +69,7 @@ def test_rejected_upgrade_is_rolled_back(run_as_user: Run, namespace: str, helm:
     here = ("-n", namespace)
     run_as_user(helm, "install", "shop", CHART, *QUIET, *here)
 
-    refused = run_as_user(
+    rejected = run_as_user(
         helm,
         "upgrade",
         "shop",
@@ -83,7 +83,7 @@ def test_rejected_upgrade_is_rolled_back(run_as_user: Run, namespace: str, helm:
         code=1,
     )
 
-    assert "should be less than or equal to 99" in refused.stderr
+    assert "should be less than or equal to 99" in rejected.stderr
     assert get(run_as_user, namespace, "configmap", "shop-settings")["data"]["color"] == "blue"
 
 
@@ -93,9 +93,9 @@ def test_existing_objects_are_adopted_only_by_their_release(
     here = ("-n", namespace)
     run_as_user("kubectl", "create", "configmap", "shop-settings", "--from-literal=a=b", *here)
 
-    refused = run_as_user(helm, "install", "shop", CHART, *QUIET, *here, code=1)
+    rejected = run_as_user(helm, "install", "shop", CHART, *QUIET, *here, code=1)
 
-    assert "invalid ownership metadata" in refused.stderr
+    assert "invalid ownership metadata" in rejected.stderr
     run_as_user(helm, "install", "shop", CHART, *QUIET, "--take-ownership", *here)
     assert get(run_as_user, namespace, "configmap", "shop-settings")["data"]["color"] == "blue"
 

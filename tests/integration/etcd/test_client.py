@@ -94,8 +94,10 @@ async def test_writes_reads_and_a_watch_over_tls(server: Server) -> None:
     await until_served(client)
     big = bytes(1_000_000)
     keys = [b"/t/%03d" % at for at in range(40)]
-    answers = await asyncio.gather(*(client.commit([compare_mod(key, 0)], [put(key, big)], [get(key)]) for key in keys))
-    assert all(answer.succeeded for answer, _ in answers)
+    responses = await asyncio.gather(
+        *(client.commit([compare_mod(key, 0)], [put(key, big)], [get(key)]) for key in keys)
+    )
+    assert all(response.succeeded for response, _ in responses)
 
     taken, _ = await client.commit([compare_mod(keys[0], 0)], [put(keys[0], b"")], [get(keys[0])])
     assert not taken.succeeded
@@ -106,9 +108,9 @@ async def test_writes_reads_and_a_watch_over_tls(server: Server) -> None:
     assert [kv.key for kv in page.kvs] == keys
     assert all(kv.value == big for kv in page.kvs)
     seen, revisions = 0, []
-    async for answer in client.watch(b"/t/", range_end(b"/t/"), 2, lambda _: None):
-        revisions += [event.kv.mod_revision for event in answer.events]
-        seen += len(answer.events)
+    async for response in client.watch(b"/t/", range_end(b"/t/"), 2, lambda _: None):
+        revisions += [event.kv.mod_revision for event in response.events]
+        seen += len(response.events)
         if seen == len(keys):
             break
     assert revisions == sorted(revisions)
@@ -180,8 +182,8 @@ async def test_idle_watch_stays_connected(server: Server, monkeypatch: pytest.Mo
     opened = asyncio.Event()
 
     async def watch() -> None:
-        async for answer in client.watch(b"/t/", range_end(b"/t/"), 0, lambda _: None):
-            if answer.created:
+        async for response in client.watch(b"/t/", range_end(b"/t/"), 0, lambda _: None):
+            if response.created:
                 opened.set()
 
     task = asyncio.create_task(watch())

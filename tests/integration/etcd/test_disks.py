@@ -99,18 +99,18 @@ async def test_requests_fail_in_time_when_all_disks_hang(etcd: Etcd, tmp_path: P
 
         with frozen([disk_of(member) for member in etcd.members], 25):
             began = time.monotonic()
-            async with session.post(CONFIG_MAPS, json=body, timeout=aiohttp.ClientTimeout(total=60)) as answer:
-                told = await answer.json()
+            async with session.post(CONFIG_MAPS, json=body, timeout=aiohttp.ClientTimeout(total=60)) as response:
+                reported = await response.json()
             took = time.monotonic() - began
 
-        print(f"refused after {took:.1f} s: {told}")
-        assert told["kind"] == "Status"
-        assert answer.status in (503, 504)
+        print(f"refused after {took:.1f} s: {reported}")
+        assert reported["kind"] == "Status"
+        assert response.status in (503, 504)
         assert took < 24, "it hung until the disks were back"
         async with asyncio.timeout(TIMEOUT):
             while True:  # until the write is rejected or its outcome is known
-                async with session.post(CONFIG_MAPS, json=body) as answer:
-                    if answer.status in (201, 409):
+                async with session.post(CONFIG_MAPS, json=body) as response:
+                    if response.status in (201, 409):
                         break
                 await asyncio.sleep(0.2)
 

@@ -69,8 +69,10 @@ class Members:
                 if self.running[name].returncode is not None:
                     return False
                 try:
-                    async with session.get(f"{self.clients[name]}/health", timeout=aiohttp.ClientTimeout(1)) as answer:
-                        if answer.status == 200:
+                    async with session.get(
+                        f"{self.clients[name]}/health", timeout=aiohttp.ClientTimeout(1)
+                    ) as response:
+                        if response.status == 200:
                             return True
                 except (aiohttp.ClientError, TimeoutError):
                     pass

@@ -43,10 +43,10 @@ async def etcdctl(url: str, *argv: str) -> str:
             process = await asyncio.create_subprocess_exec(
                 program, f"--endpoints={url}", *argv, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
             )
-            said, _ = await process.communicate()
+            message, _ = await process.communicate()
             if process.returncode == 0:
-                return said.decode()
-            assert b"unhealthy cluster" in said
+                return message.decode()
+            assert b"unhealthy cluster" in message
             await asyncio.sleep(0.3)
 
 
@@ -123,11 +123,11 @@ async def health(pki: Path, host: str, port: int) -> bool:
         async with asyncio.timeout(3):
             reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
             writer.write(b"GET /health HTTP/1.0\r\n\r\n")
-            answer = await reader.read()
+            response = await reader.read()
             writer.close()
     except (OSError, TimeoutError):
         return False
-    return b"true" in answer
+    return b"true" in response
 
 
 async def test_revoked_host_is_rejected_without_restart(cluster_spec: ClusterSpec, tmp_path: Path) -> None:

@@ -80,8 +80,8 @@ class Members:
 
     def cluster_version(self) -> str:
         """Return the cluster version: the lowest version of any member, as determined by the leader."""
-        said = subprocess.run(["curl", "-s", f"{self.urls[0]}/version"], capture_output=True, text=True, check=True)
-        return str(json.loads(said.stdout)["etcdcluster"])
+        message = subprocess.run(["curl", "-s", f"{self.urls[0]}/version"], capture_output=True, text=True, check=True)
+        return str(json.loads(message.stdout)["etcdcluster"])
 
     def end(self) -> None:
         for number in list(self._running):
@@ -101,8 +101,8 @@ class LocalTransport(FakeTransport):
         words = [word for word in words if not word.startswith(("--cacert=", "--cert=", "--key="))]
         pipe = asyncio.subprocess.PIPE
         process = await asyncio.create_subprocess_exec(*words, stdin=pipe, stdout=pipe, stderr=pipe)
-        out, said = await process.communicate(stdin)
-        return CommandResult(process.returncode or 0, out.decode(), said.decode())
+        out, message = await process.communicate(stdin)
+        return CommandResult(process.returncode or 0, out.decode(), message.decode())
 
 
 @pytest.fixture

@@ -68,8 +68,8 @@ class Etcd:
     @staticmethod
     async def _status(session: aiohttp.ClientSession, member: Member) -> dict[str, Any]:
         url, timeout = member.url + "/v3/maintenance/status", aiohttp.ClientTimeout(total=1)
-        async with session.post(url, data=b"{}", timeout=timeout) as answer:
-            found: dict[str, Any] = json.loads(await answer.read())
+        async with session.post(url, data=b"{}", timeout=timeout) as response:
+            found: dict[str, Any] = json.loads(await response.read())
             return found
 
 
@@ -138,8 +138,8 @@ class Traffic:
     _enough: bool = False
 
     async def begin(self) -> None:
-        async with self.session.get(CONFIG_MAPS) as answer:
-            version = (await answer.json())["metadata"]["resourceVersion"]
+        async with self.session.get(CONFIG_MAPS) as response:
+            version = (await response.json())["metadata"]["resourceVersion"]
         self._tasks = [asyncio.create_task(self._write()), asyncio.create_task(self._watch(int(version)))]
 
     async def _write(self) -> None:
@@ -147,17 +147,17 @@ class Traffic:
             self.attempted += 1
             name = f"n{self.attempted}"
             body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
-            async with self.session.post(CONFIG_MAPS, json=body) as answer:
-                await answer.read()
-                if answer.status == 201:
+            async with self.session.post(CONFIG_MAPS, json=body) as response:
+                await response.read()
+                if response.status == 201:
                     self.acknowledged.add(name)
             await asyncio.sleep(0.02)
 
     async def _watch(self, version: int) -> None:
         while True:
             path = f"{CONFIG_MAPS}?watch=1&resourceVersion={version}&timeoutSeconds=300"
-            async with self.session.get(path, timeout=aiohttp.ClientTimeout(total=None)) as answer:
-                async for line in answer.content:
+            async with self.session.get(path, timeout=aiohttp.ClientTimeout(total=None)) as response:
+                async for line in response.content:
                     event = json.loads(line)
                     assert event["type"] == "ADDED", event
                     version = int(event["object"]["metadata"]["resourceVersion"])
@@ -185,7 +185,7 @@ class Traffic:
             await self._tasks[1]
         assert self.revisions == sorted(set(self.revisions)), "events came twice or out of order"
         assert len(self.seen) == len(set(self.seen)), "events came twice"
-        async with self.session.get(CONFIG_MAPS) as answer:
-            stored = {item["metadata"]["name"] for item in (await answer.json())["items"]}
+        async with self.session.get(CONFIG_MAPS) as response:
+            stored = {item["metadata"]["name"] for item in (await response.json())["items"]}
         assert self.acknowledged <= stored, "acknowledged writes are lost"
         assert {name for name in stored if name.startswith("n")} == set(self.seen), "the watch has a gap"

@@ -37,5 +37,5 @@ DASHBOARDS = {
 
 @pytest.mark.parametrize("dashboard", DASHBOARDS)
 async def test_dashboard_metrics_are_exported(dashboard: str) -> None:
-    told = {line.split()[2] for line in exposition().splitlines() if line.startswith("# TYPE")}
-    assert not DASHBOARDS[dashboard] - told
+    reported = {line.split()[2] for line in exposition().splitlines() if line.startswith("# TYPE")}
+    assert not DASHBOARDS[dashboard] - reported

@@ -14,14 +14,14 @@ from cluster.machinery.status_errors import ServiceUnavailable
 class Served:
     """Returns a fixed response per path, or raises it if it is an error."""
 
-    def __init__(self, answers: dict[str, Any]) -> None:
-        self._answers = answers
+    def __init__(self, responses: dict[str, Any]) -> None:
+        self._answers = responses
 
     async def request(self, method: str, path: str, headers: Mapping[str, str] | None = None) -> bytes:
-        answer = self._answers[path]
-        if isinstance(answer, Exception):
-            raise answer
-        return answer if isinstance(answer, bytes) else json.dumps(answer).encode()
+        response = self._answers[path]
+        if isinstance(response, Exception):
+            raise response
+        return response if isinstance(response, bytes) else json.dumps(response).encode()
 
 
 PODS = {"name": "pods", "kind": "Pod", "namespaced": True, "verbs": ["list"]}

@@ -87,8 +87,8 @@ class Plugin:
         self.gives()
 
     def gives(self, code: int = 0, version: str = BETA, **status: Any) -> None:
-        answer = {"kind": "ExecCredential", "apiVersion": version, "spec": {}, "status": status or {"token": "one"}}
-        (self.folder / "answer").write_text(json.dumps(answer))
+        response = {"kind": "ExecCredential", "apiVersion": version, "spec": {}, "status": status or {"token": "one"}}
+        (self.folder / "answer").write_text(json.dumps(response))
         (self.folder / "code").write_text(str(code))
 
     @property
@@ -131,9 +131,9 @@ async def test_cloud_provider_kubeconfigs_work(cloud: str, url: str, server: Ser
     config = kubeconfig(plugin.folder, url, how)
     for _ in range(2):
         await ask(config)  # two clients, one login
-    (told,) = made.runs
-    assert (told["kind"], told["apiVersion"]) == ("ExecCredential", how["apiVersion"])
-    assert ("cluster" in told["spec"]) is bool(how.get("provideClusterInfo"))
+    (reported,) = made.runs
+    assert (reported["kind"], reported["apiVersion"]) == ("ExecCredential", how["apiVersion"])
+    assert ("cluster" in reported["spec"]) is bool(how.get("provideClusterInfo"))
     profile = "prod" if cloud == "EKS" else ""
     assert (plugin.folder / "arguments").read_text() == f"{profile} {' '.join(how.get('args', ()))}\n"
     assert server.asked == ["one", "one"]
@@ -164,8 +164,8 @@ async def test_plugin_runs_again_after_token_expires_or_is_rejected(url: str, se
         server.good = set()
         with pytest.raises(Unauthorized):
             await client.get(resources.NAMESPACES, "kube-system")
-        async with client.stream("GET", "/version") as answer:
-            assert answer.status == 401
+        async with client.stream("GET", "/version") as response:
+            assert response.status == 401
 
 
 async def test_plugin_can_return_and_rotate_client_certificate(server: Server, plugin: Plugin, tmp_path: Path) -> None:

@@ -22,12 +22,12 @@ async def test_hanging_lookups_do_not_block_other_clients(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     silent, real = threading.Event(), socket.getaddrinfo
-    asked: set[str] = set()
+    requested: set[str] = set()
 
     def look_up(host: str, *arguments: Any, **named: Any) -> Any:
         if not host.startswith("silent-"):
             return real("127.0.0.1", *arguments, **named)
-        asked.add(host)
+        requested.add(host)
         silent.wait(20)
         raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
 
@@ -43,7 +43,7 @@ async def test_hanging_lookups_do_not_block_other_clients(
     waiting = [asyncio.create_task(client.list(PODS)) for client in lost]
     try:
         async with ApiClient(ClientConfig(servers=(f"http://well.test:{port}",))) as client:
-            while len(asked) < MANY:  # noqa: ASYNC110 - appended by resolver threads
+            while len(requested) < MANY:  # noqa: ASYNC110 - appended by resolver threads
                 await asyncio.sleep(0.001)
             assert await client.list(PODS) == {"items": []}
             assert not any(one.done() for one in waiting)
@@ -65,9 +65,9 @@ async def test_results_include_ipv6_scope_id(monkeypatch: pytest.MonkeyPatch) ->
     ]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found)
 
-    answer = await NameLookup().resolve("api.test", 443, socket.AF_UNSPEC)
+    response = await NameLookup().resolve("api.test", 443, socket.AF_UNSPEC)
 
-    assert [one["host"] for one in answer] == ["192.0.2.1", "2001:db8::1", "fe80::1%2"]
+    assert [one["host"] for one in response] == ["192.0.2.1", "2001:db8::1", "fe80::1%2"]
 
 
 async def test_invalid_host_name_raises_os_error() -> None:

@@ -63,9 +63,9 @@ async def test_proxy_credentials_are_used_and_not_shown(member: FakeMember) -> N
         async with ApiClient(config(wrong)) as client:
             with pytest.raises(
                 ServiceUnavailable, match=rf"through the proxy http://127\.0\.0\.1:{proxy.port}"
-            ) as told:
+            ) as reported:
                 await client.get(resources.NAMESPACES, "kube-system")
-    assert "mistyped" not in str(told.value)
+    assert "mistyped" not in str(reported.value)
 
 
 async def test_unreachable_proxy_is_named_in_error() -> None:

@@ -149,15 +149,15 @@ class Api:
 async def informing(api: Api) -> AsyncIterator[tuple[Informer, list[str]]]:
     async with serving(api) as url, ApiClient(ClientConfig(servers=(url,))) as client:
         informer = Informer(client, resources.PODS)
-        told: list[str] = []
+        reported: list[str] = []
         informer.add_handler(
-            lambda obj: told.append("+" + obj["metadata"]["name"]),
-            lambda old, new: told.append("~" + new["metadata"]["name"]),
-            lambda obj: told.append("-" + obj["metadata"]["name"]),
+            lambda obj: reported.append("+" + obj["metadata"]["name"]),
+            lambda old, new: reported.append("~" + new["metadata"]["name"]),
+            lambda obj: reported.append("-" + obj["metadata"]["name"]),
         )
         task = asyncio.create_task(informer.run())
         try:
-            yield informer, told
+            yield informer, reported
         finally:
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -179,11 +179,11 @@ async def test_paginated_list_fills_cache_and_watch_resumes_from_it() -> None:
         ]
     ]
 
-    async with informing(api) as (informer, told):
+    async with informing(api) as (informer, reported):
         await informer.wait_synced()
         await until(lambda: len(api.watched_from) == 2)
 
-        assert told == ["+a", "+b", "+c", "~a", "-b"]
+        assert reported == ["+a", "+b", "+c", "~a", "-b"]
         assert {key.name for key in map(Key._make, [("ns", "a"), ("ns", "c")]) if informer.get(key)} == {"a", "c"}
         assert api.watched_from == ["5", "11"]
 
@@ -196,10 +196,10 @@ async def test_compacted_version_causes_relist_and_notifies_differences() -> Non
     ]
     api.watches = [[{"type": "ERROR", "object": status(410, "Expired", "too old resource version")}]]
 
-    async with informing(api) as (informer, told):
+    async with informing(api) as (informer, reported):
         await until(lambda: len(api.watched_from) == 2)
 
-        assert told == ["+a", "+b", "+c", "-a", "~b", "-c", "+c"]
+        assert reported == ["+a", "+b", "+c", "-a", "~b", "-c", "+c"]
         assert informer.last_version == "9"
         assert {obj["kind"] for obj in informer.list("ns")} == {"Pod"}
 
@@ -212,10 +212,10 @@ async def test_watch_with_older_version_causes_relist() -> None:
     ]
     api.watches = [[{"type": "ADDED", "object": pod("ghost", 4)}]]
 
-    async with informing(api) as (_, told):
+    async with informing(api) as (_, reported):
         await until(lambda: len(api.watched_from) == 2)
 
-        assert told == ["+old"]
+        assert reported == ["+old"]
 
 
 class Flaky(Api):

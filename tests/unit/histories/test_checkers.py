@@ -34,7 +34,7 @@ def done(verb: str, name: str, begin: float, status: int, **what: object) -> Ope
 
 def true_history() -> History:
     """Return a correct sequential history: each operation starts after the previous one ends."""
-    told = [
+    reported = [
         Event("ADDED", shown(CREATED), 2, 1),
         Event("BOOKMARK", None, 2, 1, initial_end=True),
         Event("ADDED", shown(OTHER), 3, 2),
@@ -61,7 +61,7 @@ def true_history() -> History:
             done("list-pages", "", 10, 200, items=(shown(PATCHED),), revision=6, revisions=(6, 6)),
         ],
         watches=[
-            WatchSession(2, 0, 0, begin=1, events=told, live_at_end=True),
+            WatchSession(2, 0, 0, begin=1, events=reported, live_at_end=True),
             WatchSession(3, 0, 1, "red", begin=1, events=red, live_at_end=True),
         ],
         log=[CREATED, OTHER, UPDATED, PATCHED, GONE],

@@ -19,9 +19,9 @@ JSON_VALUES = st.recursive(
 
 
 def rejection_message(data: bytes, content_type: str = "application/json") -> str:
-    with pytest.raises(BadRequest) as refused:
+    with pytest.raises(BadRequest) as rejected:
         decode.decode_body(data, content_type, "ConfigMap")
-    return refused.value.message
+    return rejected.value.message
 
 
 def test_syntax_error_matches_go() -> None:
@@ -40,10 +40,10 @@ def test_empty_body_is_refused() -> None:
 
 
 def test_unknown_media_type_names_the_known_ones() -> None:
-    with pytest.raises(UnsupportedMediaType) as refused:
+    with pytest.raises(UnsupportedMediaType) as rejected:
         decode.decode_body(b"x", "text/plain")
 
-    assert refused.value.message.endswith("application/json, application/yaml, application/vnd.kubernetes.protobuf")
+    assert rejected.value.message.endswith("application/json, application/yaml, application/vnd.kubernetes.protobuf")
 
 
 def test_charset_parameter_does_not_matter() -> None:

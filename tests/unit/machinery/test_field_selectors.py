@@ -34,9 +34,9 @@ def test_malformed_selector_is_a_bad_request(text: str) -> None:
 
 
 def test_unknown_field_names_the_known_ones() -> None:
-    with pytest.raises(BadRequest) as refused:
+    with pytest.raises(BadRequest) as rejected:
         FieldSelector.parse("data.k=1").require_known(("metadata.name", "metadata.namespace"))
 
-    assert refused.value.message == (
+    assert rejected.value.message == (
         '"data.k" is not a known field selector: only "metadata.name", "metadata.namespace"'
     )

@@ -96,18 +96,18 @@ def test_replace_allows_missing_key_unless_strict():
     ],
 )
 def test_inapplicable_operation_is_422_without_details(operation: dict[str, Any]) -> None:
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         json_patch.apply({"a": 1, "l": []}, [operation])
 
-    assert refused.value.message == "the server rejected our request due to an error in our request"
-    assert refused.value.status["details"] == {}
+    assert rejected.value.message == "the server rejected our request due to an error in our request"
+    assert rejected.value.status["details"] == {}
 
 
 def test_non_list_patch_is_rejected() -> None:
-    with pytest.raises(BadRequest) as refused:
+    with pytest.raises(BadRequest) as rejected:
         json_patch.apply({}, {"not": "a list"})
 
-    assert refused.value.message == (
+    assert rejected.value.message == (
         "error decoding patch: json: cannot unmarshal object into Go value of type []handlers.jsonPatchOp"
     )
 

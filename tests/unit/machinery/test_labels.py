@@ -61,10 +61,10 @@ def test_two_values_for_one_label_match_nothing() -> None:
     ],
 )
 def test_invalid_selector_has_upstream_message(text: str, message: str) -> None:
-    with pytest.raises(BadRequest) as refused:
+    with pytest.raises(BadRequest) as rejected:
         Selector.parse(text)
 
-    assert refused.value.message == message
+    assert rejected.value.message == message
 
 
 @given(st.dictionaries(WORD, WORD, max_size=4), st.dictionaries(WORD, WORD, max_size=4))

@@ -37,9 +37,9 @@ def test_apply(path: pathlib.Path) -> None:
             managed_fields.on_update(resource, live, changed, step["manager"], NOW)
             live = changed
         elif "conflict" in step:
-            with pytest.raises(Conflict) as refused:
+            with pytest.raises(Conflict) as rejected:
                 managed_fields.apply(resource, live, {**kind, **step["apply"]}, step["manager"], False, NOW)
-            assert refused.value.message == step["conflict"]
+            assert rejected.value.message == step["conflict"]
             continue
         else:
             force = step.get("force", False)
@@ -198,11 +198,11 @@ def test_configuration_of_other_kind_is_rejected(applied: dict[str, Any], why: s
 def test_configuration_that_does_not_fit_the_schema_is_refused(spec: dict[str, Any], why: str) -> None:
     applied = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "d"}, "spec": spec}
 
-    with pytest.raises(ApiError) as refused:
+    with pytest.raises(ApiError) as rejected:
         managed_fields.apply(resources.DEPLOYMENTS, None, applied, "a", True, NOW)
 
-    assert refused.value.message == f"failed to create typed patch object (/d; apps/v1, Kind=Deployment): {why}"
-    assert refused.value.http_code == 500
+    assert rejected.value.message == f"failed to create typed patch object (/d; apps/v1, Kind=Deployment): {why}"
+    assert rejected.value.http_code == 500
 
 
 @pytest.mark.parametrize("metadata", ["x", 1, [], True])
@@ -284,9 +284,9 @@ def test_object_with_unkeyed_items_has_no_owners() -> None:
     managed_fields.on_update(resources.SERVICE_ACCOUNTS, None, created, "b", NOW)
 
     assert (owners(live), owners(unkeyed), owners(created)) == ({"a": [".secrets", '.secrets[name="a"]']}, {}, {})
-    with pytest.raises(ApiError) as refused:
+    with pytest.raises(ApiError) as rejected:
         managed_fields.apply(resources.SERVICE_ACCOUNTS, unkeyed, {**account, "secrets": []}, "a", True, NOW)
-    assert refused.value.message == (
+    assert rejected.value.message == (
         "failed to create manager for existing fields: failed to convert new object (/s; /v1, Kind=ServiceAccount) to "
         'smd typed: .secrets: element 1: associative list with keys has an element that omits all key fields ["name"] '
         "(and doesn't have default values for any key fields)"
@@ -325,10 +325,10 @@ def test_kubectl_apply_updates_last_applied_annotation() -> None:
     live["metadata"]["annotations"] = {note: "{}", "other": "x"}
     applied = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m"}, "data": {"k": "<2>"}}
 
-    theirs = managed_fields.apply(CONFIG_MAPS, live, applied, "flux", True, NOW)
+    foreign = managed_fields.apply(CONFIG_MAPS, live, applied, "flux", True, NOW)
     kubectls = managed_fields.apply(CONFIG_MAPS, live, applied, "kubectl", True, NOW)
 
-    assert theirs["metadata"]["annotations"] == {note: "{}", "other": "x"}
+    assert foreign["metadata"]["annotations"] == {note: "{}", "other": "x"}
     assert kubectls["metadata"]["annotations"] == {
         note: '{"apiVersion":"v1","data":{"k":"\\u003c2\\u003e"},"kind":"ConfigMap","metadata":{"name":"m"}}\n',
         "other": "x",

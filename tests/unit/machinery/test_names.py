@@ -74,7 +74,7 @@ def test_times_are_utc_with_second_precision() -> None:
     ],
 )
 def test_invalid_time_error_shows_position(text: str, why: str) -> None:
-    with pytest.raises(ValueError, match="parsing time") as refused:
+    with pytest.raises(ValueError, match="parsing time") as rejected:
         timestamps.parse_time(text)
 
-    assert str(refused.value).endswith(why)
+    assert str(rejected.value).endswith(why)

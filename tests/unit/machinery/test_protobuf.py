@@ -143,10 +143,10 @@ def test_every_served_kind_has_a_message_with_the_same_fields() -> None:
     ],
 )
 def test_broken_body_is_a_bad_request(body: bytes, why: str) -> None:
-    with pytest.raises(BadRequest) as refused:
+    with pytest.raises(BadRequest) as rejected:
         decode_body(body, PROTOBUF, "Pod")
 
-    assert why in refused.value.message
+    assert why in rejected.value.message
 
 
 def test_flipped_bits_raise_only_bad_request() -> None:

@@ -18,9 +18,9 @@ def pod(**spec: Any) -> dict[str, Any]:
 
 
 def rejection_message(resource: Resource, obj: dict[str, Any]) -> str:
-    with pytest.raises(BadRequest) as refused:
+    with pytest.raises(BadRequest) as rejected:
         schemas().normalize(resource, obj)
-    return refused.value.message
+    return rejected.value.message
 
 
 @pytest.mark.parametrize(
@@ -108,10 +108,10 @@ def test_other_version_of_the_same_kind_is_refused() -> None:
 
 
 def test_cause_is_available_separately_for_patches() -> None:
-    with pytest.raises(Undecodable) as refused:
+    with pytest.raises(Undecodable) as rejected:
         schemas().normalize(resources.PODS, pod(hostNetwork="yes"))
 
-    assert refused.value.cause.startswith("json: cannot unmarshal string")
+    assert rejected.value.cause.startswith("json: cannot unmarshal string")
 
 
 def test_missing_type_is_filled_in() -> None:

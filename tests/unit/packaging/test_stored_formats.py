@@ -71,9 +71,9 @@ def test_every_file_records_format_and_writer_version(home: ClusterHome, tmp_pat
     files = {*write_all(home), "clusters/dev/joining.json"}
     for name in files:
         text = (tmp_path / name).read_text()
-        told = json.loads(text.splitlines()[0] if name.endswith(("journal", "ledger")) else text)
-        assert isinstance(told["format"], int), name
-        assert told["hanse"] == version.hanse_version(), name
+        reported = json.loads(text.splitlines()[0] if name.endswith(("journal", "ledger")) else text)
+        assert isinstance(reported["format"], int), name
+        assert reported["hanse"] == version.hanse_version(), name
     written = {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()}
     assert written == files
 
@@ -83,23 +83,23 @@ def test_newer_format_error_names_required_version(home: ClusterHome, tmp_path: 
         path = tmp_path / name
         before = path.read_text()
         path.write_text(json.dumps(NEWER) + "\n")
-        with pytest.raises((NewerVersionError, FederateError)) as refused:
+        with pytest.raises((NewerVersionError, FederateError)) as rejected:
             read()
         path.write_text(before)
-        assert str(refused.value).startswith("a newer version of Hanse wrote "), name
-        assert str(refused.value).endswith("Use Hanse 7.8.9 or newer."), name
+        assert str(rejected.value).startswith("a newer version of Hanse wrote "), name
+        assert str(rejected.value).endswith("Use Hanse 7.8.9 or newer."), name
         read()
 
 
 def test_unknown_field_from_newer_version_is_not_corruption(home: ClusterHome) -> None:
     path = home.path / "cluster.json"
-    told = json.loads(path.read_text()) | {"colour": "blue"}
+    reported = json.loads(path.read_text()) | {"colour": "blue"}
 
-    path.write_text(json.dumps(told))
+    path.write_text(json.dumps(reported))
     with pytest.raises(ProvisionError, match="Restore the file"):
         home.read_record()
 
-    path.write_text(json.dumps({**told, "hanse": "7.8.9"}))
+    path.write_text(json.dumps({**reported, "hanse": "7.8.9"}))
     with pytest.raises(NewerVersionError, match=r"colour.*Use Hanse 7\.8\.9 or newer"):
         home.read_record()
 

@@ -53,8 +53,8 @@ def test_host_name_as_bind_address_is_rejected(capsys: pytest.CaptureFixture[str
     with pytest.raises(SystemExit):
         single_process.parse(["--bind-address", "localhost"])
 
-    said = "argument --bind-address: 'localhost' is not a valid IP address; use one such as 127.0.0.1"
-    assert said in capsys.readouterr().err
+    message = "argument --bind-address: 'localhost' is not a valid IP address; use one such as 127.0.0.1"
+    assert message in capsys.readouterr().err
 
 
 def test_a_key_file_with_a_comma_in_its_name_is_one_file(tmp_path: pathlib.Path) -> None:

@@ -40,6 +40,6 @@ def test_stuck_task_is_cancelled_again_and_reported(work: str, code: int, said: 
     assert process.stdout
     assert process.stdout.readline() == "ready\n"
     process.send_signal(signal.SIGTERM)
-    told = process.communicate(timeout=30)[1]
-    assert process.returncode == code, told
-    assert said in told
+    reported = process.communicate(timeout=30)[1]
+    assert process.returncode == code, reported
+    assert said in reported

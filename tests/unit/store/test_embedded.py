@@ -156,16 +156,16 @@ def test_an_embedded_store_has_no_members() -> None:
 async def fill(store: EmbeddedStore, name: str) -> list[bytes]:
     """Write numbered keys until the store is full, and return the accepted keys."""
     taken: list[bytes] = []
-    refused: StoreError | None = None
-    while refused is None:
+    rejected: StoreError | None = None
+    while rejected is None:
         key = (name % len(taken)).encode() if "%" in name else name.encode()
         try:
             await put(store, key, b"x" * 2000)
             taken.append(key)
         except StoreError as error:
-            refused = error
-    assert refused.full
-    assert not refused.ambiguous
+            rejected = error
+    assert rejected.full
+    assert not rejected.ambiguous
     return taken
 
 

@@ -26,11 +26,11 @@ def test_versions_that_kube_apiserver_trusts_are_trusted(version: str, trusted: 
 
 def filtered(*events: tuple[bytes, int], fragment: bool = False) -> list[tuple[int, list[bytes]]]:
     """Return the revision and keys of each filtered response."""
-    answer = pb.WatchResponse(header=pb.ResponseHeader(revision=99), fragment=fragment)
+    response = pb.WatchResponse(header=pb.ResponseHeader(revision=99), fragment=fragment)
     for key, revision in events:
-        answer.events.append(pb.Event(kv=pb.KeyValue(key=key, mod_revision=revision)))
+        response.events.append(pb.Event(kv=pb.KeyValue(key=key, mod_revision=revision)))
     found = []
-    for part in filter_to_range(answer, b"/b/", b"/b0"):
+    for part in filter_to_range(response, b"/b/", b"/b0"):
         keys = [event.kv.key for event in part.events]
         found.append((part.events[-1].kv.mod_revision if keys else part.header.revision, keys))
     return found

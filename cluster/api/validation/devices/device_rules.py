@@ -95,17 +95,17 @@ def check_selector(path: str, selector: Object) -> Errors:
     cel = selector.get("cel")
     if cel is None:
         return [field_errors.required(f"{path}.cel")]
-    place, expression = f"{path}.cel.expression", text(cel, "expression")
+    location, expression = f"{path}.cel.expression", text(cel, "expression")
     if len(expression) > _EXPRESSION_LIMIT:
-        return [field_errors.too_long(place, _EXPRESSION_LIMIT)]
+        return [field_errors.too_long(location, _EXPRESSION_LIMIT)]
     try:
         result = environment().compile(expression).result
     except CompileError as error:
-        return [field_errors.invalid(place, expression, f"compilation failed: {error}")]
+        return [field_errors.invalid(location, expression, f"compilation failed: {error}")]
     if result in ("bool", "dyn"):
         return []
     detail = f"must evaluate to bool or the unknown type, not {result}"
-    return [field_errors.invalid(place, expression, detail)]
+    return [field_errors.invalid(location, expression, detail)]
 
 
 def check_configuration(path: str, holder: Object) -> Errors:
@@ -156,17 +156,17 @@ def check_binding(path: str, holder: Object) -> Errors:
     success, failure = listed(holder, "bindingConditions"), listed(holder, "bindingFailureConditions")
     places = (f"{path}.bindingConditions", f"{path}.bindingFailureConditions")
     errors: Errors = []
-    for place, entries in zip(places, (success, failure), strict=True):
+    for location, entries in zip(places, (success, failure), strict=True):
         errors += limited(
-            place, entries, _BINDING_LIMIT, lambda at, name: required_name(at, name, names.qualified_name)
+            location, entries, _BINDING_LIMIT, lambda at, name: required_name(at, name, names.qualified_name)
         )
-    for place, entries in zip(places, (success, failure), strict=True):
+    for location, entries in zip(places, (success, failure), strict=True):
         for index, name in enumerate(entries):
             if name in entries[:index]:
-                errors.append(field_errors.duplicate(f"{place}[{index}]", name))
+                errors.append(field_errors.duplicate(f"{location}[{index}]", name))
             if entries is failure and name in success:
                 detail = "bindingFailureConditions must not overlap with bindingConditions"
-                errors.append(field_errors.invalid(f"{place}[{index}]", name, detail))
+                errors.append(field_errors.invalid(f"{location}[{index}]", name, detail))
     if failure and not success:
         detail = "bindingConditions are required to use bindingFailureConditions"
         errors.append(field_errors.invalid(places[0], holder.get("bindingConditions"), detail))

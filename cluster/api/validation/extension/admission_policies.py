@@ -184,12 +184,12 @@ def _check_validations(policy: Object, spec: Object) -> Errors:
 
 def _check_validation(spec: Object, path: str, validation: Object) -> Errors:
     errors = _check_expression(spec, f"{path}.expression", text(validation, "expression"), ("bool",))
-    told = text(validation, "messageExpression")
-    if told and not told.strip():
+    reported = text(validation, "messageExpression")
+    if reported and not reported.strip():
         detail = "must be non-empty if specified"
-        errors.append(field_errors.invalid(f"{path}.messageExpression", told, detail))
-    elif told:
-        errors += _check_expression(spec, f"{path}.messageExpression", told, ("string",), authorizer=False)
+        errors.append(field_errors.invalid(f"{path}.messageExpression", reported, detail))
+    elif reported:
+        errors += _check_expression(spec, f"{path}.messageExpression", reported, ("string",), authorizer=False)
     message = text(validation, "message")
     if message and not message.strip():
         detail = "must be non-empty if specified"
@@ -213,17 +213,17 @@ def _check_annotations(policy: Object, spec: Object) -> Errors:
         if owner:
             qualified = f"{owner}/{key}"
             errors += [
-                field_errors.invalid(f"{path}.key", qualified, fault) for fault in names.qualified_name(qualified)
+                field_errors.invalid(f"{path}.key", qualified, error) for error in names.qualified_name(qualified)
             ]
         else:
             errors.append(field_errors.invalid(f"{path}.key", key, "requires metadata.name be non-empty"))
-        expression, place = text(annotation, "valueExpression"), f"{path}.valueExpression"
+        expression, location = text(annotation, "valueExpression"), f"{path}.valueExpression"
         if len(expression.strip().encode()) > ANNOTATION_EXPRESSION_LIMIT:
             detail = f"must not exceed {ANNOTATION_EXPRESSION_LIMIT} bytes in length"
-            errors.append(field_errors.required(place, detail))
+            errors.append(field_errors.required(location, detail))
         else:
             errors += _check_expression(
-                spec, place, expression, ("string", "null_type"), missing="valueExpression is not specified"
+                spec, location, expression, ("string", "null_type"), missing="valueExpression is not specified"
             )
         if key in seen:
             errors.append(field_errors.duplicate(f"{path}.key", key))
@@ -301,7 +301,7 @@ def validate_admission_binding(binding: Object) -> Errors:
 
 def _check_param_reference(path: str, reference: Object) -> Errors:
     name, selector = text(reference, "name"), reference.get("selector")
-    errors = [field_errors.invalid(f"{path}.name", name, fault) for fault in names.path_segment(name)] if name else []
+    errors = [field_errors.invalid(f"{path}.name", name, error) for error in names.path_segment(name)] if name else []
     exclusive = "name and selector are mutually exclusive"
     if name and selector is not None:
         errors.append(field_errors.forbidden(f"{path}.name", exclusive))
@@ -312,8 +312,8 @@ def _check_param_reference(path: str, reference: Object) -> Errors:
     elif not name:
         errors.append(field_errors.required(path, "one of name or selector must be specified"))
     action = text(reference, "parameterNotFoundAction")
-    place = f"{path}.parameterNotFoundAction"
-    return errors + (one_of(place, action, ("Deny", "Allow")) if action else [field_errors.required(place)])
+    location = f"{path}.parameterNotFoundAction"
+    return errors + (one_of(location, action, ("Deny", "Allow")) if action else [field_errors.required(location)])
 
 
 def _check_actions(path: str, actions: list[str]) -> Errors:

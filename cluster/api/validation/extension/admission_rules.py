@@ -39,10 +39,10 @@ def validate_named_rule(path: str, rule: Object) -> Errors:
     errors: Errors = []
     seen: set[str] = set()
     for index, name in enumerate(listed(rule, "resourceNames")):
-        place = f"{path}.resourceNames[{index}]"
-        errors += [field_errors.invalid(place, name, fault) for fault in names.path_segment(name)]
+        location = f"{path}.resourceNames[{index}]"
+        errors += [field_errors.invalid(location, name, error) for error in names.path_segment(name)]
         if name in seen:
-            errors.append(field_errors.duplicate(place, name))
+            errors.append(field_errors.duplicate(location, name))
         seen.add(name)
     return errors + validate_rule(path, rule)
 
@@ -59,9 +59,9 @@ def _check_resources(path: str, resources: Sequence[str]) -> Errors:
     any_resource: set[str] = set()
     has_resource_without_subresource = False
     for index, name in enumerate(resources):
-        place = f"{path}[{index}]"
+        location = f"{path}[{index}]"
         if not name:
-            errors.append(field_errors.required(place))
+            errors.append(field_errors.required(location))
             continue
         resource, slash, subresource = name.partition("/")
         if not slash:
@@ -69,10 +69,10 @@ def _check_resources(path: str, resources: Sequence[str]) -> Errors:
             continue
         if resource in any_subresource:
             detail = f"if '{resource}/*' is present, must not specify {name}"
-            errors.append(field_errors.invalid(place, name, detail))
+            errors.append(field_errors.invalid(location, name, detail))
         if subresource in any_resource:
             detail = f"if '*/{subresource}' is present, must not specify {name}"
-            errors.append(field_errors.invalid(place, name, detail))
+            errors.append(field_errors.invalid(location, name, detail))
         if subresource == "*":
             any_subresource.add(resource)
         if resource == "*":

@@ -52,24 +52,24 @@ def check_names(path: str, wanted: Object) -> Errors:
 def _check_each(path: str, values: Sequence[str]) -> Errors:
     results = [(index, value, names.dns_1035_label(value)) for index, value in enumerate(values)]
     return [
-        field_errors.invalid(f"{path}[{index}]", value, ",".join(faults)) for index, value, faults in results if faults
+        field_errors.invalid(f"{path}[{index}]", value, ",".join(errors)) for index, value, errors in results if errors
     ]
 
 
 def check_deprecation(path: str, version: Object) -> Errors:
-    place, warning = f"{path}.deprecationWarning", version.get("deprecationWarning")
+    location, warning = f"{path}.deprecationWarning", version.get("deprecationWarning")
     if warning is None:
         return []
     if not version.get("deprecated"):
-        return [field_errors.invalid(place, warning, "can only be set for deprecated versions")]
-    faults = [f"must be <= {_WARNING_LIMIT} characters long"] if len(warning.encode()) > _WARNING_LIMIT else []
+        return [field_errors.invalid(location, warning, "can only be set for deprecated versions")]
+    errors = [f"must be <= {_WARNING_LIMIT} characters long"] if len(warning.encode()) > _WARNING_LIMIT else []
     if not warning:
-        faults.append("must not be an empty string")
+        errors.append("must not be an empty string")
     index = next((index for index, character in enumerate(warning) if not character.isprintable()), None)
     if index is not None:
         at = len(warning[:index].encode())
-        faults.append(f"must only contain printable UTF-8 characters; non-printable character found at index {at}")
-    return [field_errors.invalid(place, warning, fault) for fault in faults]
+        errors.append(f"must only contain printable UTF-8 characters; non-printable character found at index {at}")
+    return [field_errors.invalid(location, warning, error) for error in errors]
 
 
 def check_column(path: str, column: Object) -> Errors:
@@ -116,25 +116,25 @@ def check_selectable(path: str, fields: Sequence[Object], schema: Schema) -> Err
     errors: Errors = []
     seen: set[str] = set()
     for index, entry in enumerate(fields):
-        place, where = f"{path}[{index}].jsonPath", text(entry, "jsonPath")
+        location, where = f"{path}[{index}].jsonPath", text(entry, "jsonPath")
         if not where:
-            errors.append(field_errors.required(place))
+            errors.append(field_errors.required(location))
             continue
         try:
             found, part = field_at(schema, where, keys=False)
         except BadPathError as error:
-            errors.append(field_errors.invalid(place, where, f"is an invalid path: {error}"))
+            errors.append(field_errors.invalid(location, where, f"is an invalid path: {error}"))
             continue
         if found.partition(".")[0] == "metadata":
-            errors.append(field_errors.invalid(place, where, "must not point to fields in metadata"))
+            errors.append(field_errors.invalid(location, where, "must not point to fields in metadata"))
         if part.get("type") not in ("boolean", "integer", "string"):
             detail = (
                 "must point to a field of type string, boolean or integer. "
                 "Enum string fields and strings with formats are allowed."
             )
-            errors.append(field_errors.invalid(place, where, detail))
+            errors.append(field_errors.invalid(location, where, detail))
         if found in seen:
-            errors.append(field_errors.duplicate(place, where))
+            errors.append(field_errors.duplicate(location, where))
         seen.add(found)
     if len(seen) > _SELECTABLE_LIMIT:
         errors.append(field_errors.too_many(path, len(seen), _SELECTABLE_LIMIT))

@@ -135,16 +135,16 @@ def _check_contents(path: str, holder: Mapping[str, Any], schema_name: str, *, s
 def _check_group(group: str) -> Errors:
     if not group:
         return [field_errors.required("spec.group")]
-    if faults := names.dns_subdomain(group):
-        return [field_errors.invalid("spec.group", group, ",".join(faults))]
+    if errors := names.dns_subdomain(group):
+        return [field_errors.invalid("spec.group", group, ",".join(errors))]
     return (
         [] if "." in group else [field_errors.invalid("spec.group", group, "should be a domain with at least one dot")]
     )
 
 
 def _check_version_name(path: str, name: str) -> Errors:
-    faults = names.dns_1035_label(name)
-    return [field_errors.invalid(path, name, ",".join(faults))] if faults else []
+    errors = names.dns_1035_label(name)
+    return [field_errors.invalid(path, name, ",".join(errors))] if errors else []
 
 
 def _check_versions(found: _InternalVersions, *, given: bool) -> Errors:

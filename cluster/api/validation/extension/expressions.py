@@ -27,14 +27,14 @@ def validate_match_conditions(path: str, holder: Object, *, params: bool = False
         errors.append(field_errors.too_many(path, len(conditions), MATCH_CONDITION_LIMIT))
     seen: set[str] = set()
     for index, condition in enumerate(conditions):
-        place, name = f"{path}[{index}]", text(condition, "name")
-        errors += validate_expression(f"{place}.expression", text(condition, "expression").strip(), environment)
+        location, name = f"{path}[{index}]", text(condition, "name")
+        errors += validate_expression(f"{location}.expression", text(condition, "expression").strip(), environment)
         if not name:
-            errors.append(field_errors.required(f"{place}.name"))
+            errors.append(field_errors.required(f"{location}.name"))
             continue
-        errors += [field_errors.invalid(f"{place}.name", name, fault) for fault in names.qualified_name(name)]
+        errors += [field_errors.invalid(f"{location}.name", name, error) for error in names.qualified_name(name)]
         if name in seen:
-            errors.append(field_errors.duplicate(f"{place}.name", name))
+            errors.append(field_errors.duplicate(f"{location}.name", name))
         seen.add(name)
     return errors
 

@@ -53,7 +53,7 @@ def validate_review_versions(path: str, versions: list[str], missing: str) -> Er
             errors.append(field_errors.invalid(f"{path}[{index}]", version, "duplicate version"))
         else:
             errors += [
-                field_errors.invalid(f"{path}[{index}]", version, fault) for fault in names.dns_1035_label(version)
+                field_errors.invalid(f"{path}[{index}]", version, error) for error in names.dns_1035_label(version)
             ]
         seen.add(version)
     if not seen & set(_REVIEWS):
@@ -68,8 +68,8 @@ def review_versions(holder: Object, key: str) -> list[str]:
 
 def _check_service(path: str, service: Object) -> Errors:
     # Upstream swaps these two field names in its errors.
-    told = {"namespace": "name", "name": "namespace"}
-    errors = [field_errors.required(f"{path}.{told[key]}") for key in told if not text(service, key)]
+    reported = {"namespace": "name", "name": "namespace"}
+    errors = [field_errors.required(f"{path}.{reported[key]}") for key in reported if not text(service, key)]
     port = service.get("port", _HTTPS)
     if not 1 <= port <= 65535:
         detail = "port is not valid: must be between 1 and 65535, inclusive"
@@ -89,7 +89,7 @@ def _check_path(path: str, wanted: str) -> Errors:
             errors.append(field_errors.invalid(path, wanted, _EMPTY.format(index)))
             continue
         errors += [
-            field_errors.invalid(path, wanted, f"segment[{index}]: {fault}") for fault in names.dns_subdomain(segment)
+            field_errors.invalid(path, wanted, f"segment[{index}]: {error}") for error in names.dns_subdomain(segment)
         ]
     return errors
 

@@ -59,8 +59,8 @@ def qualified_domain(path: str, name: str) -> Errors:
     """Require a fully qualified domain name with at least three segments."""
     if not name:
         return [field_errors.required(path)]
-    if faults := names.dns_subdomain(name):
-        return [field_errors.invalid(path, name, fault) for fault in faults]
+    if errors := names.dns_subdomain(name):
+        return [field_errors.invalid(path, name, error) for error in errors]
     if len(name.split(".")) < 3:
         detail = "should be a domain with at least three segments separated by dots"
         return [field_errors.invalid(path, name, detail)]

@@ -72,14 +72,14 @@ def _check_endpoint(path: str, endpoint: Object, kind: str) -> Errors:
         errors += named(f"{path}.hostname", hostname, names.dns_label)
     hints = mapping(endpoint, "hints")
     for key, check in (("forZones", names.label_value), ("forNodes", names.dns_subdomain)):
-        place, entries = f"{path}.hints.{key}", listed(hints, key)
+        location, entries = f"{path}.hints.{key}", listed(hints, key)
         if len(entries) > _HINTS:
-            return [*errors, field_errors.too_many(place, len(entries), _HINTS)]
+            return [*errors, field_errors.too_many(location, len(entries), _HINTS)]
         given = [text(entry, "name") for entry in entries]
         for index, name in enumerate(given):
             if name in given[:index]:
-                errors.append(field_errors.duplicate(f"{place}[{index}].name", name))
-            errors += named(f"{place}[{index}].name", name, check)
+                errors.append(field_errors.duplicate(f"{location}[{index}].name", name))
+            errors += named(f"{location}[{index}].name", name, check)
     return errors
 
 
@@ -104,8 +104,8 @@ def _check_domain(path: str, name: str) -> Errors:
     if not name:
         return [field_errors.required(path)]
     name = name.removesuffix(".")
-    if faults := names.dns_subdomain(name):
-        return [field_errors.invalid(path, name, ",".join(faults))]
+    if errors := names.dns_subdomain(name):
+        return [field_errors.invalid(path, name, ",".join(errors))]
     parts = name.split(".")
     if len(parts) < 2:
         detail = "should be a domain with at least two segments separated by dots"

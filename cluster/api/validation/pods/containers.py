@@ -204,7 +204,7 @@ def _check_ports(ports: Sequence[Object], path: str) -> Errors:
     for index, port in enumerate(ports):
         if name := text(port, "name"):
             if faults := port_name(name):
-                errors += [field_errors.invalid(f"{path}[{index}].name", name, fault) for fault in faults]
+                errors += [field_errors.invalid(f"{path}[{index}].name", name, error) for error in faults]
             elif name in seen:
                 errors.append(field_errors.duplicate(f"{path}[{index}].name", name))
             else:

@@ -44,7 +44,7 @@ def validate_environment(container: Object, path: str) -> Errors:
         if not name:
             errors.append(field_errors.required(f"{path}.env[{index}].name"))
         elif faults := environment_name(name):
-            errors += [field_errors.invalid(f"{path}.env[{index}].name", name, fault) for fault in faults]
+            errors += [field_errors.invalid(f"{path}.env[{index}].name", name, error) for error in faults]
         if source is not None:
             errors += _check_value_from(f"{path}.env[{index}].valueFrom", source, text(variable, "value"))
     for index, source in enumerate(listed(container, "envFrom")):

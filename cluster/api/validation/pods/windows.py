@@ -57,20 +57,20 @@ def _user(name: str) -> list[str]:
     domain, backslash, user = name.rpartition("\\")
     if "\\" in domain:
         return [" cannot contain more than one backslash"]
-    faults = []
+    errors = []
     if len(domain) >= _DOMAIN_LIMIT:
-        faults.append(f"'s Domain length must be under {_DOMAIN_LIMIT} characters")
+        errors.append(f"'s Domain length must be under {_DOMAIN_LIMIT} characters")
     if backslash and not _NETBIOS.fullmatch(domain) and not _DNS.fullmatch(domain):
-        faults.append("'s Domain doesn't match the NetBios nor the DNS format")
+        errors.append("'s Domain doesn't match the NetBios nor the DNS format")
     if not user:
-        faults.append("'s User cannot be empty")
+        errors.append("'s User cannot be empty")
     elif len(user) > _USER_LIMIT:
-        faults.append(f"'s User length must not be longer than {_USER_LIMIT} characters")
+        errors.append(f"'s User length must not be longer than {_USER_LIMIT} characters")
     if user and not user.strip(". "):
-        faults.append("'s User cannot contain only periods or spaces")
+        errors.append("'s User cannot contain only periods or spaces")
     if _BAD_IN_USER.search(user):
-        faults.append("'s User cannot contain the following characters: \"/\\:;|=,+*?<>@[]")
-    return faults
+        errors.append("'s User cannot contain the following characters: \"/\\:;|=,+*?<>@[]")
+    return errors
 
 
 def validate_host_processes(path: str, spec: Object) -> Errors:

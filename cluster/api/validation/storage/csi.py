@@ -33,14 +33,16 @@ def driver_name(path: str, name: str) -> Errors:
     if not name:
         return [field_errors.required(path)]
     errors = [field_errors.too_long(path, _DRIVER_NAME_LIMIT)] if len(name) > _DRIVER_NAME_LIMIT else []
-    return errors + [field_errors.invalid(path, name, fault) for fault in names.dns_subdomain(name.lower())]
+    return errors + [field_errors.invalid(path, name, error) for error in names.dns_subdomain(name.lower())]
 
 
 def validate_driver(driver: Object) -> Errors:
     spec = mapping(driver, "spec")
     # Upstream misspells the first field in its error path.
     required = {"attachRequired": "attachedRequired", "podInfoOnMount": "", "storageCapacity": ""}
-    errors = [field_errors.required(f"spec.{told or key}") for key, told in required.items() if spec.get(key) is None]
+    errors = [
+        field_errors.required(f"spec.{reported or key}") for key, reported in required.items() if spec.get(key) is None
+    ]
     if (policy := spec.get("fsGroupPolicy")) is not None:
         errors += one_of("spec.fsGroupPolicy", policy, ("File", "None", "ReadWriteOnceWithFSType"))
     requests, path = listed(spec, "tokenRequests"), "spec.serviceAccountTokenInSecrets"

@@ -120,9 +120,9 @@ def validate_claim_update(new: Object, old: Object) -> Errors:
         changes = difference("core.PersistentVolumeClaimSpec", before, after)
         errors.append(field_errors.forbidden("spec", f"{_FIXED}\n{changes}"))
     wanted = quantity("", mapping(mapping(new_spec, "resources"), "requests").get("storage", "0"))[0]
-    asked = quantity("", mapping(mapping(old_spec, "resources"), "requests").get("storage", "0"))[0]
+    requested = quantity("", mapping(mapping(old_spec, "resources"), "requests").get("storage", "0"))[0]
     given = quantity("", mapping(mapping(old, "status"), "capacity").get("storage", "0"))[0]
-    if wanted < asked and wanted <= given:
+    if wanted < requested and wanted <= given:
         detail = "field can not be less than status.capacity"
         errors.append(field_errors.forbidden("spec.resources.requests.storage", detail))
     errors += immutable("volumeMode", new_spec.get("volumeMode"), old_spec.get("volumeMode"))

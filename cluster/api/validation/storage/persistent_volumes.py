@@ -162,8 +162,8 @@ def validate_inline_volume(path: str, spec: Object) -> Errors:
     if spec.get("nodeAffinity") is not None:
         errors.append(field_errors.forbidden(f"{path}.nodeAffinity", f"may not be specified {context}"))
     return errors + [
-        FieldError(fault.reason, path + fault.field.removeprefix("spec"), fault.message)
-        for fault in _check_volume_source(spec)
+        FieldError(error.reason, path + error.field.removeprefix("spec"), error.message)
+        for error in _check_volume_source(spec)
     ]
 
 

@@ -121,8 +121,8 @@ def _trust_bundle(volume: str, path: str, source: Object, taken: set[str]) -> Er
         if not name:
             errors.append(field_errors.required(f"{path}.name", "must be a valid object name"))
         errors += [
-            field_errors.invalid(f"{path}.name", name, f"not a valid clustertrustbundlename: {fault}")
-            for fault in names.dns_subdomain(name.rpartition(":")[2])
+            field_errors.invalid(f"{path}.name", name, f"not a valid clustertrustbundlename: {error}")
+            for error in names.dns_subdomain(name.rpartition(":")[2])
         ]
     elif signer is not None:
         if not signer:

@@ -60,13 +60,13 @@ def _check_topologies(path: str, topologies: list[Object]) -> Errors:
     for index, term in enumerate(topologies):
         where, found = f"{path}[{index}].matchLabelExpressions", dict[str, set[str]]()
         for number, expression in enumerate(listed(term, "matchLabelExpressions")):
-            key, values, place = text(expression, "key"), listed(expression, "values"), f"{where}[{number}]"
+            key, values, location = text(expression, "key"), listed(expression, "values"), f"{where}[{number}]"
             if not values:
-                errors.append(field_errors.required(f"{place}.values"))
-            errors += duplicates_of_all(f"{place}.values", values)
-            errors += named(f"{place}.key", key, names.qualified_name)
+                errors.append(field_errors.required(f"{location}.values"))
+            errors += duplicates_of_all(f"{location}.values", values)
+            errors += named(f"{location}.key", key, names.qualified_name)
             if key in found:
-                errors.append(field_errors.duplicate(f"{place}.key", key))
+                errors.append(field_errors.duplicate(f"{location}.key", key))
             found[key] = set(values)
         errors += [field_errors.duplicate(where, "") for one in seen if one == found]
         seen.append(found)
@@ -133,11 +133,11 @@ def _check_attachment_status(status: Object) -> Errors:
     if sum(len(key) + len(value or "") for key, value in found.items()) > _METADATA_BYTES:
         errors.append(field_errors.too_long("status.attachmentMetadata", _METADATA_BYTES))
     for key in ("attachError", "detachError"):
-        fault = mapping(status, key)
-        if len(text(fault, "message")) > _MESSAGE_BYTES:
+        error = mapping(status, key)
+        if len(text(error, "message")) > _MESSAGE_BYTES:
             # As upstream, the error reports the metadata limit instead of the message limit.
             errors.append(field_errors.too_long(f"status.{key}.message", _METADATA_BYTES))
-        if (code := fault.get("errorCode") or 0) < 0:
+        if (code := error.get("errorCode") or 0) < 0:
             detail = f"must be between 0 and {MAX_INT32}, inclusive"
             errors.append(field_errors.invalid(f"status.{key}.errorCode", code, detail))
     return errors

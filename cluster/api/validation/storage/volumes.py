@@ -75,8 +75,8 @@ def check_source(path: str, volume: Object, *, pod_name: str = "") -> Errors:
     if key == "ephemeral" and pod_name and name:
         claim = f"{pod_name}-{name}"
         found += [
-            field_errors.invalid(f"{path}.name", name, f"PVC name {field_errors.quoted(claim)}: {fault}")
-            for fault in names.dns_subdomain(claim)
+            field_errors.invalid(f"{path}.name", name, f"PVC name {field_errors.quoted(claim)}: {error}")
+            for error in names.dns_subdomain(claim)
         ]
     return found + errors
 
@@ -225,15 +225,15 @@ _BLOB_DISK = "https://{account-name}.blob.core.windows.net/{container-name}/{dis
 
 def _azure_disk(path: str, source: Object) -> Errors:
     errors = [field_errors.required(f"{path}.{key}") for key in ("diskName", "diskURI") if not text(source, key)]
-    kind, place = source.get("kind"), text(source, "diskURI")
+    kind, location = source.get("kind"), text(source, "diskURI")
     if (caching := source.get("cachingMode")) is not None:
         errors += one_of(f"{path}.cachingMode", caching, ("None", "ReadOnly", "ReadWrite"))
     if kind is None:
         return errors
     errors += one_of(f"{path}.kind", kind, ("Dedicated", "Managed", "Shared"))
     start, wanted = ("/subscriptions/", _MANAGED_DISK) if kind == "Managed" else ("https://", _BLOB_DISK)
-    if not place.startswith(start):
-        errors.append(field_errors.not_supported(f"{path}.diskURI", place, (wanted,)))
+    if not location.startswith(start):
+        errors.append(field_errors.not_supported(f"{path}.diskURI", location, (wanted,)))
     return errors
 
 
@@ -279,7 +279,7 @@ def csi_driver(path: str, name: str) -> Errors:
     if not name:
         return [field_errors.required(path)]
     errors = [field_errors.too_long(path, 63)] if len(name) > 63 else []
-    return errors + [field_errors.invalid(path, name, fault) for fault in names.dns_subdomain(name.lower())]
+    return errors + [field_errors.invalid(path, name, error) for error in names.dns_subdomain(name.lower())]
 
 
 def _downward_api(path: str, source: Object) -> Errors:

@@ -192,9 +192,9 @@ def _with_directives(template: Object, wanted: Object) -> Object:
     for key in ("containers", "initContainers"):
         after, before = listed(wanted_spec, key), listed(spec, key)
         if len(after) == len(before):
-            for container, asked in zip(before, after, strict=True):
-                if container.get("name") == asked.get("name"):
-                    _copy_field(container, asked, "resources")
+            for container, requested in zip(before, after, strict=True):
+                if container.get("name") == requested.get("name"):
+                    _copy_field(container, requested, "resources")
     return made
 
 

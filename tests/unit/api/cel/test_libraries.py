@@ -49,11 +49,11 @@ def test_authorizer_decision_is_requested_between_evaluations() -> None:
         "authorizer.serviceAccount('ns', 'a').group('apps').resource('deployments').subresource('scale')"
         ".namespace('ns').name('n').check('update').allowed()"
     )
-    question = AuthorizationQuery(("ns", "a"), "", "apps", "deployments", "scale", "ns", "n", "update")
+    query = AuthorizationQuery(("ns", "a"), "", "apps", "deployments", "scale", "ns", "n", "update")
     with pytest.raises(NeedsDecision) as needed:
         value(expression, authorizer=AuthorizerValue({}))
-    assert needed.value.question == question
-    known = {question: AuthorizationResult(True, "because")}
+    assert needed.value.question == query
+    known = {query: AuthorizationResult(True, "because")}
     assert value(expression, authorizer=AuthorizerValue(known)) is True
     assert value(expression.replace("allowed", "reason"), authorizer=AuthorizerValue(known)) == "because"
     with pytest.raises(NeedsDecision):

@@ -77,9 +77,9 @@ def test_prebound_volume_wins_regardless_of_class_and_phase() -> None:
 
 
 def test_only_volumes_reachable_from_node_match() -> None:
-    here, there = volume("here", "20Gi", **on_host("n1")), volume("there", "6Gi", **on_host("n2"))
+    here, existing = volume("here", "20Gi", **on_host("n1")), volume("there", "6Gi", **on_host("n2"))
     n1 = {"kubernetes.io/hostname": "n1"}
-    assert found(claim(), here, there, node_labels=n1) == "here"
+    assert found(claim(), here, existing, node_labels=n1) == "here"
     assert found(claim(accessModes=["ReadWriteMany"]), here, node_labels=n1) is None
     elsewhere = volume("kept", **held_by(), **on_host("n2"))
     assert found(claim(), here, elsewhere, node_labels=n1) is None, "its own volume is out of reach: no other one"

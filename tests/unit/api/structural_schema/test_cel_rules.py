@@ -87,8 +87,8 @@ def test_syntax_error_and_unknown_function_are_reported() -> None:
     assert fault.field == "s.properties[spec].x-kubernetes-validations[0].rule"
     assert "compilation failed" in fault.message
     assert validate_rules(schema("semver('1.0.0').major() == 1"), "s") == []
-    (told,) = unsupported(schema("unknown('1.0.0') == 1"))
-    assert "undeclared reference to 'unknown'" in told
+    (reported,) = unsupported(schema("unknown('1.0.0') == 1"))
+    assert "undeclared reference to 'unknown'" in reported
     assert unsupported(schema("self.n == 1")) == []
 
 
