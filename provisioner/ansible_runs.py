@@ -302,7 +302,7 @@ def _require_all(playbook: str, results: Mapping[str, HostResult], status: str, 
         raise ProvisionError(
             f"Ansible could not run {playbook}",
             why=f"{ended}: {' / '.join(output.strip().splitlines()[-4:]) or 'no output'}",
-            next_step="Run the command again. If it still fails, check the installation with `ansible-playbook --version`.",
+            next_step="Run again. If it still fails, check the installation with `ansible-playbook --version`.",
         )
 
 

@@ -58,6 +58,8 @@ def read_release_state(home: ClusterHome) -> ReleaseState | None:
 
 
 def _parse_state(content: Content, archives: Path) -> ReleaseState:
+    if "kubernetes" not in content["current"]:
+        raise ValueError("the current release has no Kubernetes version")
     earlier = Bundle.from_record(content["earlier"], archives) if content.get("earlier") else None
     current, going_to = Bundle.from_record(content["current"], archives), content.get("going_to", "")
     back = content.get("back", going_to == current.digest)

@@ -49,3 +49,7 @@ def resource_of_prefix(place_name: str) -> tuple[str, str]:
             return resource.plural, resource.group
     group, _, plural = place_name.rpartition("/")
     return plural, group
+
+
+place = storage_prefix
+"""The name of `storage_prefix` in earlier versions, which external programs call."""

@@ -195,7 +195,7 @@ def end_machine(name: str, root: Path) -> None:
             raise ProvisionError(
                 f"machine {name} does not stop",
                 why=f"processes {left} or interface {link.name} are still there after {_STOP_TIMEOUT:g} s",
-                next_step="Run the command again. If it still fails, check with `ps` whether these processes are in state D.",
+                next_step="Run again. If it still fails, check with `ps` whether these processes are in state D.",
             )
         time.sleep(0.02)
 

@@ -28,7 +28,7 @@ def require_programs() -> None:
         raise HostUnfitError(
             "cannot create local machines",
             why=f"user {os.geteuid()} is not root, and mounts, bridges and namespaces need root",
-            next_step="Run the same command with sudo, or use --provider static with hosts that accept SSH connections.",
+            next_step="Run the same command with sudo, or use --provider static with existing hosts.",
         )
     _require("cannot create local machines", ALWAYS | FOR_MACHINES)
 

@@ -1,8 +1,8 @@
 """
-Bring every file on the hosts to its desired state: Ansible, on the hosts that need it.
+Run Ansible on the hosts whose files differ from their desired state.
 
-Which hosts do is known without asking Ansible: what files are made from is hashed here, what they look like is hashed
-by the hosts, and both hashes are remembered after each run.
+Finding those hosts does not need Ansible. The inputs of the files are hashed here, the files themselves are hashed on
+the hosts, and both hashes are recorded after each run.
 """
 
 import contextlib
@@ -42,8 +42,9 @@ def export_inventory(
     run: Run, hosts: Sequence[HostSpec], release: str, name: Callable[[Path], str] = str
 ) -> dict[str, Any]:
     """
-    The Ansible inventory of these hosts; the cluster's variables name all. `name` gives what the operator's files are
-    called there: `Ansible.plain_name` of whoever runs it.
+    Return the Ansible inventory for these hosts. The cluster's variables still list all hosts.
+
+    `name` maps a local file to the path that Ansible uses for it, normally `Ansible.plain_name`.
     """
     pki = Path(name(run.home.pki))
     interfaces = {
@@ -69,11 +70,11 @@ def export_inventory(
     )
     inventory = ansible_inventory(run.spec, context)
     names = {host.name for host in hosts}
-    everyone = inventory["all"]
-    everyone["hosts"] = {name: known for name, known in everyone["hosts"].items() if name in names}
+    all_group = inventory["all"]
+    all_group["hosts"] = {name: known for name, known in all_group["hosts"].items() if name in names}
     for host in hosts:
-        everyone["hosts"][host.name]["hanse_host"] |= role_variables(run.facts_of(host), release)
-    for group in everyone["children"].values():
+        all_group["hosts"][host.name]["hanse_host"] |= role_variables(run.facts_of(host), release)
+    for group in all_group["children"].values():
         group["hosts"] = {name: known for name, known in group["hosts"].items() if name in names}
     return inventory
 
@@ -86,7 +87,7 @@ def _interpreter(facts: HostFacts, release: str) -> str:
 
 
 def wanted_inputs(run: Run, release: str) -> dict[str, str]:
-    """Host name -> hash of everything its files are made from: variables, certificates, roles."""
+    """Return, by host name, a hash of the inputs of its files: variables, certificates and roles."""
     roles = _roles_digest()
     found = {}
     inventory = export_inventory(run, run.spec.hosts, release)["all"]
@@ -108,7 +109,7 @@ def wanted_inputs(run: Run, release: str) -> dict[str, str]:
 
 @contextlib.asynccontextmanager
 async def expecting_files(run: Run) -> AsyncIterator[None]:
-    """Ansible starts beside whatever the block does first, and the next `configure_hosts` in it uses that one."""
+    """Start Ansible in the background, for the next call of `configure_hosts` in the block."""
     async with start_ansible(PLAYBOOK, become_password=run.access.become_password) as ansible:
         run.ready.append(ansible)
         try:
@@ -121,7 +122,7 @@ async def expecting_files(run: Run) -> AsyncIterator[None]:
 @contextlib.asynccontextmanager
 async def _ready_or_started(run: Run, *, check: bool) -> AsyncIterator[Ansible]:
     if run.ready and not check:
-        yield run.ready.pop()  # whoever started it ends it
+        yield run.ready.pop()  # `expecting_files` stops it
         return
     async with start_ansible(PLAYBOOK, check=check, become_password=run.access.become_password) as ansible:
         yield ansible
@@ -130,33 +131,33 @@ async def _ready_or_started(run: Run, *, check: bool) -> AsyncIterator[Ansible]:
 async def configure_hosts(
     run: Run, release: str, hosts: Sequence[HostSpec], *, check: bool = False
 ) -> Mapping[str, HostResult]:
-    """Run the playbook, then remember what was written. In check mode nothing changes anywhere."""
+    """Run the playbook and record the hashes of the installed files. With `check`, change nothing."""
     if not check:
-        ensure_revocations(run.home.pki, dt.datetime.now(dt.UTC))  # clusters of earlier releases have no list
+        ensure_revocations(run.home.pki, dt.datetime.now(dt.UTC))  # older clusters have no revocation list
     fresh = {host.name for host in hosts if not run.facts_of(host).files_hash}
 
-    def tell(host: str, text: str) -> None:
-        if host in fresh and not check:  # of a host that had files, each that changed is told below
+    def report(host: str, text: str) -> None:
+        if host in fresh and not check:  # for other hosts, each changed file is reported below
             run.progress.line(text, host)
 
     async with _ready_or_started(run, check=check) as ansible:
-        results = await ansible.run(export_inventory(run, hosts, release, ansible.plain_name), tell)
+        results = await ansible.run(export_inventory(run, hosts, release, ansible.plain_name), report)
     if not check:
         for name, result in results.items():
             for path in dict.fromkeys(result.changed) if name not in fresh else ():
                 run.progress.line(f"change {path}", name)
-        laid = [host for host in hosts if not results[host.name].failed]
-        await gather_facts(run, laid)
+        installed = [host for host in hosts if not results[host.name].failed]
+        await gather_facts(run, installed)
         inputs = wanted_inputs(run, release)
         recorded = read_recorded(run.home)
-        recorded |= {host.name: (inputs[host.name], run.facts_of(host).files_hash) for host in laid}
+        recorded |= {host.name: (inputs[host.name], run.facts_of(host).files_hash) for host in installed}
         write_stored(_record(run.home), INSTALLED_FILES, {"hosts": recorded})
     raise_failed(results)
     return results
 
 
 async def expect_file_changes(run: Run, release: str, hosts: Sequence[HostSpec]) -> dict[str, FileChanges]:
-    """Host name -> what `configure_hosts` would change there. Changes nothing."""
+    """Return, by host name, the changes that `configure_hosts` would make."""
     return {
         name: FileChanges(tuple(dict.fromkeys(result.changed)), dict(_new_inputs(result)))
         for name, result in (await configure_hosts(run, release, hosts, check=True)).items()
@@ -164,7 +165,7 @@ async def expect_file_changes(run: Run, release: str, hosts: Sequence[HostSpec])
 
 
 def _new_inputs(result: HostResult) -> Iterator[tuple[str, str]]:
-    """(unit, hash of its inputs) for each unit's file that changes."""
+    """Yield the name and the new input hash of each unit whose file changes."""
     for diff in result.diff:
         folder, _, name = diff.get("before_header", "").rpartition("/")
         if folder == "/etc/systemd/system" and (inputs := inputs_in(diff.get("after", "").splitlines())):
@@ -172,7 +173,7 @@ def _new_inputs(result: HostResult) -> Iterator[tuple[str, str]]:
 
 
 def read_recorded(home: ClusterHome) -> dict[str, tuple[str, str]]:
-    """Host name -> (hash of inputs, hash of files). Without it files are laid down anew, which changes nothing."""
+    """Return the recorded hashes of inputs and files by host name. Without a record, Ansible just runs again."""
     path = _record(home)
     if not path.exists():
         return {}
@@ -185,7 +186,7 @@ def read_recorded(home: ClusterHome) -> dict[str, tuple[str, str]]:
 
 
 def forget_configured(home: ClusterHome, host: str) -> None:
-    """What was laid down on a host that left."""
+    """Delete the record of a host that was removed."""
     recorded = read_recorded(home)
     if recorded.pop(host, None) is not None:
         write_stored(_record(home), INSTALLED_FILES, {"hosts": recorded})
@@ -205,7 +206,7 @@ def _roles_digest() -> str:
 
 
 def has_files(run: Run, host: HostSpec, digest: str) -> bool:
-    """Whether its files are those of this release, as they were laid down. Facts of all hosts are known."""
+    """Return whether the host has the unmodified files for this release. Requires the facts of all hosts."""
     files_hash = run.facts_of(host).files_hash
     wanted = wanted_inputs(run, digest)[host.name]
     return bool(files_hash) and read_recorded(run.home).get(host.name) == (wanted, files_hash)

@@ -1,4 +1,4 @@
-"""Log in to every host at once; wait for machines that still boot."""
+"""Connect to hosts concurrently, wait for machines that are still booting, and lock hosts."""
 
 import asyncio
 import contextlib
@@ -14,15 +14,15 @@ from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.reconnecting import ReconnectingTransport
 from provisioner.transports.ssh import SshTransport, connect
 
-BOOT_PATIENCE = 60.0  # seconds a machine that was just started may take until it answers
-CLOUD_PATIENCE = 300.0  # seconds for one in a cloud
-USER_PATIENCE = 60.0  # seconds from its first answer until a machine in a cloud knows its user
-ANSWER_PATIENCE = 8.0  # seconds for a host that may be dead
-_TRY_AGAIN = 0.1  # seconds
-_AFTER_REFUSAL = 2.0  # seconds: whoever is refused often may be shut out
+BOOT_TIMEOUT = 60.0  # seconds for a local machine to accept SSH connections
+CLOUD_BOOT_TIMEOUT = 300.0  # seconds for a cloud instance
+CLOUD_USER_TIMEOUT = 60.0  # seconds from a cloud instance's first response until its user exists
+PROBE_TIMEOUT = 8.0  # seconds for a host that may be down
+_RETRY_INTERVAL = 0.1  # seconds
+_FAILED_LOGIN_DELAY = 2.0  # seconds; many failed logins can get the client blocked
 
 LOCK_PATH = "/run/hanse-provision.lock"
-"""On every host; held over the connection, so that it falls with the operator's process."""
+"""The lock file on every host. It is held through the connection, so it is released when `provision` exits."""
 
 
 async def connect_hosts(run: Run, hosts: Sequence[HostSpec], *, booting: bool, foreign_too: bool = False) -> None:
@@ -62,22 +62,22 @@ async def _when_booted(run: Run, host: HostSpec) -> SshTransport:
     last: HostUnreachableError | None = None
     refused_since: float | None = None
     try:
-        async with asyncio.timeout(CLOUD_PATIENCE if run.spec.provider.is_cloud else BOOT_PATIENCE):
+        async with asyncio.timeout(CLOUD_BOOT_TIMEOUT if run.spec.provider.is_cloud else BOOT_TIMEOUT):
             while True:
                 try:
                     return await connect(host, run.access)
                 except HostKeyError:
                     raise
                 except AuthenticationFailedError as error:
-                    # In images of clouds sshd may be up before users and keys are there.
+                    # In cloud images, sshd may start before cloud-init has created the user and keys.
                     refused_since = refused_since or time.monotonic()
-                    if not run.spec.provider.is_cloud or time.monotonic() - refused_since > USER_PATIENCE:
+                    if not run.spec.provider.is_cloud or time.monotonic() - refused_since > CLOUD_USER_TIMEOUT:
                         raise
                     last = error
-                    await asyncio.sleep(_AFTER_REFUSAL)
+                    await asyncio.sleep(_FAILED_LOGIN_DELAY)
                 except HostUnreachableError as error:
                     last = error
-                await asyncio.sleep(_TRY_AGAIN)
+                await asyncio.sleep(_RETRY_INTERVAL)
     except TimeoutError:
         if last is None:
             raise
@@ -85,7 +85,7 @@ async def _when_booted(run: Run, host: HostSpec) -> SshTransport:
 
 
 class HostLocks:
-    """Hosts that nobody else changes for the length of the block. A lock falls with a host's connection."""
+    """Locks that keep other operators from changing hosts during the block. Losing a connection releases its lock."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
@@ -99,7 +99,7 @@ class HostLocks:
             await self._held.pop(name).aclose()
 
     async def take(self, hosts: Sequence[HostSpec]) -> None:
-        """Raises LockedError; what was taken before is kept until the block ends."""
+        """Lock these hosts. Raises LockedError; locks that were already acquired are kept until the block exits."""
         for host in hosts:
             held = contextlib.AsyncExitStack()
             await held.enter_async_context(self._run.transport(host).hold_lock(LOCK_PATH))
@@ -114,26 +114,26 @@ class HostLocks:
 
 @contextlib.asynccontextmanager
 async def locked_hosts(run: Run, hosts: Sequence[HostSpec] = ()) -> AsyncIterator[None]:
-    """Nobody else changes these hosts (default: all) for the length of the block. Raises LockedError."""
+    """Lock these hosts, by default all, during the block. Raises LockedError."""
     async with HostLocks(run) as locks:
         await locks.take(hosts or run.spec.hosts)
         yield
 
 
 async def disconnect(run: Run, hosts: Sequence[HostSpec] = ()) -> None:
-    """End the connections to these hosts (default: all)."""
+    """Close the connections to these hosts, by default all."""
     names = [host.name for host in hosts] or list(run.transports)
     await asyncio.gather(*(run.transports.pop(name).close() for name in names if name in run.transports))
 
 
-async def connect_those_that_answer(run: Run, hosts: Sequence[HostSpec]) -> None:
-    """Says who does not answer; that is not the end, since others can go on without."""
+async def connect_reachable_hosts(run: Run, hosts: Sequence[HostSpec]) -> None:
+    """Connect to the reachable hosts, and report the others without failing."""
 
     async def one(host: HostSpec) -> None:
         try:
-            async with asyncio.timeout(ANSWER_PATIENCE):
+            async with asyncio.timeout(PROBE_TIMEOUT):
                 await connect_hosts(run, [host], booting=False)
         except (HostUnreachableError, TimeoutError) as error:
-            run.progress.line(f"does not answer: {error}", host.name)
+            run.progress.line(f"is unreachable: {error}", host.name)
 
     await for_each(hosts, one)

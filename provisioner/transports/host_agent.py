@@ -1,10 +1,9 @@
 """
-What runs on a host while `provision` is connected: takes commands over its standard input, answers on its output.
+The helper process that runs on a host while `provision` is connected. It reads requests from standard input.
 
-Sent over the connection and run by the host's own Python (3.9 or newer); nothing is written to the host. Frames are a
-4-byte big-endian length and JSON. It imports the standard library alone, and ends, with all that it started, when the
-connection does, when nothing was heard for a minute (a connection can die without a word, and would leave a lock
-behind), or when the one that takes its place says so.
+The source is sent over the connection and needs only the standard library of Python 3.9. A frame is a 4-byte big-endian
+length followed by JSON. The helper exits and kills its commands when the connection closes, when a successor replaces
+it, or after a minute without a request, so that a dead connection does not keep a lock.
 """
 
 import base64
@@ -20,16 +19,16 @@ import threading
 import time
 from typing import Any
 
-SILENCE = 60.0
-"""Seconds; the other end says something every ten."""
+IDLE_TIMEOUT = 60.0
+"""Seconds. The client sends a heartbeat every ten."""
 
-_heard = time.monotonic()
+_last_request = time.monotonic()
 _writing = threading.Lock()
 _running: "dict[int, subprocess.Popen[bytes]]" = {}
 _locks: "dict[str, Any]" = {}
 
 
-def answer(message: "dict[str, Any]") -> None:
+def respond(message: "dict[str, Any]") -> None:
     data = json.dumps(message).encode()
     with _writing:
         sys.stdout.buffer.write(struct.pack(">I", len(data)) + data)
@@ -48,12 +47,12 @@ def run(request: "dict[str, Any]") -> None:
             start_new_session=True,
         )
     except OSError as error:
-        answer({"id": number, "exit": 127, "out": "", "err": str(error)})
+        respond({"id": number, "exit": 127, "out": "", "err": str(error)})
         return
     _running[number] = process
     out, err = process.communicate(given or None)
     _running.pop(number, None)
-    answer(
+    respond(
         {
             "id": number,
             "exit": process.returncode,
@@ -64,54 +63,56 @@ def run(request: "dict[str, Any]") -> None:
 
 
 def identity(process: int) -> str:
-    """Tells a process from a later one with the same number; empty when there is none, or it waits to be buried."""
+    """
+    Return the start time of a process, which distinguishes it from a later one with its ID. Empty if it has exited.
+    """
     try:
         with open(f"/proc/{process}/stat") as file:
-            told = file.read().rpartition(")")[2].split()
+            fields = file.read().rpartition(")")[2].split()
     except OSError:
         return ""
-    return "" if told[0] in "ZX" else told[19]  # when it was started
+    return "" if fields[0] in "ZX" else fields[19]  # field 22, starttime
 
 
 def replace(request: "dict[str, Any]") -> None:
-    """End the helper of a connection that was lost, with all that it runs; answers when it is gone."""
+    """Kill the helper of a lost connection with its commands, and respond when it has exited."""
     other, started = request["process"], request["started"]
-    for sign, patience in ((signal.SIGTERM, 5.0), (signal.SIGKILL, 5.0)):
-        deadline = time.monotonic() + patience
+    for number, timeout in ((signal.SIGTERM, 5.0), (signal.SIGKILL, 5.0)):
+        deadline = time.monotonic() + timeout
         if identity(other) == started:
-            os.kill(other, sign)
+            os.kill(other, number)
         while identity(other) == started and time.monotonic() < deadline:
             time.sleep(0.02)
-    answer({"id": request["id"], "exit": 0, "out": "", "err": ""})
+    respond({"id": request["id"], "exit": 0, "out": "", "err": ""})
 
 
 def end(process: "subprocess.Popen[bytes]") -> None:
-    with contextlib.suppress(ProcessLookupError):  # it may have ended by itself
+    with contextlib.suppress(ProcessLookupError):  # the process may have exited
         os.killpg(process.pid, signal.SIGKILL)
 
 
 def lock(request: "dict[str, Any]") -> None:
-    """Answers exit 0, or 1 with what the holder wrote."""
-    file = open(request["path"], "a+")  # noqa: SIM115 - open as long as it is locked
+    """Respond with exit code 0, or with 1 and the name of the lock's holder."""
+    file = open(request["path"], "a+")  # noqa: SIM115 - stays open while it is locked
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         file.seek(0)
-        answer({"id": request["id"], "exit": 1, "out": file.read(), "err": ""})
+        respond({"id": request["id"], "exit": 1, "out": file.read(), "err": ""})
         file.close()
         return
     file.truncate(0)
     file.write(request["holder"])
     file.flush()
     _locks[request["path"]] = file
-    answer({"id": request["id"], "exit": 0, "out": "", "err": ""})
+    respond({"id": request["id"], "exit": 0, "out": "", "err": ""})
 
 
 def unlock(request: "dict[str, Any]") -> None:
     file = _locks.pop(request["path"], None)
     if file is not None:
         file.close()
-    answer({"id": request["id"], "exit": 0, "out": "", "err": ""})
+    respond({"id": request["id"], "exit": 0, "out": "", "err": ""})
 
 
 def finish(*_: object) -> None:
@@ -123,29 +124,29 @@ def finish(*_: object) -> None:
 
 
 def watch() -> None:
-    while time.monotonic() - _heard < SILENCE:
+    while time.monotonic() - _last_request < IDLE_TIMEOUT:
         time.sleep(5)
     finish()
 
 
 def serve() -> None:
-    global _heard
-    os.umask(0o022)  # a hardened login has 077, and services could not read what is made for them
+    global _last_request
+    os.umask(0o022)  # a hardened login has 077, but services must be able to read new files
     signal.signal(signal.SIGTERM, finish)
     source = sys.stdin.buffer
     process = os.getpid()
-    answer({"id": 0, "exit": 0, "out": "ready", "err": "", "process": process, "started": identity(process)})
+    respond({"id": 0, "exit": 0, "out": "ready", "err": "", "process": process, "started": identity(process)})
     threading.Thread(target=watch, daemon=True).start()
     while True:
         header = source.read(4)
         if len(header) < 4:
             break
         request = json.loads(source.read(struct.unpack(">I", header)[0]))
-        _heard = time.monotonic()
+        _last_request = time.monotonic()
         if request["op"] == "run":
             threading.Thread(target=run, args=(request,), daemon=True).start()
         elif request["op"] == "beat":
-            answer({"id": 0})
+            respond({"id": 0})
         elif request["op"] == "cancel" and request["id"] in _running:
             end(_running[request["id"]])
         elif request["op"] == "lock":

@@ -1,10 +1,8 @@
 """
-Log in to a host, directly or through its bastion, and find out how to be root there.
+Log in to a host, directly or through its bastion, and determine how to become root.
 
-Host keys are pinned: Fabric's own policy, which accepts everything, is replaced before anything is dialled. All of it
-blocks, and is called in a thread.
-
-Called by   ssh.py. These two are the project's one door to paramiko and fabric.
+Host keys are pinned: Fabric's default policy, which accepts any key, is replaced before connecting. All functions block
+and are called in a thread. Only this module and ssh.py import paramiko and Fabric.
 """
 
 import contextlib
@@ -28,44 +26,44 @@ from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError
 from provisioner.transports.host_keys import with_pin
 from provisioner.transports.host_python import RuntimeArchives
-from provisioner.transports.key_file import KeyFileError, is_encrypted, public_half, require_usable
+from provisioner.transports.key_file import KeyFileError, is_encrypted, public_key, require_usable
 
-CONNECT_PATIENCE = 10  # seconds for TCP, banner and login each
-SUDO_PATIENCE = 30.0  # seconds; it may ask a directory about the user
-_NO_CONNECTION = 2  # SSH_OPEN_CONNECT_FAILED of RFC 4254: the bastion tried; 1 is that it may not
+CONNECT_TIMEOUT = 10  # seconds each for the TCP connection, the banner and authentication
+SUDO_TIMEOUT = 30.0  # seconds; sudo may query a directory service
+_NO_CONNECTION = 2  # SSH_OPEN_CONNECT_FAILED in RFC 4254; code 1 means that forwarding is prohibited
 
-# Without a handler Python prints what paramiko logs between our lines; our errors tell the same in words.
+# Without a handler, Python prints paramiko's log records, which repeat the errors that are raised here.
 logging.getLogger("paramiko").addHandler(logging.NullHandler())
 
 
 class AuthenticationFailedError(HostUnreachableError):
-    """The host answers but does not let us in. Remedy: user, key or sudo password."""
+    """The host rejected the user, the key or the sudo password."""
 
 
 class HostKeyError(HostUnreachableError):
-    """The host is not who it was, or nobody vouches for it. Remedy: check the key, then pin it."""
+    """The host's key is unknown or has changed."""
 
 
 class NoLoginError(HostUnreachableError):
-    """The host is up, but its sshd is not, or does not get as far as to let us in. Remedy: its load, its sshd."""
+    """The host is up, but its sshd is down or does not complete the login."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SshAccess:
-    """What holds for all hosts of a cluster."""
+    """The SSH settings that apply to all hosts of a cluster."""
 
     known_hosts: Path
     accept_new_host_keys: bool = False
-    """Pin the key of a host that was never seen. A changed key is refused all the same."""
+    """Pin the keys of unknown hosts. A changed key is still rejected."""
     accepted_fingerprint: str = ""
-    """Of the one changed key that somebody vouches for: it is pinned in the place of the old one."""
+    """The fingerprint of a changed key that the operator has verified. That key replaces the pinned one."""
     become_password: str = ""
-    """For sudo; sent over the connection's input only."""
+    """The password for sudo. It is sent only on the command's standard input."""
     runtime_archive: RuntimeArchives = lambda machine: None
     """Provides Python and zstd for hosts that have none."""
 
     def __repr__(self) -> str:
-        return f"SshAccess(known_hosts={self.known_hosts}, become_password=<{len(self.become_password)} letters>)"
+        return f"SshAccess(known_hosts={self.known_hosts}, become_password=<{len(self.become_password)} characters>)"
 
 
 _PINNING = threading.Lock()
@@ -79,7 +77,7 @@ def _pin(access: SshAccess, hostname: str, key: paramiko.PKey) -> None:
 
 
 class _PinnedKeys(paramiko.MissingHostKeyPolicy):
-    """Asked by paramiko about a host without a pinned key, before anything is sent to it."""
+    """The policy for a host without a pinned key. paramiko calls it before sending credentials."""
 
     def __init__(self, access: SshAccess) -> None:
         self._access = access
@@ -108,8 +106,8 @@ def log_in(spec: HostSpec, access: SshAccess) -> Any:
     hop = spec.ssh.hop
     try:
         gateway = _connection(access, hop.user, hop.address, hop.port, key=spec.ssh.key) if hop else None
-        way = (spec.ssh.user, spec.reached_at, spec.ssh.port)
-        connection = _connection(access, *way, key=spec.ssh.key, gateway=gateway)
+        route = (spec.ssh.user, spec.reached_at, spec.ssh.port)
+        connection = _connection(access, *route, key=spec.ssh.key, gateway=gateway)
     except KeyFileError as error:
         error.host = spec.name
         raise
@@ -120,8 +118,8 @@ def log_in(spec: HostSpec, access: SshAccess) -> Any:
             except HostUnreachableError as error:
                 error.was_contacted = False
                 raise
-            # Else a dead host costs as long as the bastion's kernel waits for it.
-            gateway.transport.channel_timeout = CONNECT_PATIENCE
+            # Otherwise connecting to a dead host takes as long as the bastion's TCP timeout.
+            gateway.transport.channel_timeout = CONNECT_TIMEOUT
         _open(connection, spec, access)
     except BaseException:
         hang_up(connection)
@@ -130,7 +128,7 @@ def log_in(spec: HostSpec, access: SshAccess) -> Any:
 
 
 def hang_up(connection: Any) -> None:
-    """Fabric leaves a gateway open, and what failed while it was opened."""
+    """Close the connection and its bastion connection, which Fabric leaves open, also after a failed login."""
     for hop in filter(None, (connection, connection.gateway)):
         hop.client.close()
         if key := hop.connect_kwargs.get("pkey"):
@@ -138,11 +136,11 @@ def hang_up(connection: Any) -> None:
 
 
 def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
-    """Open one hop, the bastion's or the host's own, and say of which it is that something is wrong."""
+    """Open the connection to the bastion or the host. Errors name the one that failed."""
     is_bastion = spec.ssh.hop is not None and connection.gateway is None
-    who = f"its bastion {connection.host}" if is_bastion else "the host"
+    subject = f"its bastion {connection.host}" if is_bastion else "the host"
     where = f"{connection.host}:{connection.port}"
-    way = f"{where}, through its bastion {spec.ssh.bastion}" if connection.gateway is not None else where
+    route = f"{where}, through its bastion {spec.ssh.bastion}" if connection.gateway is not None else where
     try:
         connection.open()
     except HostKeyError as error:
@@ -157,23 +155,23 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
             return
         cluster = access.known_hosts.parent.name
         raise HostKeyError(
-            f"{who}'s key has changed",
+            f"{subject}'s key has changed",
             host=spec.name,
             why=f"{error.hostname} shows {shown}, pinned is {error.expected_key.fingerprint}",
-            next_step="Somebody else may answer in its place. If the host was reinstalled, compare with "
+            next_step="Another machine may be using its address. If the host was reinstalled, compare with "
             "`ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on its console, then run "
-            f"`provision nodes accept-key {cluster} {spec.name} --fingerprint {shown}`; else do not go on.",
+            f"`provision nodes accept-key {cluster} {spec.name} --fingerprint {shown}`; otherwise do not continue.",
         ) from error
     except paramiko.AuthenticationException as error:
-        if "timeout" in str(error).lower():  # it was too busy to look at the key: that is no refusal
+        if "timeout" in str(error).lower():  # an overloaded host, not a rejected key
             raise NoLoginError(
-                f"{who} does not answer",
-                why=f"{where} takes more than {CONNECT_PATIENCE} s to let us in",
-                next_step="Look at its load, then run again.",
+                f"{subject} does not respond",
+                why=f"{where} did not complete the login within {CONNECT_TIMEOUT} s",
+                next_step="Check the host's load, then run again.",
                 host=spec.name,
             ) from error
         raise AuthenticationFailedError(
-            f"{who} does not let us in",
+            f"{subject} rejected the login",
             why=f"{connection.user}@{where}: {error}",
             next_step=f"Check `ssh.{'bastion' if is_bastion else 'user'}` and `ssh.key` in the inventory.",
             host=spec.name,
@@ -182,13 +180,13 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
         if error.code == _NO_CONNECTION:
             raise HostUnreachableError(
                 "no answer",
-                why=f"{way}: {error.text}",
+                why=f"{route}: {error.text}",
                 next_step=f"Check that sshd runs there and that the bastion reaches its TCP {connection.port}, "
                 "then run again.",
                 host=spec.name,
             ) from error
         failure = HostUnreachableError(
-            "its bastion does not lead to the host",
+            "the bastion does not forward connections to the host",
             why=f"{spec.ssh.bastion} refuses a connection to {where}: {error.text}",
             next_step="Check there that sshd has `AllowTcpForwarding yes`.",
             host=spec.name,
@@ -198,8 +196,8 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
     except (OSError, EOFError, paramiko.SSHException) as error:
         kind = NoLoginError if _is_up(error) else HostUnreachableError
         raise kind(
-            f"{who} does not answer" if is_bastion else "no answer",
-            why=f"{way}: {str(error) or type(error).__name__}",
+            f"{subject} does not respond" if is_bastion else "no response",
+            why=f"{route}: {str(error) or type(error).__name__}",
             next_step=f"Check that sshd runs there and that TCP {connection.port} is open, then run again.",
             host=spec.name,
         ) from error
@@ -208,21 +206,21 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
 
 
 def _is_up(error: Exception) -> bool:
-    """Whether somebody answered before it failed: a refused or broken connection tells more than none."""
+    """Return whether the host responded before the failure, as with a refused or reset connection."""
     if isinstance(error, NoValidConnectionsError):
         return any(isinstance(one, ConnectionRefusedError) for one in error.errors.values())
     if isinstance(error, OSError):
         return isinstance(error, ConnectionError)
-    return "opening channel" not in str(error)  # a bastion that waits for a dead host says no more than that
+    return "opening channel" not in str(error)  # a bastion's timeout for a dead host has this message
 
 
 def _pinned_as(connection: Any) -> str:
-    """Its name in known_hosts."""
+    """Return the host's name in known_hosts."""
     return str(connection.host) if connection.port == 22 else f"[{connection.host}]:{connection.port}"
 
 
 def _connection(access: SshAccess, user: str, address: str, port: int, *, key: str, gateway: Any = None) -> Any:
-    options: dict[str, Any] = {"banner_timeout": CONNECT_PATIENCE, "auth_timeout": CONNECT_PATIENCE}
+    options: dict[str, Any] = {"banner_timeout": CONNECT_TIMEOUT, "auth_timeout": CONNECT_TIMEOUT}
     if key and is_encrypted(key):
         options |= {"allow_agent": False, "look_for_keys": False, "pkey": _held_by_agent(key)}
     elif key:
@@ -232,9 +230,9 @@ def _connection(access: SshAccess, user: str, address: str, port: int, *, key: s
         user=user,
         port=port,
         gateway=gateway,
-        connect_timeout=CONNECT_PATIENCE,
+        connect_timeout=CONNECT_TIMEOUT,
         connect_kwargs=options,
-        # The inventory says all there is to say; what ~/.ssh/config says differs between operators.
+        # Ignore ~/.ssh/config, which differs between operators.
         config=fabric.Config(overrides={"load_ssh_configs": False}),
     )
     connection.client.set_missing_host_key_policy(_PinnedKeys(access))
@@ -248,27 +246,31 @@ def _held_by_agent(key: str) -> paramiko.AgentKey:
 
     Its agent is to be closed. Raises KeyFileError when there is none.
     """
-    agent, public = paramiko.Agent(), public_half(key)
+    agent, public = paramiko.Agent(), public_key(key)
     held = agent.get_keys()
-    # The public half of old PEM files is not known: then it is the only one, or nobody can tell.
+    # Old PEM files do not reveal their public key, so they match only if the agent has a single key.
     found = next((one for one in held if one.blob == public or (not public and len(held) == 1)), None)
     if found is not None:
         return found
     agent.close()
     path = Path(key).expanduser()
-    cure = f"Run `{shell_command('ssh-add', path)}`, which asks for the passphrase, then run again."
+    next_step = f"Run `{shell_command('ssh-add', path)}`, which asks for the passphrase, then run again."
     if not os.environ.get("SSH_AUTH_SOCK"):
-        cure = (
-            "No agent is known in this shell (SSH_AUTH_SOCK). " + cure + " Where it says that it cannot connect, begin "
+        next_step = (
+            "No agent is known in this shell (SSH_AUTH_SOCK). "
+            + next_step
+            + " Where it says that it cannot connect, begin "
             'with `eval "$(ssh-agent)"`; under sudo, let it keep the variable: `sudo --preserve-env=SSH_AUTH_SOCK …`.'
         )
     raise KeyFileError(
-        f"the SSH key {path} cannot be used", why="it has a passphrase, and no SSH agent holds it", next_step=cure
+        f"the SSH key {path} cannot be used",
+        why="it has a passphrase, and no SSH agent has it loaded",
+        next_step=next_step,
     )
 
 
 def _load_pinned(connection: Any, access: SshAccess) -> None:
-    """Its own keys alone: hundreds of connections that parse those of hundreds of hosts take minutes."""
+    """Load only this host's keys. Parsing all keys for each of hundreds of connections takes minutes."""
     pinned = connection.client.get_host_keys()
     pinned.clear()
     name = _pinned_as(connection)
@@ -291,7 +293,7 @@ def find_become(connection: Any, spec: HostSpec, access: SshAccess) -> list[str]
     """
     if not spec.ssh.become:
         return []
-    if _ends_well(connection, "sudo -n true") == "":
+    if _command_error(connection, "sudo -n true") == "":
         return ["sudo", "-n", "--"]
     if not access.become_password:
         raise AuthenticationFailedError(
@@ -304,27 +306,27 @@ def find_become(connection: Any, spec: HostSpec, access: SshAccess) -> list[str]
     # -k: always ask, so that the password line is always read as such. Tried once by itself: the next lines of a longer
     # input would be taken for more attempts, and three lock the user out.
     words = ["sudo", "-k", "-S", "-p", "", "--"]
-    if said := _ends_well(connection, shlex.join([*words, "true"]), f"{access.become_password}\n"):
+    if stderr := _command_error(connection, shlex.join([*words, "true"]), f"{access.become_password}\n"):
         raise AuthenticationFailedError(
-            "sudo does not take the password",
-            why=f"user {spec.ssh.user}: {said}",
+            "sudo rejected the password",
+            why=f"user {spec.ssh.user}: {stderr}",
             next_step="Check the password, or allow the user NOPASSWD in sudoers.",
             host=spec.name,
         )
     return words
 
 
-def _ends_well(connection: Any, command: str, given: str = "") -> str:
-    """Empty when it does, else the first thing that it said."""
-    channel = connection.transport.open_session(timeout=SUDO_PATIENCE)
-    channel.settimeout(SUDO_PATIENCE)
+def _command_error(connection: Any, command: str, given: str = "") -> str:
+    """Run a command. Return an empty string if it succeeds, otherwise its first line of error output."""
+    channel = connection.transport.open_session(timeout=SUDO_TIMEOUT)
+    channel.settimeout(SUDO_TIMEOUT)
     channel.exec_command(command)
-    with contextlib.suppress(OSError):  # it ended without reading; how is seen below
+    with contextlib.suppress(OSError):  # the command exited without reading; its exit code is checked below
         channel.sendall(given.encode())
     channel.shutdown_write()
-    said = channel.makefile_stderr("rb").read().decode(errors="replace").strip()
-    if not channel.status_event.wait(SUDO_PATIENCE):
-        raise TimeoutError(f"`{command}` does not end")
+    stderr = channel.makefile_stderr("rb").read().decode(errors="replace").strip()
+    if not channel.status_event.wait(SUDO_TIMEOUT):
+        raise TimeoutError(f"`{command}` timed out")
     code = channel.recv_exit_status()
     channel.close()
-    return "" if code == 0 else said.partition("\n")[0] or f"exit code {code}"
+    return "" if code == 0 else stderr.partition("\n")[0] or f"exit code {code}"

@@ -1,11 +1,8 @@
 """
-A host that stays reached: when its connection is lost, it is dialled again, and what may be repeated is repeated.
+A transport that reconnects when its connection is lost, and then repeats idempotent commands.
 
-Before that, whatever the lost connection still runs there is ended, and the locks that were held over it are taken
-anew. Most commands of ours may be repeated; the others say so, and whoever runs them looks at what became of them.
-
-Called by   provisioner.phases.connect.
-Not here    the connection itself (ssh.py), and hosts that cannot be reached in the first place.
+After reconnecting, it first kills the commands of the lost connection and reacquires its locks. A command with `once`
+is not repeated; its caller checks the outcome.
 """
 
 import asyncio
@@ -18,40 +15,40 @@ from provisioner.transports.base import CommandResult
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.ssh import SshTransport
 
-PATIENCE = 60.0
-"""Seconds that a host which was lost may take until it answers again."""
-_TRY_AGAIN = 1.0  # seconds
-_TIMES = 5
-"""A command that is cut off so often may be what cuts the connection."""
+RECONNECT_TIMEOUT = 60.0
+"""Seconds to wait for a host after the connection is lost."""
+_RETRY_INTERVAL = 1.0  # seconds
+_MAX_ATTEMPTS = 5
+"""The maximum number of attempts. A command that is interrupted this often may itself break the connection."""
 
 _ResultT = TypeVar("_ResultT")
 
 
 class ReconnectingTransport:
-    """Keeps the contract of `Transport`. `dial` makes another connection to the same host."""
+    """Implements `Transport`. `dial` opens a new connection to the same host."""
 
     def __init__(
         self,
         first: SshTransport,
         dial: Callable[[], Awaitable[SshTransport]],
-        tell: Callable[[str], None],
+        report: Callable[[str], None],
         *,
-        patience: float = PATIENCE,
+        timeout: float = RECONNECT_TIMEOUT,
     ) -> None:
         self.host = first.host
-        self._now = first
+        self._connection = first
         self._dial = dial
-        self._tell = tell
-        self._patience = patience
-        self._dialling = asyncio.Lock()
+        self._report = report
+        self._timeout = timeout
+        self._reconnecting = asyncio.Lock()
         self._locks: list[str] = []
         self._closed = False
-        self._gone = False
-        """It was waited for in vain."""
+        self._timed_out = False
+        """Reconnecting has timed out before."""
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = False) -> CommandResult:
         what = " ".join(" ".join(argv[:3]).split())[:80]
-        return await self._do(lambda now: now.run(argv, stdin=stdin), what, 1 if once else _TIMES)
+        return await self._do(lambda now: now.run(argv, stdin=stdin), what, 1 if once else _MAX_ATTEMPTS)
 
     async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
         return await self._do(lambda now: now.stream_in(argv, content), "a stream to the host", 1)
@@ -61,18 +58,18 @@ class ReconnectingTransport:
 
     @contextlib.asynccontextmanager
     async def hold_lock(self, path: str) -> AsyncIterator[None]:
-        await self._do(lambda now: now.lock(path), "taking the lock", _TIMES)
+        await self._do(lambda now: now.lock(path), "taking the lock", _MAX_ATTEMPTS)
         self._locks.append(path)
         try:
             yield
         finally:
             self._locks.remove(path)
-            with contextlib.suppress(HostUnreachableError):  # it fell with the connection
-                await self._now.unlock(path)
+            with contextlib.suppress(HostUnreachableError):  # the lock was released with the connection
+                await self._connection.unlock(path)
 
     async def close(self) -> None:
         self._closed = True
-        await self._now.close()
+        await self._connection.close()
 
     async def _do(self, call: Callable[[SshTransport], Awaitable[_ResultT]], what: str, times: int) -> _ResultT:
         while True:
@@ -86,18 +83,18 @@ class ReconnectingTransport:
                     raise
 
     async def _reached(self, what: str) -> SshTransport:
-        """The connection that there is, or another one. Raises HostUnreachableError, LockedError."""
-        async with self._dialling:
-            if self._now.lost and not self._closed:
-                self._tell("the connection was lost; dialling again")
-                self._now = await self._dial_again(what)
-                self._tell("the host is back")
-            return self._now
+        """Return the connection, reconnecting if necessary. Raises HostUnreachableError or LockedError."""
+        async with self._reconnecting:
+            if self._connection.lost and not self._closed:
+                self._report("the connection was lost; reconnecting")
+                self._connection = await self._reconnect(what)
+                self._report("reconnected")
+            return self._connection
 
-    async def _dial_again(self, what: str) -> SshTransport:
+    async def _reconnect(self, what: str) -> SshTransport:
         clock = asyncio.get_running_loop().time
-        # Who was waited for in vain gets one more try each time that somebody wants something of it.
-        deadline = clock() + (0.0 if self._gone else self._patience)
+        # After one timeout, each further command makes only a single attempt.
+        deadline = clock() + (0.0 if self._timed_out else self._timeout)
         while True:
             try:
                 fresh = await self._dial()
@@ -106,20 +103,20 @@ class ReconnectingTransport:
                 raise
             except HostUnreachableError as error:
                 if clock() > deadline:
-                    self._gone = True
+                    self._timed_out = True
                     raise HostUnreachableError(
-                        f"the connection was lost, and the host did not come back within {self._patience:g} s",
-                        why=f"`{what}` was next or under way; {error.why}",
+                        f"the connection was lost, and reconnecting failed for {self._timeout:g} s",
+                        why=f"`{what}` was pending; {error.why}",
                         host=self.host,
-                        next_step="Run the same command again when it answers; it goes on where it stopped.",
+                        next_step="Run the same command again when the host is reachable. It resumes where it stopped.",
                     ) from error
-            await asyncio.sleep(_TRY_AGAIN)
+            await asyncio.sleep(_RETRY_INTERVAL)
         try:
-            await fresh.replace(self._now)
+            await fresh.replace(self._connection)
             for path in self._locks:
                 await fresh.lock(path)
         except BaseException:
             await fresh.close()
             raise
-        self._gone = False
+        self._timed_out = False
         return fresh

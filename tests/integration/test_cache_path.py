@@ -5,7 +5,7 @@ import pathlib
 
 import pytest
 
-from provisioner.machines.base_image import _IN_PLAIN_PLACE, _PLAIN_PLACE
+from provisioner.machines.base_image import _MOUNT_POINT, _WITH_CACHE_MOUNTED
 from provisioner.machines.programs import killed_with_parent, run_program
 
 
@@ -18,8 +18,8 @@ def test_cache_is_mounted_at_a_safe_path_only_for_the_image_build(
     cache.mkdir()
 
     run_program(
-        killed_with_parent(["sh", "-ec", _IN_PLAIN_PLACE, "sh", str(cache), "touch", str(_PLAIN_PLACE / "made")])
+        killed_with_parent(["sh", "-ec", _WITH_CACHE_MOUNTED, "sh", str(cache), "touch", str(_MOUNT_POINT / "made")])
     )
 
     assert [path.name for path in cache.iterdir()] == ["made"]
-    assert not (_PLAIN_PLACE / "made").exists()
+    assert not (_MOUNT_POINT / "made").exists()

@@ -83,7 +83,7 @@ async def test_host_that_refuses_connections_is_not_dead(sshd: Sshd, tmp_path: p
 
 
 async def test_unresponsive_host_is_dead(sshd: Sshd, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(login, "CONNECT_PATIENCE", 1)
+    monkeypatch.setattr(login, "CONNECT_TIMEOUT", 1)
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen(0)
@@ -97,7 +97,7 @@ async def test_unresponsive_host_is_dead(sshd: Sshd, tmp_path: pathlib.Path, mon
 async def test_host_too_busy_for_a_login_is_not_dead(
     sshd: Sshd, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(login, "CONNECT_PATIENCE", 1)
+    monkeypatch.setattr(login, "CONNECT_TIMEOUT", 1)
     with socket.create_server(("127.0.0.1", 0)) as busy:  # the kernel accepts, but nothing responds
         host = dataclasses.replace(sshd.spec(), ssh=dataclasses.replace(sshd.spec().ssh, port=busy.getsockname()[1]))
         run = run_with(host, sshd.access(""), tmp_path)

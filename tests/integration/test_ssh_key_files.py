@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from inventory.model import HostSpec, SshSettings
-from provisioner.transports.key_file import KeyFileError, is_encrypted, public_half, require_usable
+from provisioner.transports.key_file import KeyFileError, is_encrypted, public_key, require_usable
 from provisioner.transports.login import SshAccess, log_in
 
 
@@ -64,9 +64,9 @@ def test_public_key_matches_the_ssh_agent_format(form: tuple[str, ...], tmp_path
     key = made(tmp_path / "id", "open sesame", *form)
     public = tmp_path / "id.pub"
     known = base64.b64decode(public.read_text().split()[1])
-    assert public_half(str(key)) == known
+    assert public_key(str(key)) == known
     public.unlink()
-    assert public_half(str(key)) == (b"" if form else known)
+    assert public_key(str(key)) == (b"" if form else known)
 
 
 def test_passphrase_without_an_agent_is_reported_without_connecting(

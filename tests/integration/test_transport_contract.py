@@ -248,7 +248,7 @@ async def test_closed_port_behind_a_bastion_is_unreachable(sshd: Sshd) -> None:
 
 @pytest.mark.timing_sensitive(reason="the connection must time out before the kernel's own timeout")
 async def test_connect_timeout_applies_behind_a_bastion(sshd: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(login, "CONNECT_PATIENCE", 1)
+    monkeypatch.setattr(login, "CONNECT_TIMEOUT", 1)
     with socket.socket() as silent, contextlib.ExitStack() as callers:
         silent.bind(("127.0.0.1", 0))
         silent.listen(0)

@@ -17,7 +17,7 @@ from provisioner.actions.etcd.snapshot import prune_local_snapshots
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.operations.host_snapshots import HostSnapshots, read_host_snapshots
-from provisioner.phases.connect import connect_those_that_answer
+from provisioner.phases.connect import connect_reachable_hosts
 from provisioner.run import Run
 from provisioner.snapshots.fetch import fetch_file
 from provisioner.snapshots.keys import private_key
@@ -38,7 +38,7 @@ class Collected:
 async def snapshots_on_hosts(run: Run) -> Mapping[str, HostSnapshots]:
     """Return the snapshots of each reachable host, by host name, and report unreachable hosts."""
     members = run.spec.with_role(Role.ETCD)
-    await connect_those_that_answer(run, [host for host in members if host.name not in run.transports])
+    await connect_reachable_hosts(run, [host for host in members if host.name not in run.transports])
     reachable = [host for host in members if host.name in run.transports]
     return await for_each(reachable, lambda host: read_host_snapshots(run.transport(host), run.spec.name))
 

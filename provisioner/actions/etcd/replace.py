@@ -22,7 +22,7 @@ from provisioner.operations.etcd_members import Quorum
 from provisioner.operations.membership import Member, MembershipStep, StepKind, after, require_safe
 from provisioner.operations.units import start_units, stop_units
 from provisioner.phases.configure_hosts import configure_hosts
-from provisioner.phases.connect import connect_hosts, connect_those_that_answer, locked_hosts
+from provisioner.phases.connect import connect_hosts, connect_reachable_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
 from provisioner.state import ClusterRecord
@@ -76,7 +76,7 @@ async def plan_member_replacement(run: Run, name: str) -> tuple[ActionPlan, Quor
     host = _member_host(run.spec, name)
     others = [one for one in run.spec.with_role(Role.ETCD) if one is not host]
     await connect_hosts(run, [host], booting=False)
-    await connect_those_that_answer(run, others)
+    await connect_reachable_hosts(run, others)
     quorum, _ = await etcd_members.find_quorum(*_query_targets(run, name))
     return plan_replacement(run.spec, quorum.members, name), quorum
 

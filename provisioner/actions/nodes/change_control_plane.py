@@ -39,7 +39,7 @@ from provisioner.operations.membership import (
 from provisioner.operations.node_taints import taint_steps
 from provisioner.operations.units import start_units, stop_units
 from provisioner.phases.configure_hosts import configure_hosts, forget_configured, read_recorded, wanted_inputs
-from provisioner.phases.connect import HostLocks, connect_those_that_answer, disconnect
+from provisioner.phases.connect import HostLocks, connect_reachable_hosts, disconnect
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.join_nodes import start_node_services, start_runtime
 from provisioner.phases.revoke_certificates import is_revoked, revoke_host
@@ -75,7 +75,7 @@ async def plan_control_plane(run: Run, change: ControlPlaneChange, *, resumed: b
         HostUnreachableError: A host to remove is unreachable and was not declared dead.
     """
     with run.progress.phase("Inspect the current state"):
-        await connect_those_that_answer(run, [host for host in run.spec.hosts if host.name not in change.dead])
+        await connect_reachable_hosts(run, [host for host in run.spec.hosts if host.name not in change.dead])
     for host in change.going:
         if host.name not in change.dead and host.name not in run.transports and not resumed:
             raise HostUnreachableError(
