@@ -89,19 +89,23 @@ def combined(options: Sequence[Decorator]) -> Decorator:
     return decorate
 
 
-def federation_init_options(dns_provider: click.ParamType[Any], key_file: click.Path) -> Decorator:
+def federation_init_options(dns_provider: click.ParamType[Any], key_file: click.Path, unset: str | None) -> Decorator:
     """
-    Return a decorator that adds the options of both `init` commands. A DNS option that is not given is None or ().
+    Return a decorator that adds the options of both `init` commands.
 
     Args:
         dns_provider: The type of `--dns-provider`. The provisioner validates the value as part of the inventory.
         key_file: The type of the credential files, which the provisioner also checks later.
+        unset: The default of the DNS string options. `federate` uses None, because "" clears a stored value.
     """
     return combined(
         (
-            click.option("--dns-zone", help="DNS zone for federated Services, e.g. fed.example.com."),
+            click.option("--dns-zone", default=unset, help="DNS zone for federated Services, e.g. fed.example.com."),
             click.option(
-                "--dns-provider", type=dns_provider, help="DNS provider: embedded (default), rfc2136 or route53."
+                "--dns-provider",
+                default=unset,
+                type=dns_provider,
+                help="DNS provider: embedded (default), rfc2136 or route53.",
             ),
             click.option(
                 "--dns-server",
@@ -120,7 +124,9 @@ def federation_init_options(dns_provider: click.ParamType[Any], key_file: click.
                 type=key_file,
                 help="route53: AWS credentials file, which is copied (default: boto3's credential chain).",
             ),
-            click.option("--dns-zone-id", help="route53: hosted zone ID (default: look it up by zone name)."),
+            click.option(
+                "--dns-zone-id", default=unset, help="route53: hosted zone ID (default: look it up by zone name)."
+            ),
             click.option(
                 "--dns-private-zone", is_flag=True, default=None, help="route53: use the private hosted zone."
             ),

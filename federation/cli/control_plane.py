@@ -30,7 +30,7 @@ LOCAL_ONLY_OPTIONS = ("data_dir", "bind_address", "secure_port", "metrics_port",
 
 @click.command()
 @click.argument("name")
-@federation_init_options(click.Choice(PROVIDERS), click.Path(path_type=Path, exists=True, dir_okay=False))
+@federation_init_options(click.Choice(PROVIDERS), click.Path(path_type=Path, exists=True, dir_okay=False), unset=None)
 @click.option("--data-dir", type=click.Path(path_type=Path), default=None, help="Directory for the data store.")
 @click.option("--bind-address", default=None, help="Address to listen on (default 127.0.0.1).")
 @click.option("--secure-port", type=click.IntRange(1, 65535), default=None, help="API server port (default 7443).")

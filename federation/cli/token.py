@@ -46,7 +46,7 @@ def _times(one: tokens.Token, now: dt.datetime) -> tuple[str, str]:
 @FEDERATION
 @JSON
 def create(cluster: str, hours: int, federation: str | None, as_json: bool) -> None:
-    """Create a bootstrap token for a pull-mode member and write it to a private file."""
+    """Write a new bootstrap token for an agent to a private file."""
 
     async def make() -> members.InviteResult:
         home = homes.select_home(federation)

@@ -58,12 +58,12 @@ federation.add_command(
 
 @federation.command()
 @NAME
-@federation_init_options(click.STRING, _FILE)
+@federation_init_options(click.STRING, _FILE, unset="")
 @DRY_RUN
 @JSON
 def init(
     name: str,
-    dns_zone: str | None,
+    dns_zone: str,
     nodes: int | None,
     provider: str | None,
     inventory: Path | None,
@@ -95,7 +95,7 @@ def init(
             hosts=addresses,
             region=region,
             cloud=read_cloud_options(given),
-            dns_zone=dns_zone or "",
+            dns_zone=dns_zone,
             served=served,
             zone_keys=keys,
         )
@@ -129,7 +129,7 @@ def _zone(given: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path
     served = ZoneSettings(
         provider=given["dns_provider"] or ZoneSettings().provider,
         servers=given["dns_servers"],
-        zone_id=given["dns_zone_id"] or "",
+        zone_id=given["dns_zone_id"],
         private=bool(given["dns_private_zone"]),
         secondaries=given["dns_secondaries"],
     )

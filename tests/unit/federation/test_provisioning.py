@@ -11,6 +11,7 @@ from federation.host import hosts
 from federation.host.home import FederationConfig, Home
 from federation.host.hosts import HostOptions
 from federation.host.provisioning import as_error, provision, read_events
+from tests.local_machines import needs_local_machines
 
 
 def lines(*events: object) -> list[str]:
@@ -64,7 +65,7 @@ def test_options_become_the_flags_of_the_same_name() -> None:
 @pytest.mark.parametrize(
     ("options", "why"),
     [
-        (HostOptions(nodes=4), "4 etcd members are an even number"),
+        pytest.param(HostOptions(nodes=4), "4 etcd members are an even number", marks=needs_local_machines),
         (HostOptions(hosts="192.0.2.1,192.0.2.1,192.0.2.3"), '"192.0.2.1" is already the address of hosts'),
         (HostOptions(inventory=pathlib.Path("/nowhere.yaml")), "cannot read the file: No such file"),
     ],

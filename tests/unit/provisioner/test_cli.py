@@ -14,6 +14,7 @@ from click.testing import CliRunner, Result
 from provisioner.cli import lifecycle, provision
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord, LockedError
+from tests.local_machines import needs_local_machines
 
 
 @pytest.fixture(autouse=True)
@@ -27,6 +28,7 @@ def call(*arguments: str) -> Result:
     return CliRunner().invoke(provision, arguments)
 
 
+@needs_local_machines
 def test_even_etcd_member_count_exits_with_2_and_creates_nothing(home: pathlib.Path) -> None:
     result = call("cluster", "dev", "--nodes", "4", "--etcd", "2")
 
@@ -119,6 +121,7 @@ def test_unknown_federation_error_explains_how_to_create_it(command: list[str]) 
         ),
     ],
 )
+@needs_local_machines
 def test_invalid_federation_is_rejected_and_nothing_is_created(
     home: pathlib.Path, arguments: list[str], why: str
 ) -> None:
