@@ -1,19 +1,18 @@
-"""The federation README mentions every command and kind."""
+"""The manual lists every command and kind of the federation."""
 
-import pathlib
 import re
 
 from federation.api.kinds import definitions
 from federation.cli import COMMANDS
-
-README = (pathlib.Path(__file__).parents[2] / "federation" / "README.md").read_text()
-
-
-def test_every_command_is_named() -> None:
-    named = {words.split()[0] for words in re.findall(r"`([a-z ]+)`", README.partition("## Commands")[2])}
-    assert set(COMMANDS) <= named
+from tests.docs.reference import ROOT
 
 
-def test_every_kind_is_named() -> None:
+def test_every_command_is_listed() -> None:
+    page = (ROOT / "docs" / "reference" / "federate.md").read_text()
+    assert set(COMMANDS) <= set(re.findall(r"^## `federate (\w+)", page, re.M))
+
+
+def test_every_kind_is_listed() -> None:
+    section = (ROOT / "docs" / "placement.md").read_text().partition("## Kinds")[2].partition("\n## ")[0]
     kinds = {one["spec"]["names"]["kind"] for one in definitions()}
-    assert kinds <= set(re.findall(r"\w+", README.partition("## Kinds")[2]))
+    assert kinds <= set(re.findall(r"\w+", section))
