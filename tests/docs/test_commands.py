@@ -19,7 +19,9 @@ def commands(page: pathlib.Path) -> list[str]:
     """Return the commands in `sh` blocks and in inline code."""
     blocks = [block for blocks in shell_blocks(page.read_text()).values() for block in blocks]
     lines = [line for block in blocks for line in block.replace("\\\n", " ").splitlines()]
-    return [line for line in [*lines, *re.findall(r"`([^`]+)`", prose(page))] if re.match("(provision|federate) ", line)]
+    return [
+        line for line in [*lines, *re.findall(r"`([^`]+)`", prose(page))] if re.match("(provision|federate) ", line)
+    ]
 
 
 def unknown_words(line: str) -> list[str]:

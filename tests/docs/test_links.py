@@ -31,7 +31,9 @@ def links(page: pathlib.Path) -> list[tuple[pathlib.Path, str]]:
 
 def broken_links(page: pathlib.Path) -> list[str]:
     return [
-        f"{file}#{anchor}" for file, anchor in links(page) if not file.exists() or (anchor and anchor not in anchors(file))
+        f"{file}#{anchor}"
+        for file, anchor in links(page)
+        if not file.exists() or (anchor and anchor not in anchors(file))
     ]
 
 
@@ -42,7 +44,9 @@ def symbols(file: pathlib.Path) -> set[str]:
 
 def test_missing_files_and_anchors_are_detected(tmp_path: pathlib.Path) -> None:
     page = tmp_path / "page.md"
-    page.write_text("# The `a` title\n[a](#the-a-title) [b](page.md#other) ![c](missing.png) [d](https://example.com)\n")
+    page.write_text(
+        "# The `a` title\n[a](#the-a-title) [b](page.md#other) ![c](missing.png) [d](https://example.com)\n"
+    )
 
     assert [pathlib.Path(link).name for link in broken_links(page)] == ["page.md#other", "missing.png#"]
 
