@@ -4,8 +4,9 @@ The release that a cluster should run, and its archives.
 Both are stored with the cluster, so that it can be reconciled and get more hosts after another version of Hanse has
 been installed on the operator's machine.
 
-    clusters/NAME/release.json   the current and the previous release, and the state of an upgrade in progress
-    clusters/NAME/bundle/        the archives of the current and the previous release
+    clusters/NAME/release.json                 the current and previous release, and an upgrade in progress
+    clusters/NAME/bundle/DIGEST.tar.zst        their archives for amd64
+    clusters/NAME/bundle/DIGEST.arm64.tar.zst  their archives for arm64
 """
 
 import contextlib

@@ -14,6 +14,7 @@ from cluster import settings
 from provisioner.bundle import contents, elf
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.debian_root import DebianRoot
+from provisioner.bundle.nftables_compat import without_constant_descriptions
 
 DIRECTORY = "runtime"
 """The runtime's directory in a release."""
@@ -21,6 +22,7 @@ KEY_FILE = "key"
 LOADER = "ld"
 CA_CERTIFICATES = "ca-certificates.crt"
 _KEY_LENGTH = 8
+_NFTABLES = "libnftables.so.1"
 _PORTABLE = """#!/bin/sh
 runtime=${{0%/*}}/..
 exec "$runtime/{loader}" --library-path "$runtime" "$runtime/bin/{program}" "$@"
@@ -62,6 +64,7 @@ def build_runtime(root: DebianRoot, recipe: str) -> Runtime:
         **{f"portable/{name}": _PORTABLE.format(loader=LOADER, program=name).encode() for name in programs},
         **{f"lib/python{contents.PYTHON}/{name}": content for name, content in modules.items()},
     }
+    files[_NFTABLES] = without_constant_descriptions(files[_NFTABLES])
     digest = hashlib.sha256(recipe.encode())
     for name, content in sorted(files.items()):
         digest.update(f"{name} {len(content)}\n".encode())

@@ -1,19 +1,11 @@
-"""
-Pinned host keys as text: the lines of a cluster's known_hosts. Pure.
-
-Called by   provisioner.transports.ssh, which knows when a key is to be pinned.
-"""
+"""Edit the pinned host keys in the content of a known_hosts file. No I/O."""
 
 
 def with_pin(known: str, hostname: str, key_type: str, key: str) -> str:
     """
-    The file with this key as the only one of that host; other hosts' lines stay as they are.
+    Return the content `known` with this base64 key as the only one of the host. Other lines are kept.
 
-    Args:
-        known: The file's text.
-        hostname: As SSH writes it: an address, or `[address]:port` for another port than 22.
-        key_type: `ssh-ed25519`, …
-        key: base64.
+    `hostname` is an address, or `[address]:port` if the port is not 22.
     """
     kept = [line for line in known.splitlines() if not _is_of(line, hostname)]
     return "".join(f"{line}\n" for line in (*kept, f"{hostname} {key_type} {key}"))

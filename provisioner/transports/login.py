@@ -94,12 +94,12 @@ class _PinnedKeys(paramiko.MissingHostKeyPolicy):
 
 def log_in(spec: HostSpec, access: SshAccess) -> Any:
     """
-    A Fabric connection that is open; `hang_up` ends it.
+    Open a Fabric connection. Close it with `hang_up`.
 
     Raises:
-        KeyFileError: Nobody was dialled, because the key cannot be used.
-        HostUnreachableError: No answer, from the host or its bastion.
-        AuthenticationFailedError, HostKeyError, NoLoginError: One of them answers, but.
+        KeyFileError: The key file cannot be used, so no connection was attempted.
+        HostUnreachableError: The host or its bastion does not respond.
+        AuthenticationFailedError, HostKeyError, NoLoginError: It responds, but the login fails.
     """
     if spec.ssh.key:
         require_usable(spec.ssh.key, spec.name)
@@ -242,9 +242,9 @@ def _connection(access: SshAccess, user: str, address: str, port: int, *, key: s
 
 def _held_by_agent(key: str) -> paramiko.AgentKey:
     """
-    The agent's copy of a key with a passphrase, as `ssh -i` takes it: sshd listens to a few keys alone.
+    Return the agent's copy of an encrypted key. Trying all of the agent's keys could exceed sshd's MaxAuthTries.
 
-    Its agent is to be closed. Raises KeyFileError when there is none.
+    The caller closes the key's agent. Raises KeyFileError if the agent does not have the key.
     """
     agent, public = paramiko.Agent(), public_key(key)
     held = agent.get_keys()
@@ -257,10 +257,8 @@ def _held_by_agent(key: str) -> paramiko.AgentKey:
     next_step = f"Run `{shell_command('ssh-add', path)}`, which asks for the passphrase, then run again."
     if not os.environ.get("SSH_AUTH_SOCK"):
         next_step = (
-            "No agent is known in this shell (SSH_AUTH_SOCK). "
-            + next_step
-            + " Where it says that it cannot connect, begin "
-            'with `eval "$(ssh-agent)"`; under sudo, let it keep the variable: `sudo --preserve-env=SSH_AUTH_SOCK …`.'
+            f"SSH_AUTH_SOCK is not set, so no SSH agent is available. {next_step} If that cannot connect, first run "
+            '`eval "$(ssh-agent)"`. With sudo, keep the variable: `sudo --preserve-env=SSH_AUTH_SOCK …`.'
         )
     raise KeyFileError(
         f"the SSH key {path} cannot be used",
@@ -285,11 +283,11 @@ def _load_pinned(connection: Any, access: SshAccess) -> None:
 
 def find_become(connection: Any, spec: HostSpec, access: SshAccess) -> list[str]:
     """
-    The words before a command that make it root's: none, or sudo's. With `-S` it wants the password on its input.
+    Return the command prefix for becoming root. If it contains `-S`, sudo reads the password from standard input.
 
     Raises:
-        AuthenticationFailedError: sudo wants a password, and there is none, or it is another one.
-        EOFError, OSError, paramiko.SSHException: the connection is lost.
+        AuthenticationFailedError: sudo needs a password, and it is missing or wrong.
+        EOFError, OSError, paramiko.SSHException: The connection was lost.
     """
     if not spec.ssh.become:
         return []
@@ -303,8 +301,8 @@ def find_become(connection: Any, spec: HostSpec, access: SshAccess) -> list[str]
             "the user NOPASSWD in sudoers.",
             host=spec.name,
         )
-    # -k: always ask, so that the password line is always read as such. Tried once by itself: the next lines of a longer
-    # input would be taken for more attempts, and three lock the user out.
+    # With -k, sudo always reads the password line. The password is tested alone first: sudo would take the lines of a
+    # longer input as further attempts, and three failures lock the user out.
     words = ["sudo", "-k", "-S", "-p", "", "--"]
     if stderr := _command_error(connection, shlex.join([*words, "true"]), f"{access.become_password}\n"):
         raise AuthenticationFailedError(

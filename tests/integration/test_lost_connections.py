@@ -25,13 +25,13 @@ def sshd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sshd]:
         yield server
 
 
-async def reach(sshd: Sshd, *, timeout: float = 20.0) -> ReconnectingTransport:
+async def reach(sshd: Sshd, *, reconnect_timeout: float = 20.0) -> ReconnectingTransport:
     access = sshd.access(sshd.host_key)
 
     async def dial() -> SshTransport:
         return await connect(sshd.spec(), access)
 
-    return ReconnectingTransport(await dial(), dial, lambda text: None, timeout=timeout)
+    return ReconnectingTransport(await dial(), dial, lambda text: None, timeout=reconnect_timeout)
 
 
 @pytest_asyncio.fixture
@@ -144,7 +144,7 @@ async def test_streams_work_with_max_sessions_1(host: ReconnectingTransport) -> 
 
 async def test_error_for_a_lost_host_names_the_running_command(tmp_path: pathlib.Path) -> None:
     with running_sshd(tmp_path) as server:
-        transport = await reach(server, timeout=0.5)
+        transport = await reach(server, reconnect_timeout=0.5)
         running = asyncio.create_task(transport.run(slow(tmp_path)))
         await when_there(tmp_path / "begun")
         sessions = server.sessions()
