@@ -179,7 +179,7 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
     except paramiko.ChannelException as error:
         if error.code == _NO_CONNECTION:
             raise HostUnreachableError(
-                "no answer",
+                "no response",
                 why=f"{route}: {error.text}",
                 next_step=f"Check that sshd runs there and that the bastion reaches its TCP {connection.port}, "
                 "then run again.",

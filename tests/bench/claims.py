@@ -44,7 +44,7 @@ def measure(figures: Figures) -> None:
             _make(call, f"many-{number}")
         everybody = 1 + ONE_BY_ONE + CONCURRENT
         _wait(lambda: _running(call) == everybody)
-        figures.add(f"{CONCURRENT} claims and Pods at once, all Running", time.perf_counter() - began, "s")
+        figures.add(f"{CONCURRENT} claims and Pods concurrently, all Running", time.perf_counter() - began, "s")
         figures.add("volumes a claim", len(call("/api/v1/persistentvolumes")["items"]) / everybody, "")
 
 

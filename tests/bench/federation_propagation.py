@@ -49,7 +49,7 @@ async def burst(figures: Figures) -> None:
             created = await sent
             took = max(existing) - began
             each = [end - start for start, end in zip(created, existing, strict=True)]
-            figures.add(f"federation 2: {number} objects at once in 10 members", took, "s")
+            figures.add(f"federation 2: {number} objects concurrently in 10 members", took, "s")
             figures.add("federation 2: writes into members", number * MEMBERS / took, "1/s")
             for what, before, server in (
                 ("controller manager", manager, federation.manager),

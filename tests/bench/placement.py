@@ -62,5 +62,5 @@ def _burst(figures: Figures) -> None:
         for one in found.assignments:
             given[one.cluster] += one.replicas or 0
             members[one.cluster] = members[one.cluster].less(one.replicas or 0, found.demand)
-    figures.add(f"{BURST} placements at once, 10 clusters with promises", time.perf_counter() - began, "s")
+    figures.add(f"{BURST} placements concurrently, 10 clusters with promises", time.perf_counter() - began, "s")
     figures.add("replicas promised beyond capacity", sum(max(0, count - limit) for count in given.values()), "")

@@ -23,9 +23,9 @@ def measure(figures: Figures, kubeconfig: Path) -> None:
     """Measure on the last node of an existing cluster."""
     for number, seconds in asyncio.run(_starts(kubeconfig)).items():
         ranked = sorted(seconds)
-        figures.add(f"{number} Pods at once on a node, Ready, p50", 1e3 * statistics.median(ranked), "ms")
+        figures.add(f"{number} Pods concurrently on a node, Ready, p50", 1e3 * statistics.median(ranked), "ms")
         figures.add(
-            f"{number} Pods at once on a node, Ready, p99", 1e3 * ranked[math.ceil(0.99 * len(ranked)) - 1], "ms"
+            f"{number} Pods concurrently on a node, Ready, p99", 1e3 * ranked[math.ceil(0.99 * len(ranked)) - 1], "ms"
         )
 
 

@@ -74,7 +74,7 @@ def _first_run(figures: Figures) -> None:
     figures.add("nothing to a cluster, machines booted", done, "s")
     figures.add("nothing to a cluster, CPU of the machine", machine_cpu_seconds() - cpu, "CPU s")
     figures.add("booted bare hosts to five Ready and a pod running", done - ended["Create machines"] + pod, "s")
-    figures.add("laid down to five Ready", ended["Join nodes"] - ended["Lay down files"], "s")
+    figures.add("files installed to five Ready", ended["Join nodes"] - ended["Lay down files"], "s")
     figures.add("a pod, from create to running", pod, "s")
 
 

@@ -80,7 +80,7 @@ async def _changes(server: Server) -> AsyncIterator[None]:
     config = ClientConfig(servers=(server.url,), ca_file=pathlib.Path(server.certificate), token=ADMIN)
     async with ApiClient(config) as client:
 
-        async def go_on() -> None:
+        async def keep_changing() -> None:
             began, done = time.monotonic(), 0
             while True:
                 await asyncio.sleep(max(0.0, began + done / CHANGES_PER_SECOND - time.monotonic()))
@@ -89,7 +89,7 @@ async def _changes(server: Server) -> AsyncIterator[None]:
                 await client.patch(resources.PODS, name, {"status": status}, namespace=NAMESPACE, subresource="status")
                 done += 1
 
-        task = asyncio.create_task(go_on())
+        task = asyncio.create_task(keep_changing())
         try:
             yield
         finally:

@@ -37,8 +37,16 @@ VERBATIM = (
     "tests/docs/test_language.py",
 )
 """Upstream's texts, and this list itself."""
-RELEASED_NAMES = ('"cure"', "`cure`", "--patience")
-"""JSON keys and flags that cannot change."""
+RELEASED_NAMES = (
+    '"cure"',
+    "`cure`",
+    "--patience",
+    "MembersLostAtOnce",
+    "laid_down.json",
+    '"Lay down files"',
+    "HANSE_CHAOS_PATIENCE",
+)
+"""JSON keys, flags and stored values that cannot change."""
 
 _ANY = re.compile(r"\b(?:" + "|".join(f"({pattern})" for pattern in BANNED) + r")\b")
 _WORD_BREAK = re.compile(r"_|(?<=[a-z])(?=[A-Z])")

@@ -39,7 +39,7 @@ class FakeTransport:
     @contextlib.asynccontextmanager
     async def hold_lock(self, path: str) -> AsyncIterator[None]:
         if path in self._locks:
-            raise LockedError("another operator changes this host", why=path, next_step="Wait.", host=self.host)
+            raise LockedError("another operator is changing this host", why=path, next_step="Wait.", host=self.host)
         self._locks.add(path)
         try:
             yield

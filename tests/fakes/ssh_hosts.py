@@ -51,7 +51,7 @@ class StubHost:
             code, out = await self._run(request["argv"], base64.b64decode(request["stdin"]))
             return {"id": request["id"], "exit": code, "out": out, "err": ""}
         if request["op"] == "lock" and self._locked.locked():
-            return {"id": request["id"], "exit": 1, "out": "somebody", "err": ""}
+            return {"id": request["id"], "exit": 1, "out": "someone", "err": ""}
         if request["op"] == "lock":
             await self._locked.acquire()
         if request["op"] == "unlock" or (request["op"] == "replace" and self._locked.locked()):

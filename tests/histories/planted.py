@@ -137,7 +137,7 @@ def torn_pages() -> None:
         async def of_now(
             self: Lister, kind: Any, namespace: str, revision: int, after: str, options: Any, matches: Any
         ) -> Any:
-            return self._from_memory(kind, namespace, revision, after, options.limit, matches)
+            return self._from_cache(kind, namespace, revision, after, options.limit, matches)
 
         return of_now
 

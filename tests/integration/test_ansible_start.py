@@ -107,7 +107,7 @@ async def test_cancellation_stops_commands_on_hosts(tmp_path: Path) -> None:
         await wait_started(ansible.folder, "sleep\x00300")
 
     await wait_ended(ansible.folder)
-    with pytest.raises(ProvisionError, match="it ended as 'canceled' without here"):
+    with pytest.raises(ProvisionError, match="its status is 'canceled' without here"):
         await run
 
 

@@ -102,7 +102,7 @@ async def test_live_kubelet_is_distinguished_from_a_stale_ready_node(small: Cont
             await client.create(resources.LEASES, {"metadata": {"name": name}}, namespace="kube-node-lease")
         renewing = asyncio.create_task(renew(client))
         try:
-            assert await still_reporting(client, ["alive", "dead"], patience=3) == {"alive"}
+            assert await still_reporting(client, ["alive", "dead"], max_wait=3) == {"alive"}
         finally:
             renewing.cancel()
             for name in ("alive", "dead"):

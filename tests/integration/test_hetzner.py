@@ -46,8 +46,8 @@ def project(monkeypatch: pytest.MonkeyPatch) -> Iterator[Project]:
         monkeypatch.setenv("HCLOUD_ENDPOINT", endpoint)
         monkeypatch.setenv("HCLOUD_TOKEN", "made-up")
         # The fake is immediately consistent.
-        monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "unseen_patience", 0.0)
-        monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "look_again", 0.01)
+        monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "visibility_timeout", 0.0)
+        monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "poll_interval", 0.01)
         yield project
 
 

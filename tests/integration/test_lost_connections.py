@@ -151,7 +151,7 @@ async def test_error_for_a_lost_host_names_the_running_command(tmp_path: pathlib
     for session in sessions:
         session.kill()
 
-    with pytest.raises(HostUnreachableError, match=r"loop: .*did not come back within 0.5 s: `sh -c") as reported:
+    with pytest.raises(HostUnreachableError, match=r"loop: .*reconnecting failed for 0.5 s: `sh -c") as reported:
         await running
     assert reported.value.exit_code == 4
     await transport.close()

@@ -84,7 +84,7 @@ def test_state_directory_is_fully_readable(home: ClusterHome) -> None:
     assert record is not None
     assert (record.provider, record.nodes, record.quorum_formed) == ("local", 2, True)
     assert kept is not None
-    assert (kept.current.kubernetes, kept.earlier) == ("1.36.2", None)
+    assert (kept.current.versions.kubernetes, kept.earlier) == ("1.36.2", None)
     assert [made.kind for made in Journal(home.journal).entries()] == ["bridge", "nft_table", "machine", "machine"]
     entries = list(read_entries(home.ledger))
     assert len(entries) == len(home.ledger.read_text().splitlines())

@@ -41,7 +41,7 @@ def run_with(host: HostSpec, access: SshAccess, tmp_path: pathlib.Path) -> Run:
 
 @pytest.mark.parametrize(
     ("key", "known", "said"),
-    [("client", "own", "SSH login succeeds"), ("stranger", "own", "does not let us in"), ("client", "", "not known")],
+    [("client", "own", "SSH login succeeds"), ("stranger", "own", "rejected the login"), ("client", "", "not known")],
 )
 async def test_responding_host_is_not_dead(sshd: Sshd, tmp_path: pathlib.Path, key: str, known: str, said: str) -> None:
     run = run_with(sshd.spec(key), sshd.access(sshd.host_key if known else ""), tmp_path)
@@ -68,7 +68,7 @@ def test_etcd_restore_rejects_excluding_a_responding_host(
     done = CliRunner().invoke(provision, ["etcd", "restore", "c", "--without", "m1", "--dry-run"])
 
     assert done.exit_code == 2, done.output
-    assert "m1 is still up, so --without is not allowed: the host does not let us in" in done.output
+    assert "m1 is still up, so --without is not allowed: the host rejected the login" in done.output
     assert "Members on reachable hosts are re-created" in done.output
 
 
@@ -78,7 +78,7 @@ async def test_host_that_refuses_connections_is_not_dead(sshd: Sshd, tmp_path: p
         host = sshd.spec()
         host = dataclasses.replace(host, ssh=dataclasses.replace(host.ssh, port=free.getsockname()[1]))
         run = run_with(host, sshd.access(""), tmp_path)
-        with pytest.raises(InventoryError, match="loop is still up, so --dead is not allowed: no answer"):
+        with pytest.raises(InventoryError, match="loop is still up, so --dead is not allowed: no response"):
             await require_dead(run, run.spec.hosts)
 
 

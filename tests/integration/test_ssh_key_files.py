@@ -33,7 +33,7 @@ def test_valid_key_is_accepted_and_its_passphrase_is_detected(form: tuple[str, .
 
 
 def test_public_key_error_suggests_the_private_key(key: pathlib.Path) -> None:
-    with pytest.raises(KeyFileError, match=rf"the public half of a key. Name the other half: `ssh.key: {key}`"):
+    with pytest.raises(KeyFileError, match=rf"a public key. Specify the private key: `ssh.key: {key}`"):
         require_usable(f"{key}.pub")
 
 
@@ -42,7 +42,7 @@ def test_public_key_error_suggests_the_private_key(key: pathlib.Path) -> None:
     [
         (None, "no such file"),
         (b"PuTTY-User-Key-File-3: ssh-rsa\n", "Run `puttygen .*/id'? -O"),
-        (b"", "no private key"),
+        (b"", "not a private key"),
     ],
     ids=["missing", "PuTTY", "empty"],
 )
@@ -76,7 +76,7 @@ def test_passphrase_without_an_agent_is_reported_without_connecting(
     key = made(tmp_path / "id", "open sesame")
     host = HostSpec(name="a", address="192.0.2.1", ssh=SshSettings(key=str(key)))
 
-    with pytest.raises(KeyFileError, match=r"no SSH agent holds it.*ssh-add .*/id.*SSH_AUTH_SOCK") as raised:
+    with pytest.raises(KeyFileError, match=r"no SSH agent has it loaded.*SSH_AUTH_SOCK.*ssh-add .*/id") as raised:
         log_in(host, SshAccess(known_hosts=tmp_path / "known_hosts"))
 
     assert (raised.value.exit_code, raised.value.host) == (2, "a")

@@ -211,7 +211,7 @@ async def test_key_with_a_passphrase_is_used_through_the_agent(sshd: Sshd, tmp_p
     plain = dataclasses.replace(sshd.spec().ssh, key=str(key))
     behind = dataclasses.replace(plain, bastion=f"root@127.0.0.1:{sshd.port}")
     access = sshd.access(sshd.host_key)
-    with pytest.raises(KeyFileError, match=r"no SSH agent holds it.*ssh-add"):
+    with pytest.raises(KeyFileError, match=r"no SSH agent has it loaded.*ssh-add"):
         await connect(dataclasses.replace(sshd.spec(), ssh=plain), access)
     run_command("ssh-add", "-q", str(sshd.folder / "client"))
     for way in (plain, behind):
@@ -225,7 +225,7 @@ async def test_key_with_a_passphrase_is_used_through_the_agent(sshd: Sshd, tmp_p
 
 
 async def test_a_key_that_is_not_accepted_is_an_authentication_failure(sshd: Sshd) -> None:
-    with pytest.raises(AuthenticationFailedError, match="does not let us in"):
+    with pytest.raises(AuthenticationFailedError, match="rejected the login"):
         await connect(sshd.spec("stranger"), sshd.access(sshd.host_key))
 
 
@@ -236,13 +236,13 @@ async def test_closed_port_is_unreachable_with_exit_code_4(sshd: Sshd) -> None:
         await connect(spec, sshd.access(sshd.host_key))
 
     assert caught.value.exit_code == 4
-    assert str(caught.value).startswith("gone: no answer: 127.0.0.1:1")
+    assert str(caught.value).startswith("gone: no response: 127.0.0.1:1")
 
 
 async def test_closed_port_behind_a_bastion_is_unreachable(sshd: Sshd) -> None:
     through = SshSettings(port=1, key=str(sshd.folder / "client"), bastion=f"root@127.0.0.1:{sshd.port}")
 
-    with pytest.raises(HostUnreachableError, match=r"gone: no answer: 127\.0\.0\.1:1, through its bastion root@"):
+    with pytest.raises(HostUnreachableError, match=r"gone: no response: 127\.0\.0\.1:1, through its bastion root@"):
         await connect(HostSpec(name="gone", address="127.0.0.1", ssh=through), sshd.access(sshd.host_key))
 
 
@@ -259,6 +259,6 @@ async def test_connect_timeout_applies_behind_a_bastion(sshd: Sshd, monkeypatch:
             caller.connect_ex(address)
         through = SshSettings(port=address[1], key=str(sshd.folder / "client"), bastion=f"root@127.0.0.1:{sshd.port}")
         began = time.monotonic()
-        with pytest.raises(HostUnreachableError, match=r"gone: no answer: .*, through its bastion root@.*Timeout"):
+        with pytest.raises(HostUnreachableError, match=r"gone: no response: .*, through its bastion root@.*Timeout"):
             await connect(HostSpec(name="gone", address="127.0.0.1", ssh=through), sshd.access(sshd.host_key))
         assert time.monotonic() - began < 20  # the bastion's kernel would try for two minutes

@@ -1,17 +1,16 @@
 """
-A real cluster of five machines on this one, made once a session by the command that users type.
+Fixtures for a real cluster of five local machines, which `provision cluster` creates once per session.
 
-The tests that use it run in the order of their file names and of their lines: they tell one story, and the last one
-takes the cluster away and looks for what is left. They are marked `story`. The others have machines of their own, and
-run beside it.
+The tests that use it run in order and are marked `story`. The last one destroys the cluster and checks for leftovers.
+The other tests create their own machines and run concurrently.
 
-Which fault is tried where (all of it by `make soak`, what takes seconds by `make test` as well); `I` is
+Where each failure is tested. `make soak` runs all of them, and `make test` the quick ones. `I` is
 tests/integration:
 
     containerd killed                       I/kubelet/test_termination.py
-    kubelet's host out of memory            I/kubelet/test_service.py, with readings that are made up
+    kubelet's host out of memory            I/kubelet/test_service.py, with simulated readings
     etcd: members killed, ten leaders       test_6_quorum_faults.py; I/apiserver/test_etcd_faults.py
-    etcd: a member cut off, nobody's quorum test_6_quorum_faults.py
+    etcd: a member cut off, no quorum       test_6_quorum_faults.py
     etcd: disk slow, hung                   I/etcd/test_disks.py
     etcd: disk full, quota reached          test_7_runbooks.py
     etcd: log and database damaged          test_7_runbooks.py
@@ -43,18 +42,18 @@ from tests.long_runs import long_run as long_run
 ROOT = pathlib.Path(__file__).parents[2]
 BIN = ROOT / ".venv" / "bin"
 WEB = "hanse.local/web:1"
-"""An image that every node has: a web server, a shell, curl."""
+"""An image on every node, with a web server, a shell and curl."""
 NAME = os.environ.get("HANSE_TEST_CLUSTER", "story")
 ETCDCTL = (
     "/opt/hanse/current/bin/etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt"
     " --cert=/etc/kubernetes/pki/etcd/healthcheck-client.crt --key=/etc/kubernetes/pki/etcd/healthcheck-client.key"
 )
-"""On a member's host."""
-# Set while working on one test: the cluster of the last run is converged again and kept.
+"""The etcdctl command line on an etcd host."""
+# Set this while working on one test, to reuse and keep the cluster of the previous run.
 KEEP = bool(os.environ.get("HANSE_TEST_KEEP"))
 
 
-@pytest.hookimpl(tryfirst=True)  # before `-m` chooses
+@pytest.hookimpl(tryfirst=True)  # before `-m` selects tests
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     here = pathlib.Path(__file__).parent
     for item in items:
@@ -64,7 +63,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @dataclasses.dataclass(frozen=True)
 class Done:
-    """What a command did."""
+    """The result of a command."""
 
     code: int
     out: str
@@ -91,7 +90,7 @@ def run(
 
 @dataclasses.dataclass
 class Operator:
-    """A person at the keyboard: their state, their commands, their kubectl."""
+    """An operator with their own $HANSE_HOME and kubectl."""
 
     home: pathlib.Path
     kubectl_binary: str
@@ -105,7 +104,7 @@ class Operator:
         return self.home / "clusters" / NAME / "kubeconfig"
 
     def provision(self, *args: str, timeout: float = 600) -> Done:
-        """In a shell as hardened machines and scripts have it: new files are closed to others, text is ASCII."""
+        """Run `provision` as on a hardened machine: with umask 077 and the C locale."""
         env = {**self.env, "LC_ALL": "C"}
         return run([str(BIN / "provision"), *args], env=env, timeout=timeout, umask=0o077)
 
@@ -122,10 +121,10 @@ class Operator:
         return json.loads(self.kubectl("get", *args, "-o", "json"))
 
 
-def carry_out(cluster: Operator, name: str, **variables: str) -> Done:
-    """A runbook's mitigation, as an operator has it carried out."""
+def run_runbook(cluster: Operator, name: str, **variables: str) -> Done:
+    """Run a runbook with `provision runbook run`."""
     settings = [f"--set={key}={value}" for key, value in {"CLUSTER": NAME, **variables}.items()]
-    # The page's commands are found where the operator finds them.
+    # The runbook's commands are looked up on the PATH.
     env = {**cluster.env, "PATH": f"{BIN}{os.pathsep}{os.environ['PATH']}"}
     return run([str(BIN / "provision"), "runbook", "run", name, *settings], env=env, timeout=400)
 
@@ -140,7 +139,7 @@ def machine_address(cluster: Operator, number: int) -> str:
 
 
 def shell_on(cluster: Operator, number: int, *, address: str = "") -> list[str]:
-    """The begin of a command on one of the machines; where it is is asked of the API unless it is given."""
+    """Return the ssh command for a machine. Its address is read from the API unless it is given."""
     home = cluster.home / "clusters" / NAME
     address = address or machine_address(cluster, number)
     argv = ["ssh", "-i", str(home / "ssh" / "id_ed25519"), f"-oUserKnownHostsFile={home / 'known_hosts'}"]
@@ -148,17 +147,17 @@ def shell_on(cluster: Operator, number: int, *, address: str = "") -> list[str]:
 
 
 def on_host(cluster: Operator, number: int, script: str, *, address: str = "") -> str:
-    """What a shell there says."""
+    """Run a shell script on a machine and return its output."""
     done = run([*shell_on(cluster, number, address=address), "sh", "-s"], stdin=script, timeout=60)
     assert done.code == 0, done.err
     return done.out
 
 
 def ansible_of(home: pathlib.Path) -> list[str]:
-    """What runs of Ansible that were started with this $HANSE_HOME."""
+    """Return the command lines of the Ansible processes that were started with this $HANSE_HOME."""
     found = []
     for process in pathlib.Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):  # ended meanwhile
+        with contextlib.suppress(OSError):  # the process has exited
             if f"HANSE_HOME={home}".encode() in (process / "environ").read_bytes().split(b"\0"):
                 found.append((process / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace"))
     return [argv for argv in found if "ansible" in argv]
@@ -166,7 +165,7 @@ def ansible_of(home: pathlib.Path) -> list[str]:
 
 @dataclasses.dataclass(frozen=True)
 class Traces:
-    """What the local machines of one cluster are known by on this one, where others may have theirs."""
+    """The names that identify one cluster's local machines and network on this machine."""
 
     folder: pathlib.Path
     machines: frozenset[str]
@@ -174,7 +173,7 @@ class Traces:
 
     @classmethod
     def of(cls, home: pathlib.Path, name: str) -> "Traces":
-        """As the processes say that serve the cluster's machines, which must run."""
+        """Read the names from the systemd-nspawn processes of the running cluster."""
         folder = home / "clusters" / name
         served = [argv for argv in run(["ps", "-eo", "args"]).out.splitlines() if f"--directory={folder}/" in argv]
         words = {word for argv in served for word in argv.split()}
@@ -182,7 +181,7 @@ class Traces:
         return cls(folder, frozenset(w.partition("=")[2] for w in words if w.startswith("--machine=")), bridge)
 
     def found(self) -> dict[str, list[str]]:
-        """What there is of the cluster, by kind."""
+        """Return the cluster's remaining resources by kind."""
         links = [line.split()[0].partition("@")[0] for line in run(["ip", "-br", "link"]).out.splitlines()]
         mounts = [line.split()[1] for line in pathlib.Path("/proc/mounts").read_text().splitlines()]
         return {
@@ -193,7 +192,7 @@ class Traces:
         }
 
     def _has(self, process: pathlib.Path) -> bool:
-        """Also of what runs in a machine. Whatever has ended and waits for init to take note holds nothing any more."""
+        """Return whether a process belongs to one of the machines. Zombies do not count."""
         with contextlib.suppress(OSError):
             if (process / "cmdline").read_bytes():
                 groups = (process / "cgroup").read_text()
@@ -205,7 +204,7 @@ class Traces:
 def operator() -> Operator:
     if os.geteuid() != 0:
         pytest.skip("machines need root: run as root")
-    # Below /var: overlays do not stack on the overlay or tmpfs that /tmp may be. The cache is the user's own.
+    # Use /var, because /tmp may be an overlay or tmpfs that cannot hold overlay mounts.
     home = pathlib.Path(os.environ.get("HANSE_TEST_HOME", "/var/tmp/hanse-test-home"))
     home.mkdir(parents=True, exist_ok=True)
     return Operator(home, str(BIN / "kubectl"))
@@ -213,7 +212,7 @@ def operator() -> Operator:
 
 @pytest.fixture(scope="session")
 def cluster(operator: Operator) -> Iterator[Operator]:
-    """The operator, with five machines that are a cluster."""
+    """The operator, with a cluster of five machines."""
     if not KEEP:
         operator.provision("destroy", NAME, "--purge")
     try:
@@ -227,14 +226,14 @@ def cluster(operator: Operator) -> Iterator[Operator]:
 
 @pytest.fixture(scope="session")
 def equipped(cluster: Operator) -> None:
-    """With an ingress, and a Prometheus that sees what is tried until test_3_dashboards.py looks at what it has seen."""
+    """Enable Ingress and monitoring. test_3_dashboards.py queries the collected metrics."""
     done = cluster.provision("cluster", NAME, "--ingress", "--monitoring")
     assert done.code == 0, done.err + done.out
 
 
 @pytest.fixture(scope="session")
 def autoscaled(cluster: Operator) -> str:
-    """The namespace of a busy `web` with an autoscaler; it goes with the Prometheus that sees it."""
+    """A namespace with a busy `web` Deployment and an autoscaler. It is deleted when monitoring is disabled."""
     namespace = "autoscaled"
     cluster.kubectl("create", "namespace", namespace)
     cluster.kubectl("apply", "-n", namespace, "-f", str(pathlib.Path(__file__).with_name("autoscaled.yaml")))
@@ -247,7 +246,7 @@ def autoscaled(cluster: Operator) -> str:
 
 @pytest.fixture(scope="session")
 def debian_kubectl(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> str:
-    """kubectl 1.32 as Debian 13 ships it, unpacked for these tests alone."""
+    """Debian 13's kubectl 1.32, unpacked into the cache."""
     folder = operator.home / "cache" / "kubectl-debian"
     binary = folder / "usr/bin/kubectl"
     if not binary.exists():
@@ -257,7 +256,7 @@ def debian_kubectl(operator: Operator, tmp_path_factory: pytest.TempPathFactory)
 
 @pytest.fixture(scope="module", params=["1.37", pytest.param("1.32", marks=long_run)])
 def person(request: pytest.FixtureRequest, cluster: Operator) -> Operator:
-    """The rarer verbs are typed with the older kubectl: each has its share, and both type all of it in long runs."""
+    """The operator with kubectl 1.37, and in long runs also with 1.32."""
     return with_kubectl(request, cluster)
 
 

@@ -1,4 +1,4 @@
-"""Releases that differ from the one at hand in some files: what matters is how hosts get from one to another."""
+"""Create releases that differ from the installed one in some files, for tests of upgrades."""
 
 import hashlib
 import io
@@ -11,24 +11,27 @@ from collections.abc import Mapping
 from tests.machines.conftest import Operator
 
 Changes = Mapping[str, str | bytes | None]
-"""Path in the release -> what it holds there; None for a file that is left out."""
+"""The new content by path in the release. None deletes a file."""
 
 
-def other_release(cluster: Operator, folder: pathlib.Path, name: str, changes: Changes, *, whole: bool = True) -> str:
+def other_release(
+    cluster: Operator, folder: pathlib.Path, name: str, changes: Changes, *, complete: bool = True
+) -> str:
     """
-    Import a release in which these files are different; returns its digest. Made once, however often it is asked for.
-    Where it is not `whole` it has only these files: enough for one that is refused for what it says of itself.
+    Import a release with these changes, once, and return its digest.
+
+    Without `complete`, it has only these files, which is enough for a release that is rejected for its metadata.
     """
-    digest = _digest(_at_hand(cluster).name, name, changes)
+    digest = _digest(_installed_archive(cluster).name, name, changes)
     if not (cluster.home / "cache" / "imported" / f"{digest}.json").exists():
-        _, file = release_file(cluster, folder, name, changes, whole=whole)
+        _, file = release_file(cluster, folder, name, changes, complete=complete)
         done = cluster.provision("bundle", "import", str(file))
         assert done.code == 0, done.err
         file.unlink()
     return digest
 
 
-def _at_hand(cluster: Operator) -> pathlib.Path:
+def _installed_archive(cluster: Operator) -> pathlib.Path:
     [archive] = (cluster.home / "cache" / "bundles").glob("*.tar.zst")
     return archive
 
@@ -42,14 +45,14 @@ def _digest(archive: str, name: str, changes: Changes) -> str:
 
 
 def release_file(
-    cluster: Operator, folder: pathlib.Path, name: str, changes: Changes, *, whole: bool = True
+    cluster: Operator, folder: pathlib.Path, name: str, changes: Changes, *, complete: bool = True
 ) -> tuple[str, pathlib.Path]:
-    """A release in which these files are different: its digest, and the file that is carried about."""
-    archive = _at_hand(cluster)
-    tree = folder / ("tree" if whole else name)
+    """Create a bundle file with these changes. Return its digest and path."""
+    archive = _installed_archive(cluster)
+    tree = folder / ("tree" if complete else name)
     if not tree.exists():
         tree.mkdir()
-        if whole:
+        if complete:
             subprocess.run(["tar", "--zstd", "-xf", str(archive), "-C", str(tree)], check=True)
     before = {path: (tree / path).read_bytes() if (tree / path).exists() else None for path in changes}
     for path, content in changes.items():
@@ -72,7 +75,7 @@ def release_file(
 
 
 def _put(path: pathlib.Path, content: str | bytes | None) -> None:
-    """A new file, so that others with links to the old one keep theirs."""
+    """Replace the file instead of writing to it, so that hard links keep the old content."""
     path.unlink(missing_ok=True)
     if content is not None:
         path.write_bytes(content.encode() if isinstance(content, str) else content)

@@ -164,7 +164,7 @@ def test_changed_host_key_aborts_before_login(person: Operator, hosts: Hosts, in
     finally:
         home.remove()
 
-    assert_error(done, 4, "the host's key has changed", "pinned is SHA256:", "else do not go on")
+    assert_error(done, 4, "the host's key has changed", "pinned is SHA256:", "otherwise do not continue")
     assert int(hosts.sh(0, logins)) == int(before) + 1, "the only new login is the test's own"
 
 
@@ -179,7 +179,7 @@ def test_wrong_key_and_unreachable_host_are_reported_together(
 
     done = static(person, file, "--accept-new-host-keys")
 
-    assert_error(done, 4, "plain-1: the host does not let us in", "Check `ssh.user` and `ssh.key`", "plain-2: ",
+    assert_error(done, 4, "plain-1: the host rejected the login", "Check `ssh.user` and `ssh.key`", "plain-2: ",
                  f"away: no answer: {away}:22", "TCP 22 is open")  # fmt: skip
 
 
@@ -227,7 +227,7 @@ def test_wrong_sudo_password_is_reported_and_tried_once(
     finally:
         password.file.write_text(password.text + "\n")
 
-    assert_error(done, 4, "plain-1: sudo does not take the password", f"user {USER}", "plain-2: ")
+    assert_error(done, 4, "plain-1: sudo rejected the password", f"user {USER}", "plain-2: ")
     assert int(hosts.sh(0, tries)) == before + 1, "three failures often lock the account"
 
 
@@ -239,7 +239,8 @@ def test_bastion_without_forwarding_is_reported(person: Operator, hosts: Hosts, 
     finally:
         hosts.sh(1, f"rm {setting}; systemctl reload ssh")
 
-    assert_error(done, 4, "plain-1: its bastion does not lead to the host", f"{USER}@{hosts.spec.hosts[1].address}:22",
+    assert_error(done, 4, "plain-1: the bastion does not forward connections to the host",
+                 f"{USER}@{hosts.spec.hosts[1].address}:22",
                  "AllowTcpForwarding yes")  # fmt: skip
 
 
@@ -298,7 +299,7 @@ def test_existing_hosts_become_a_cluster_despite_lost_connections(
             if "Push the bundle (" in line:
                 cut_connections(hosts, 0)
     assert making.returncode == 0, "".join(message)
-    assert "plain-1: the host is back" in "".join(message)
+    assert "plain-1: reconnected" in "".join(message)
 
     received = b"\n".join(listeners.heard)
     assert b"start_ansible.py" in received, "the run's command lines were captured"
@@ -368,7 +369,7 @@ def test_second_operator_is_rejected_while_a_host_is_locked(person: Operator, ho
         done = person.provision("cluster", OTHER, "--provider", "static")
     finally:
         hosts.sh(1, "kill $(cat /run/holder); rm /run/holder")
-    assert_error(done, 1, "plain-2: another operator changes this host", "eve@desk", "Wait until that run ends")
+    assert_error(done, 1, "plain-2: another operator is changing this host", "eve@desk", "Wait until that run ends")
 
     healed = person.provision("cluster", OTHER, "--provider", "static")
     assert healed.code == 0, healed.err
@@ -381,7 +382,7 @@ def test_destroy_cleans_reachable_hosts_and_lists_the_others(
 
     done = person.provision("destroy", OTHER)
 
-    assert_error(done, 4, "1 of 2 hosts were not cleaned", "plain-1: no answer", "--forget-unreachable")
+    assert_error(done, 4, "1 of 2 hosts were not cleaned", "plain-1: no response", "--forget-unreachable")
     assert "plain-2" not in done.err.rpartition("Error:")[2]
     assert left_on(hosts, 1, bare) == []
 

@@ -3,7 +3,7 @@
 import pathlib
 import tarfile
 
-from tests.machines.conftest import NAME, Operator, carry_out
+from tests.machines.conftest import NAME, Operator, run_runbook
 
 CANARY = "c4n4ry-0f-a-s3cret"
 
@@ -35,7 +35,7 @@ def test_dead_host_is_listed_and_does_not_block_collection(cluster: Operator, tm
     assert cluster.provision("machines", "kill", NAME, f"{NAME}-5").code == 0
     target = tmp_path / "diagnosis.tar.gz"
 
-    done = carry_out(cluster, "diagnostics_bundle", FILE=str(target))
+    done = run_runbook(cluster, "diagnostics_bundle", FILE=str(target))
     assert cluster.provision("machines", "start", NAME, f"{NAME}-5").code == 0
 
     assert done.code == 0, done.err

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from tests.machines.conftest import BIN, NAME, WEB, Operator, carry_out, long_run, on_host, run
+from tests.machines.conftest import BIN, NAME, WEB, Operator, long_run, on_host, run, run_runbook
 
 BUDGETED = f"""
 apiVersion: apps/v1
@@ -116,7 +116,7 @@ def test_a_dead_worker_is_replaced(cluster: Operator) -> None:
     assert cluster.provision("machines", "kill", NAME, f"{NAME}-7").code == 0
     cluster.kubectl("wait", "--for=condition=Ready=Unknown", f"node/{NAME}-7", "--timeout=90s")
 
-    done = carry_out(cluster, "replace_worker", NODE=f"{NAME}-7")
+    done = run_runbook(cluster, "replace_worker", NODE=f"{NAME}-7")
 
     assert done.code == 0, done.err + done.out
     assert {node["metadata"]["name"] for node in cluster.get("nodes")["items"]} >= {f"{NAME}-8"}

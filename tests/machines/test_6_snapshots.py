@@ -5,7 +5,7 @@ import subprocess
 import time
 from typing import Any
 
-from tests.machines.conftest import NAME, Operator, carry_out
+from tests.machines.conftest import NAME, Operator, run_runbook
 from tests.waiting import eventually
 
 OBJECTS = 200
@@ -60,7 +60,7 @@ def test_restore_reverts_objects_but_not_resource_versions(cluster: Operator) ->
     ]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watcher:
         began = time.monotonic()
-        restored = carry_out(cluster, "restore_snapshot", SNAPSHOT=sealed)
+        restored = run_runbook(cluster, "restore_snapshot", SNAPSHOT=sealed)
         print(f"restored in {time.monotonic() - began:.1f} s")
         watcher.terminate()
 

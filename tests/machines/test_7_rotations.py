@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes
 
 from cluster.pki.authority import Authority, load_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
-from tests.machines.conftest import BIN, ETCDCTL, NAME, Done, Operator, carry_out, long_run, on_host, run
+from tests.machines.conftest import BIN, ETCDCTL, NAME, Done, Operator, long_run, on_host, run, run_runbook
 from tests.machines.short_lived import authority_of, put, renewed
 from tests.waiting import eventually
 
@@ -58,7 +58,7 @@ def test_secret_encryption_key_is_rotated(cluster: Operator, secrets: str) -> No
     cluster.kubectl("create", "secret", "generic", "late", "-n", secrets, "--from-literal=word=late")
     assert len(heads(cluster)) == 2
 
-    done = carry_out(cluster, "encryption_key_rotation")
+    done = run_runbook(cluster, "encryption_key_rotation")
 
     assert done.code == 0, done.err + done.out
     assert len(heads(cluster)) == 1
@@ -80,7 +80,7 @@ def test_ca_rotation_invalidates_a_stolen_ca_key(cluster: Operator, tmp_path: pa
     as_thief = (f"--client-certificate={tmp_path}/thief.crt", f"--client-key={tmp_path}/thief.key")
     assert cluster.try_kubectl("get", "secrets", "-A", *as_thief).code == 0
 
-    done = carry_out(cluster, "ca_rotation")
+    done = run_runbook(cluster, "ca_rotation")
 
     assert done.code == 0, done.err + done.out
     assert cluster.try_kubectl("get", "secrets", "-A", *as_thief).code != 0
@@ -107,7 +107,7 @@ def test_every_certificate_has_expired(cluster: Operator) -> None:
     assert reported.code == 1
     assert "certs rotate --due" in reported.err
 
-    done = carry_out(cluster, "certificate_expired")
+    done = run_runbook(cluster, "certificate_expired")
 
     assert done.code == 0, done.err + done.out
     assert cluster.provision("status", NAME).code == 0
@@ -127,7 +127,7 @@ def test_a_ca_has_expired(cluster: Operator) -> None:
     assert rejected.code == 1
     assert re.search(r"CA ca has expired.*rotate-ca", rejected.err)
 
-    done = carry_out(cluster, "certificate_expired")
+    done = run_runbook(cluster, "certificate_expired")
 
     assert done.code == 0, done.err + done.out
     assert cluster.provision("verify", NAME).code == 0

@@ -3,12 +3,12 @@
 import json
 import time
 
-from tests.machines.conftest import NAME, Operator, address_of, carry_out, long_run, on_host
+from tests.machines.conftest import NAME, Operator, address_of, long_run, on_host, run_runbook
 from tests.waiting import eventually
 
 
 def test_runbook_is_not_run_if_it_does_not_apply(cluster: Operator) -> None:
-    done = carry_out(cluster, "node_not_ready", NODE=f"{NAME}-4")
+    done = run_runbook(cluster, "node_not_ready", NODE=f"{NAME}-4")
 
     assert done.code == 2
     assert f"Node {NAME}-4 is Ready" in done.err
@@ -19,7 +19,7 @@ def test_a_node_is_not_ready(cluster: Operator) -> None:
     on_host(cluster, 4, "systemctl stop kubelet; truncate -s 40 /etc/kubernetes/kubelet.conf")
     cluster.kubectl("wait", "--for=condition=Ready=Unknown", f"node/{NAME}-4", "--timeout=90s")
 
-    done = carry_out(cluster, "node_not_ready", NODE=f"{NAME}-4")
+    done = run_runbook(cluster, "node_not_ready", NODE=f"{NAME}-4")
 
     assert done.code == 0, done.err + done.out
     cluster.kubectl("wait", "--for=condition=Ready", f"node/{NAME}-4", "--timeout=5s")
@@ -31,7 +31,7 @@ def test_all_hosts_lose_their_power(cluster: Operator) -> None:
     for number in range(1, 6):
         assert cluster.provision("machines", "kill", NAME, f"{NAME}-{number}").code == 0
 
-    done = carry_out(cluster, "power_loss")
+    done = run_runbook(cluster, "power_loss")
 
     assert done.code == 0, done.err + done.out
     assert cluster.get("configmap", "before-the-dark")["metadata"]["uid"] == uid
@@ -63,7 +63,7 @@ def test_etcd_loses_its_quorum(cluster: Operator) -> None:
         lose = "systemctl kill -s KILL etcd; systemctl stop etcd; rm -rf /var/lib/etcd/member"
         on_host(cluster, number, lose, address=addresses[number])
 
-    done = carry_out(cluster, "lost_quorum", HOST=f"{NAME}-1")
+    done = run_runbook(cluster, "lost_quorum", HOST=f"{NAME}-1")
 
     print(f"brought back in {done.seconds:.1f} s")
     assert done.code == 0, done.err + done.out
@@ -94,7 +94,7 @@ def test_etcd_is_out_of_space(cluster: Operator) -> None:
             break
     assert "space exceeded" in rejected
 
-    done = carry_out(cluster, "etcd_out_of_space")
+    done = run_runbook(cluster, "etcd_out_of_space")
 
     print(f"repaired in {done.seconds:.1f} s")
     assert done.code == 0, done.err + done.out
@@ -159,7 +159,7 @@ def test_cluster_is_restored_on_new_hosts(cluster: Operator) -> None:
         assert cluster.provision("machines", "kill", NAME, f"{NAME}-{number}").code == 0
 
     snapshot = json.loads(taken.out.splitlines()[-1])["snapshot"]
-    done = carry_out(cluster, "restore_on_new_hosts", SNAPSHOT=snapshot)
+    done = run_runbook(cluster, "restore_on_new_hosts", SNAPSHOT=snapshot)
 
     print(f"on new hosts in {done.seconds:.1f} s")
     assert done.code == 0, done.err + done.out

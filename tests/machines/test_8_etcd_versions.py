@@ -1,7 +1,4 @@
-"""
-Three masters whose release has etcd 3.4.23, as Debian 12 has it, and how they come to 3.5 and back. Three machines
-besides those of the story.
-"""
+"""Upgrade a cluster from etcd 3.4 to 3.5 under write load, roll back a failed upgrade, and restore across versions."""
 
 import json
 import pathlib
@@ -23,7 +20,7 @@ OLDER = "3.4.23"
 THREE = f"{NAME}-etcd"
 HOSTS = [f"{THREE}-{number}" for number in (1, 2, 3)]
 
-# A host on which the new version does not start: found out when the other two have it already.
+# The new version fails to start on the last member, after the other two have been upgraded.
 SICK_ON_THE_LAST = f"""#!/bin/sh
 case " $* " in *" --name={HOSTS[-1]} "*) echo "broken on purpose" >&2; exit 1;; esac
 exec "$0.real" "$@"
@@ -37,7 +34,7 @@ def work(tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
 
 @pytest.fixture(scope="module")
 def installed(operator: Operator) -> str:
-    """The release that is at hand, built if it has to be."""
+    """The digest of the installed release, which is built if necessary."""
     done = operator.provision("bundle", "export", str(operator.home / "exported"), "--json", timeout=900)
     assert done.code == 0, done.err
     (operator.home / "exported").unlink()
@@ -46,7 +43,7 @@ def installed(operator: Operator) -> str:
 
 @pytest.fixture(scope="module")
 def older(operator: Operator, work: pathlib.Path, installed: str) -> str:
-    """The same release with etcd as Debian 12 has it, which has no etcdutl."""
+    """The same release with Debian 12's etcd, which has no etcdutl."""
     unpacked = work / "bookworm"
     versions = unpack_packages({"bookworm": ("etcd-server", "etcd-client")}, work / "apt", unpacked)
     programs = {f"bin/{name}": (unpacked / "usr/bin" / name).read_bytes() for name in ("etcd", "etcdctl")}
@@ -81,7 +78,7 @@ def kubectl(three: Operator, *arguments: str) -> list[str]:
     return [three.kubectl_binary, f"--kubeconfig={three.home / 'clusters' / THREE / 'kubeconfig'}", *arguments]
 
 
-def test_snapshots_are_taken_tried_and_put_back_where_there_is_no_etcdutl(three: Operator) -> None:
+def test_snapshot_verify_and_restore_work_without_etcdutl(three: Operator) -> None:
     assert etcd_versions(three) == [OLDER] * 3
     subprocess.run(kubectl(three, "create", "configmap", "kept"), check=True)
     before = json.loads(subprocess.check_output(kubectl(three, "get", "configmap", "kept", "-o", "json")))
@@ -97,9 +94,7 @@ def test_snapshots_are_taken_tried_and_put_back_where_there_is_no_etcdutl(three:
     assert etcd_versions(three) == [OLDER] * 3
 
 
-def test_a_new_version_that_fails_on_the_last_member_is_taken_back_from_all(
-    three: Operator, work: pathlib.Path, older: str
-) -> None:
+def test_failure_on_the_last_member_rolls_back_all_members(three: Operator, work: pathlib.Path, older: str) -> None:
     program = (work / "tree" / "bin" / "etcd").read_bytes()
     broken = other_release(three, work, "sick-etcd", {"bin/etcd": SICK_ON_THE_LAST, "bin/etcd.real": program})
 
@@ -107,13 +102,13 @@ def test_a_new_version_that_fails_on_the_last_member_is_taken_back_from_all(
         done = three.provision("upgrade", THREE, f"--to={broken}", timeout=900)
 
     assert done.code == 1, done.err + done.out
-    assert "every host runs the old one again" in done.err
+    assert "all hosts were rolled back" in done.err
     assert "broken on purpose" in done.err
     assert (releases(three), etcd_versions(three)) == ({older}, [OLDER] * 3)
     assert writes.lost == []
 
 
-def test_members_get_the_new_version_last_and_a_watch_goes_on(three: Operator, older: str, installed: str) -> None:
+def test_etcd_is_upgraded_last_and_a_watch_continues(three: Operator, older: str, installed: str) -> None:
     planned = three.provision("upgrade", THREE, f"--to={installed}", "--dry-run")
     assert planned.out.count(f"etcd: {OLDER} -> 3.5.") == 3, planned.out
     done = three.provision("upgrade", THREE, f"--to={installed}", "--pause-after", HOSTS[-1], timeout=900)
@@ -128,7 +123,7 @@ def test_members_get_the_new_version_last_and_a_watch_goes_on(three: Operator, o
         eventually(lambda: writes.since(1), "writes")
         done = three.provision("upgrade", THREE, f"--to={installed}", "--pause-after", HOSTS[-1], timeout=900)
         time.sleep(2)
-        went_on = watch.poll() is None
+        continued = watch.poll() is None
         watch.terminate()
         seen = {line.strip().removeprefix("configmap/") for line in watch.communicate()[0].splitlines()}
 
@@ -136,16 +131,16 @@ def test_members_get_the_new_version_last_and_a_watch_goes_on(three: Operator, o
     print(writes)
     assert (releases(three), set(etcd_versions(three))) == ({installed}, {"3.5.16"})
     assert writes.lost == []
-    assert went_on
-    begun = writes.acknowledged[0][0] + 5  # the watch may have come after the first of them
+    assert continued
+    begun = writes.acknowledged[0][0] + 5  # the watch may have started after the first write
     ended = writes.acknowledged[-1][0] - 5  # and ended before the last
     assert {name for when, name in writes.acknowledged if begun < when < ended} <= seen
 
 
-def test_the_way_back_is_a_snapshot_with_the_earlier_release(three: Operator, older: str, installed: str) -> None:
+def test_downgrade_requires_a_restore_with_the_earlier_release(three: Operator, older: str, installed: str) -> None:
     refused = three.provision("upgrade", THREE, "--back")
     assert refused.code == 2
-    assert f"cannot go back to etcd {OLDER}" in refused.err
+    assert f"cannot be downgraded to etcd {OLDER}" in refused.err
     assert f"`provision etcd restore {THREE} SNAPSHOT --release {older}`" in refused.err
     assert releases(three) == {installed}
 

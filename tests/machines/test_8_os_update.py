@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.machines.conftest import BIN, NAME, Done, Operator, carry_out, on_host, run
+from tests.machines.conftest import BIN, NAME, Done, Operator, on_host, run, run_runbook
 
 LAST = f"{NAME}-5"
 # A package whose upgrade requests a reboot: version 1 on the host and version 2 in the only repository.
@@ -85,7 +85,7 @@ def test_host_is_drained_updated_and_rebooted_and_a_killed_run_resumes(cluster: 
 
     assert cut_off(cluster, f"did {LAST}/cordon").code == -9
     assert cluster.get("node", LAST)["spec"]["unschedulable"] is True
-    done = carry_out(cluster, "os_update")
+    done = run_runbook(cluster, "os_update")
 
     assert done.code == 0, done.err + done.out
     assert "hanse-probe 2" in on_host(cluster, 5, "dpkg-query --show --showformat='${Package} ${Version}' hanse-probe")

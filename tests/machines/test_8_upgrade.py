@@ -1,7 +1,7 @@
 """
-Another release on a cluster that is written to all the while; and a broken one, from which it comes back by itself.
+Upgrade a cluster under write load, and roll back a broken release automatically.
 
-The other releases are the one at hand with a file changed: what matters here is how hosts get from one to another.
+The other releases are the installed one with a changed file.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ import pytest
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import AlreadyExists, ApiError
-from tests.machines.conftest import NAME, Operator, carry_out, long_run, run
+from tests.machines.conftest import NAME, Operator, long_run, run, run_runbook
 from tests.machines.other_releases import other_release, release_file
 from tests.machines.prometheus import seen, wait_for_all_pages
 
@@ -25,7 +25,7 @@ OTHER = {"site-packages/cluster/other.txt": "another release\n"}
 
 
 class Writer:
-    """Creates ConfigMaps all the while, as a client with retries does; knows which were acknowledged."""
+    """Creates ConfigMaps continuously, with retries, and records which were acknowledged."""
 
     def __init__(self, kubeconfig: pathlib.Path) -> None:
         self._kubeconfig = kubeconfig
@@ -62,7 +62,7 @@ class Writer:
                     resources.CONFIG_MAPS,
                     {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default"}},
                 )
-            except AlreadyExists:  # an attempt before was carried out, and its answer lost
+            except AlreadyExists:  # an earlier attempt succeeded, but its response was lost
                 break
             except (ApiError, OSError) as error:
                 said = str(error)
@@ -86,7 +86,7 @@ def work(tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
     return tmp_path_factory.mktemp("releases")
 
 
-def test_a_release_that_does_not_serve_is_taken_back(cluster: Operator, work: pathlib.Path) -> None:
+def test_unhealthy_release_is_rolled_back(cluster: Operator, work: pathlib.Path) -> None:
     [now] = releases(cluster)
     broken = other_release(
         cluster,
@@ -99,23 +99,21 @@ def test_a_release_that_does_not_serve_is_taken_back(cluster: Operator, work: pa
         done = cluster.provision("upgrade", NAME, "--to", broken, timeout=900)
 
     assert done.code == 1
-    assert "every host runs the old one again" in done.err
+    assert "all hosts were rolled back" in done.err
     assert writer.failed == []
     assert releases(cluster) == {now}
     cluster.kubectl("wait", "--for=condition=Ready", "nodes", "--all", "--timeout=60s")
     assert cluster.provision("verify", NAME).code == 0
 
 
-def test_an_upgrade_waits_where_it_is_told_and_nothing_else_converges_the_cluster(
-    cluster: Operator, work: pathlib.Path
-) -> None:
+def test_upgrade_pauses_and_blocks_other_changes(cluster: Operator, work: pathlib.Path) -> None:
     [now] = releases(cluster)
     digest = other_release(cluster, work, "other", OTHER)
 
     done = cluster.provision("upgrade", NAME, "--to", digest, "--pause-after", f"{NAME}-1")
 
     assert done.code == 0, done.err
-    assert f"waits after {NAME}-1. Done: {NAME}-1; not yet: {NAME}-2" in done.out
+    assert f"is paused after {NAME}-1. Done: {NAME}-1; remaining: {NAME}-2" in done.out
     status = cluster.provision("status", NAME, "--json")
     told = json.loads(status.out.splitlines()[-1])
     assert status.code == 0, "it serves"
@@ -124,15 +122,15 @@ def test_an_upgrade_waits_where_it_is_told_and_nothing_else_converges_the_cluste
     assert {key: told["upgrade"][key] for key in wanted} == wanted
     refused = cluster.provision("cluster", NAME)
     assert refused.code == 1
-    assert f"is paused after {NAME}-1. Run `provision upgrade {NAME}`, which goes on" in refused.err
+    assert f"is paused after {NAME}-1. Run `provision upgrade {NAME}` to resume" in refused.err
 
 
-def test_every_host_gets_the_other_release_and_no_write_is_lost(cluster: Operator, work: pathlib.Path) -> None:
+def test_upgrade_of_all_hosts_loses_no_write(cluster: Operator, work: pathlib.Path) -> None:
     digest = other_release(cluster, work, "other", OTHER)
     pods = {pod["metadata"]["uid"] for pod in cluster.get("pods", "-A")["items"]}
 
     with Writer(cluster.kubeconfig) as writer:
-        done = carry_out(cluster, "upgrade", RELEASE=digest)
+        done = run_runbook(cluster, "upgrade", RELEASE=digest)
 
     assert done.code == 0, done.err + done.out
     print(f"{len(writer.acknowledged)} writes, the longest gap {writer.longest_gap:.1f} s")
@@ -155,9 +153,13 @@ def test_the_cluster_stays_on_its_release_until_it_is_upgraded(cluster: Operator
     assert f"stays on its release {now}; `provision upgrade {NAME}`" in done.err
 
 
-@pytest.mark.parametrize(("version", "said"), [("1.35.4", "cannot go back to"), ("1.38.0", "at once")])
-def test_a_release_of_another_age_is_refused(cluster: Operator, work: pathlib.Path, version: str, said: str) -> None:
-    strange = other_release(cluster, work, version, {"release.json": json.dumps({"kubernetes": version})}, whole=False)
+@pytest.mark.parametrize(("version", "said"), [("1.35.4", "cannot be downgraded"), ("1.38.0", "in one step")])
+def test_release_with_unsupported_version_skew_is_rejected(
+    cluster: Operator, work: pathlib.Path, version: str, said: str
+) -> None:
+    strange = other_release(
+        cluster, work, version, {"release.json": json.dumps({"kubernetes": version})}, complete=False
+    )
 
     done = cluster.provision("upgrade", NAME, "--to", strange)
 
@@ -167,7 +169,7 @@ def test_a_release_of_another_age_is_refused(cluster: Operator, work: pathlib.Pa
 
 @pytest.fixture
 def way_out(cluster: Operator) -> Iterator[Callable[[], int]]:
-    """Hosts reach each other and this machine alone; tells how many packets wanted more than that."""
+    """Block the hosts' traffic to anything but each other and this machine, and count the blocked packets."""
     record = json.loads((cluster.home / "clusters" / NAME / "cluster.json").read_text())
     subnet = record["subnet"]
     rules = f"""
@@ -191,7 +193,7 @@ table inet air-gap-{NAME} {{
 
 @pytest.fixture
 def no_cache(cluster: Operator) -> Iterator[pathlib.Path]:
-    """The operator's home as it is on a machine that never built anything."""
+    """An operator whose cache is empty."""
     cache, away = cluster.home / "cache", cluster.home / "cache-away"
     cache.rename(away)
     cache.mkdir()
@@ -201,13 +203,13 @@ def no_cache(cluster: Operator) -> Iterator[pathlib.Path]:
 
 
 @long_run
-def test_no_packet_leaves_while_a_release_comes_from_a_file(
+def test_upgrade_from_a_file_needs_no_internet_access(
     cluster: Operator, work: pathlib.Path, way_out: Callable[[], int], request: pytest.FixtureRequest
 ) -> None:
     digest, file = release_file(cluster, work, "gap", {"site-packages/cluster/gap.txt": "carried here\n"})
     cache = request.getfixturevalue("no_cache")
 
-    done = carry_out(cluster, "air_gapped_upgrade", FILE=str(file))
+    done = run_runbook(cluster, "air_gapped_upgrade", FILE=str(file))
 
     assert done.code == 0, done.err + done.out
     assert releases(cluster) == {digest}
@@ -216,17 +218,17 @@ def test_no_packet_leaves_while_a_release_comes_from_a_file(
 
 
 @long_run
-def test_the_earlier_release_is_gone_back_to(cluster: Operator) -> None:
+def test_back_returns_to_the_earlier_release(cluster: Operator) -> None:
     [later] = releases(cluster)
 
-    done = carry_out(cluster, "roll_back")
+    done = run_runbook(cluster, "roll_back")
 
     assert done.code == 0, done.err + done.out
     assert releases(cluster) != {later}
 
 
 @long_run
-def test_prometheus_goes_on_over_an_upgrade(cluster: Operator, work: pathlib.Path) -> None:
+def test_prometheus_keeps_its_data_across_an_upgrade(cluster: Operator, work: pathlib.Path) -> None:
     on = cluster.provision("cluster", NAME, "--monitoring")
     assert on.code == 0, on.err
     wait_for_all_pages(cluster)
@@ -236,7 +238,7 @@ def test_prometheus_goes_on_over_an_upgrade(cluster: Operator, work: pathlib.Pat
 
     assert done.code == 0, done.err
     wait_for_all_pages(cluster)
-    # From before the upgrade until now, by the same Prometheus.
+    # The series spans the upgrade.
     assert seen(cluster, ["changes(process_start_time_seconds{job='prometheus'}[15m]) > 0"]) == [1]
     off = cluster.provision("cluster", NAME, "--no-monitoring")
     assert off.code == 0, off.err

@@ -90,7 +90,8 @@ class NodeRestriction(Plugin):
             case ("", _):
                 raise refuse(
                     request,
-                    f'unexpected operation "{request.operation}", node {quoted_node} can only create and delete mirror pods',
+                    f'unexpected operation "{request.operation}", '
+                    f"node {quoted_node} can only create and delete mirror pods",
                 )
             case ("status", "UPDATE"):
                 self._pod_status(request, node)

@@ -234,15 +234,15 @@ async def test_request_inside_a_body_is_not_served(api: Api, fast_path_calls: li
 async def test_revoked_permissions_apply_to_open_connections(etcd_url: str, tmp_path: Path) -> None:
     options = server_options(etcd_url, tmp_path)
     tokens = tmp_path / "tokens.csv"
-    tokens.write_text(tokens.read_text() + 'reader-token,door-reader,7,""\n')
+    tokens.write_text(tokens.read_text() + 'reader-token,cached-reader,7,""\n')
     server = Apiserver(options)
     group = "rbac.authorization.k8s.io"
     binding = {
         "apiVersion": f"{group}/v1",
         "kind": "ClusterRoleBinding",
-        "metadata": {"name": "door-reader"},
+        "metadata": {"name": "cached-reader"},
         "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": "cluster-admin"},
-        "subjects": [{"apiGroup": group, "kind": "User", "name": "door-reader"}],
+        "subjects": [{"apiGroup": group, "kind": "User", "name": "cached-reader"}],
     }
     path = "/api/v1/namespaces/default/configmaps"
     bindings = f"/apis/{group}/v1/clusterrolebindings"
@@ -252,7 +252,7 @@ async def test_revoked_permissions_apply_to_open_connections(etcd_url: str, tmp_
         for _ in range(2):
             await admin.ask(bindings)  # a consistent read, so the cache has the binding
             assert (await reader.ask(path, token="reader-token")).status == 200
-        assert (await admin.ask(f"{bindings}/door-reader", method="DELETE")).status == 200
+        assert (await admin.ask(f"{bindings}/cached-reader", method="DELETE")).status == 200
         await admin.ask(bindings)
         assert (await reader.ask(path, token="reader-token")).status == 403
         tokens.write_text(f'{TOKEN},admin,1,"system:masters"\n')
@@ -280,15 +280,15 @@ async def test_fast_path_accepts_service_account_token_until_the_account_is_dele
     server = Apiserver(options)
     accounts = "/api/v1/namespaces/default/serviceaccounts"
     async with server.run(), wire(server) as client:
-        account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "door"}}
+        account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "cached"}}
         client.writer.write(request(accounts, method="POST", body=json.dumps(account).encode()))
         assert (await client.answer()).status == 201
         requested = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
-        client.writer.write(request(f"{accounts}/door/token", method="POST", body=json.dumps(requested).encode()))
+        client.writer.write(request(f"{accounts}/cached/token", method="POST", body=json.dumps(requested).encode()))
         token = json.loads((await client.answer()).body)["status"]["token"]
         assert [(await client.ask(accounts, token=token)).status for _ in range(3)] == [200] * 3
         assert len(fast_path_calls) == 2
-        assert (await client.ask(f"{accounts}/door", method="DELETE")).status == 200
+        assert (await client.ask(f"{accounts}/cached", method="DELETE")).status == 200
         assert (await client.ask(accounts, token=token)).status == 401
 
 

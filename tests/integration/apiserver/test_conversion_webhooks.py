@@ -55,11 +55,11 @@ def definition(group: str, hook: WebhookServer, stored: str = "v1") -> dict[str,
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"doors.{group}"},
+        "metadata": {"name": f"gates.{group}"},
         "spec": {
             "group": group,
             "scope": "Namespaced",
-            "names": {"plural": "doors", "kind": "Door"},
+            "names": {"plural": "gates", "kind": "Gate"},
             "conversion": {"strategy": "Webhook", "webhook": conversion},
             "versions": [
                 version("v1", "hostPort", storage=stored == "v1"),
@@ -69,8 +69,8 @@ def definition(group: str, hook: WebhookServer, stored: str = "v1") -> dict[str,
     }
 
 
-def door(group: str, name: str, version: str = "v1", **spec: str) -> dict[str, Any]:
-    return {"apiVersion": f"{group}/{version}", "kind": "Door", "metadata": {"name": name}, "spec": spec}
+def gate(group: str, name: str, version: str = "v1", **spec: str) -> dict[str, Any]:
+    return {"apiVersion": f"{group}/{version}", "kind": "Gate", "metadata": {"name": name}, "spec": spec}
 
 
 async def define(api: "Api", wanted: dict[str, Any]) -> dict[str, Any]:
@@ -78,14 +78,14 @@ async def define(api: "Api", wanted: dict[str, Any]) -> dict[str, Any]:
     assert status == 201, made
     group = wanted["spec"]["group"]
     for _ in range(2500):
-        if (await api.call("GET", f"/apis/{group}/v2/namespaces/default/doors"))[0] == 200:
+        if (await api.call("GET", f"/apis/{group}/v2/namespaces/default/gates"))[0] == 200:
             return dict(made)
         await asyncio.sleep(0.02)
     raise AssertionError(f"{wanted['metadata']['name']} is not served")
 
 
 def base(group: str, version: str) -> str:
-    return f"/apis/{group}/{version}/namespaces/default/doors"
+    return f"/apis/{group}/{version}/namespaces/default/gates"
 
 
 @pytest.fixture
@@ -96,11 +96,11 @@ async def hook(tmp_path: Path) -> AsyncIterator[WebhookServer]:
 
 
 async def test_objects_are_read_and_written_in_a_non_storage_version(api: "Api", hook: WebhookServer) -> None:
-    group = "rw.doors.example.com"
+    group = "rw.gates.example.com"
     await define(api, definition(group, hook))
     v1, v2 = base(group, "v1"), base(group, "v2")
-    await api.call("POST", v1, door(group, "a", hostPort="web:80"))
-    status, made = await api.call("POST", v2, door(group, "b", "v2", host="db", port="5432"))
+    await api.call("POST", v1, gate(group, "a", hostPort="web:80"))
+    status, made = await api.call("POST", v2, gate(group, "b", "v2", host="db", port="5432"))
     assert (status, made["apiVersion"], made["spec"]) == (201, f"{group}/v2", {"host": "db", "port": "5432"})
     assert (await api.call("GET", f"{v1}/b"))[1]["spec"] == {"hostPort": "db:5432"}
     assert (await api.call("GET", f"{v2}/a"))[1]["spec"] == {"host": "web", "port": "80"}
@@ -116,7 +116,7 @@ async def test_objects_are_read_and_written_in_a_non_storage_version(api: "Api",
     _, found = await api.call("GET", f"{v1}/a")
     assert (found["spec"], found["status"]) == ({"hostPort": "www:81"}, {"open": True})
 
-    applied = door(group, "c", "v2", host="x", port="1")
+    applied = gate(group, "c", "v2", host="x", port="1")
     status, made = await api.call("PATCH", f"{v2}/c?fieldManager=me", applied, APPLY)
     assert (status, made["spec"]) == (201, {"host": "x", "port": "1"})
     applied["spec"]["port"] = "2"
@@ -141,26 +141,26 @@ async def test_objects_are_read_and_written_in_a_non_storage_version(api: "Api",
 
     status, gone = await api.call("DELETE", f"{v2}/b")
     assert (status, gone["details"]["name"]) == (200, "b")
-    await api.call("DELETE", f"{CRDS}/doors.{group}")
+    await api.call("DELETE", f"{CRDS}/gates.{group}")
 
 
 async def test_one_call_converts_many_objects_of_a_list(api: "Api", hook: WebhookServer) -> None:
-    group = "many.doors.example.com"
+    group = "many.gates.example.com"
     await define(api, definition(group, hook))
     for number in range(120):
-        await api.call("POST", base(group, "v1"), door(group, f"d{number:03}", hostPort=f"h{number}:1"))
+        await api.call("POST", base(group, "v1"), gate(group, f"d{number:03}", hostPort=f"h{number}:1"))
     assert hook.asked("/convert") == []
     _, listed = await api.call("GET", base(group, "v2"))
     assert [item["spec"]["host"] for item in listed["items"]] == [f"h{number}" for number in range(120)]
     assert [len(requested["objects"]) for requested in hook.asked("/convert")] == [100, 20]
-    await api.call("DELETE", f"{CRDS}/doors.{group}")
+    await api.call("DELETE", f"{CRDS}/gates.{group}")
 
 
 async def test_watches_see_converted_events_in_order(api: "Api", hook: WebhookServer) -> None:
-    group = "watch.doors.example.com"
+    group = "watch.gates.example.com"
     await define(api, definition(group, hook))
     v1, v2 = base(group, "v1"), base(group, "v2")
-    await api.call("POST", v1, door(group, "first", hostPort="web:0"))
+    await api.call("POST", v1, gate(group, "first", hostPort="web:0"))
     query = "watch=1&timeoutSeconds=5&fieldSelector=spec.host%3Dweb"
 
     async def slow(asked: dict[str, Any]) -> ReviewResponse:
@@ -170,7 +170,7 @@ async def test_watches_see_converted_events_in_order(api: "Api", hook: WebhookSe
     hook.handlers["/convert"] = slow
     async with api.session.get(f"{api.url}{v2}?{query}", timeout=None) as response:
         events = [json.loads(await response.content.readline())]
-        await api.call("POST", v2, door(group, "second", "v2", host="web", port="0"))
+        await api.call("POST", v2, gate(group, "second", "v2", host="web", port="0"))
         for port in range(1, 6):
             await api.call("PATCH", f"{v1}/first", {"spec": {"hostPort": f"web:{port}"}}, MERGE)
         await api.call("PATCH", f"{v1}/second", {"spec": {"hostPort": "db:0"}}, MERGE)
@@ -188,26 +188,26 @@ async def test_watches_see_converted_events_in_order(api: "Api", hook: WebhookSe
     revisions = [int(e["object"]["metadata"]["resourceVersion"]) for e in events]
     assert revisions == sorted(revisions)
     assert all(e["object"]["apiVersion"] == f"{group}/v2" for e in events)
-    await api.call("DELETE", f"{CRDS}/doors.{group}")
+    await api.call("DELETE", f"{CRDS}/gates.{group}")
 
 
 async def test_storage_version_can_change_while_old_objects_remain(
     api: "Api", hook: WebhookServer, etcd_url: str, tmp_path: Path
 ) -> None:
-    group = "move.doors.example.com"
+    group = "move.gates.example.com"
     await define(api, definition(group, hook))
     v1, v2 = base(group, "v1"), base(group, "v2")
-    await api.call("POST", v1, door(group, "old", hostPort="web:80"))
-    _, found = await api.call("GET", f"{CRDS}/doors.{group}")
+    await api.call("POST", v1, gate(group, "old", hostPort="web:80"))
+    _, found = await api.call("GET", f"{CRDS}/gates.{group}")
     found["spec"]["versions"] = definition(group, hook, "v2")["spec"]["versions"]
-    status, changed = await api.call("PUT", f"{CRDS}/doors.{group}", found)
+    status, changed = await api.call("PUT", f"{CRDS}/gates.{group}", found)
     assert (status, changed["status"]["storedVersions"]) == (200, ["v1", "v2"])
     for _ in range(2500):
-        kind = api.server.registry.find(group, "v2", "doors")
+        kind = api.server.registry.find(group, "v2", "gates")
         if kind is not None and kind.storage_version == f"{group}/v2":
             break
         await asyncio.sleep(0.02)
-    await api.call("POST", v1, door(group, "new", hostPort="db:1"))
+    await api.call("POST", v1, gate(group, "new", hostPort="db:1"))
     assert kind is not None
     assert [entry.api_version for entry in kind.cache.entries()] == [f"{group}/v2", f"{group}/v1"]
     for path, shown in ((v1, ["db:1", "web:80"]), (v2, ["db", "web"])):
@@ -229,25 +229,25 @@ async def test_storage_version_can_change_while_old_objects_remain(
         async with api.session.get(url, ssl=False) as response:
             listed = await response.json()
     assert [item["spec"]["hostPort"] for item in listed["items"]] == ["db:1", "web:80"]
-    await api.call("DELETE", f"{CRDS}/doors.{group}")
+    await api.call("DELETE", f"{CRDS}/gates.{group}")
 
 
 async def test_unreachable_webhook_fails_only_requests_that_need_conversion(api: "Api", tmp_path: Path) -> None:
-    group = "down.doors.example.com"
+    group = "down.gates.example.com"
     async with webhook_server(tmp_path) as hook:
         hook.handlers["/convert"] = convert
         await define(api, definition(group, hook))
         v1, v2 = base(group, "v1"), base(group, "v2")
-        await api.call("POST", v1, door(group, "a", hostPort="web:80"))
+        await api.call("POST", v1, gate(group, "a", hostPort="web:80"))
         port = hook.port
     why = (
-        f'conversion webhook for {group}/v1, Kind=Door failed: Post "https://127.0.0.1:{port}/convert?timeout=30s": '
+        f'conversion webhook for {group}/v1, Kind=Gate failed: Post "https://127.0.0.1:{port}/convert?timeout=30s": '
         f"dial tcp 127.0.0.1:{port}: connect: connection refused"
     )
     for path in (f"{v2}/a", v2):
         status, rejected = await api.call("GET", path)
         assert (status, rejected["message"]) == (500, why)
-    status, rejected = await api.call("POST", v2, door(group, "b", "v2", host="db", port="1"))
+    status, rejected = await api.call("POST", v2, gate(group, "b", "v2", host="db", port="1"))
     assert (status, rejected["message"]) == (500, why.replace("/v1, Kind", "/v2, Kind"))
     async with api.session.get(f"{api.url}{v2}?watch=1&timeoutSeconds=3") as response:
         event = json.loads(await response.content.readline())
@@ -257,7 +257,7 @@ async def test_unreachable_webhook_fails_only_requests_that_need_conversion(api:
     async with webhook_server(tmp_path, port) as hook:
         hook.handlers["/convert"] = convert
         assert (await api.call("GET", f"{v2}/a"))[1]["spec"] == {"host": "web", "port": "80"}
-    await api.call("DELETE", f"{CRDS}/doors.{group}")
+    await api.call("DELETE", f"{CRDS}/gates.{group}")
 
 
 def renamed(requested: dict[str, Any]) -> ReviewResponse:
@@ -288,17 +288,17 @@ def labelled(requested: dict[str, Any]) -> ReviewResponse:
     ],
 )
 async def test_invalid_conversion_response_is_rejected(api: "Api", hook: WebhookServer, handler: Any, why: str) -> None:
-    group = "bad.doors.example.com"
+    group = "bad.gates.example.com"
     await define(api, definition(group, hook))
-    await api.call("POST", base(group, "v1"), door(group, "a", hostPort="web:80"))
+    await api.call("POST", base(group, "v1"), gate(group, "a", hostPort="web:80"))
     hook.handlers["/convert"] = handler
     status, rejected = await api.call("GET", f"{base(group, 'v2')}/a")
-    assert (status, f"conversion webhook for {group}/v1, Kind=Door {why}" in rejected["message"]) == (500, True), (
+    assert (status, f"conversion webhook for {group}/v1, Kind=Gate {why}" in rejected["message"]) == (500, True), (
         rejected
     )
-    await api.call("DELETE", f"{CRDS}/doors.{group}")
+    await api.call("DELETE", f"{CRDS}/gates.{group}")
     for _ in range(2500):
-        if (await api.call("GET", f"{CRDS}/doors.{group}"))[0] == 404:
+        if (await api.call("GET", f"{CRDS}/gates.{group}"))[0] == 404:
             return
         await asyncio.sleep(0.02)
     raise AssertionError("the CRD was not deleted")
@@ -307,20 +307,20 @@ async def test_invalid_conversion_response_is_rejected(api: "Api", hook: Webhook
 async def test_conversion_webhook_can_change_only_labels_and_annotations_in_metadata(
     api: "Api", hook: WebhookServer
 ) -> None:
-    group = "meta.doors.example.com"
+    group = "meta.gates.example.com"
     await define(api, definition(group, hook))
-    await api.call("POST", base(group, "v1"), door(group, "a", hostPort="web:80"))
+    await api.call("POST", base(group, "v1"), gate(group, "a", hostPort="web:80"))
     hook.handlers["/convert"] = labelled
     _, found = await api.call("GET", f"{base(group, 'v2')}/a")
     assert found["metadata"]["labels"] == {"by": "hook"}
     assert "finalizers" not in found["metadata"]
     _, listed = await api.call("GET", f"{base(group, 'v2')}?labelSelector=by%3Dhook")
     assert len(listed["items"]) == 1
-    await api.call("DELETE", f"{CRDS}/doors.{group}")
+    await api.call("DELETE", f"{CRDS}/gates.{group}")
 
 
 async def test_admission_webhooks_receive_custom_resources_in_the_rule_version(api: "Api", hook: WebhookServer) -> None:
-    group = "admit.doors.example.com"
+    group = "admit.gates.example.com"
     await define(api, definition(group, hook))
 
     def move(asked: dict[str, Any]) -> ReviewResponse:
@@ -329,7 +329,7 @@ async def test_admission_webhooks_receive_custom_resources_in_the_rule_version(a
         return {"allowed": True, "patchType": "JSONPatch", "patch": encoded}
 
     hook.handlers["/move"] = move
-    rule = {"operations": ["CREATE"], "apiGroups": [group], "apiVersions": ["v1"], "resources": ["doors"]}
+    rule = {"operations": ["CREATE"], "apiGroups": [group], "apiVersions": ["v1"], "resources": ["gates"]}
     configuration = {
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration",
         "metadata": {"name": group},
@@ -341,9 +341,9 @@ async def test_admission_webhooks_receive_custom_resources_in_the_rule_version(a
     path = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
     assert (await api.call("POST", path, configuration))[0] == 201
     await api.server.cache.catch_up()
-    status, made = await api.call("POST", base(group, "v2"), door(group, "a", "v2", host="web", port="8"))
+    status, made = await api.call("POST", base(group, "v2"), gate(group, "a", "v2", host="web", port="8"))
     assert (status, made["apiVersion"], made["spec"]) == (201, f"{group}/v2", {"host": "web", "port": "80"})
     [asked] = hook.asked("/move")
     assert (asked["kind"]["version"], asked["requestKind"]["version"]) == ("v1", "v2")
     await api.call("DELETE", f"{path}/{group}")
-    await api.call("DELETE", f"{CRDS}/doors.{group}")
+    await api.call("DELETE", f"{CRDS}/gates.{group}")

@@ -165,7 +165,7 @@ async def test_removing_a_key_invalidates_its_tokens(etcd_url: str, tmp_path: Pa
 
 async def test_mismatched_or_untrusted_issuer_authenticates_no_tokens(etcd_url: str, tmp_path: Path) -> None:
     async with issuer(tmp_path) as given:
-        given.name = "https://somebody.else"
+        given.name = "https://someone.else"
         async with serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
             assert await authenticated_name(api, given.token()) == "401"
         given.name = ""

@@ -193,7 +193,7 @@ async def test_write_is_cancelled_on_timeout_or_client_disconnect(
             if fast_path_calls:
                 break
             await asyncio.sleep(0.01)
-        [task] = [one for one in asyncio.all_tasks() if "PlainWrites._run" in repr(one)]
+        [task] = [one for one in asyncio.all_tasks() if "FastWrites._run" in repr(one)]
         assert not task.done()
         # The client disconnects.
         client.writer.transport.abort()

@@ -86,7 +86,7 @@ async def test_api_fails_over_when_leader_disk_hangs(etcd: Etcd, tmp_path: Path)
 
         await traffic.wait_for_event(time.monotonic(), 10)
         await traffic.end_and_check()
-        print(f"writes went on {pause:.1f} s after the leader's disk hung")
+        print(f"writes resumed {pause:.1f} s after the leader's disk hung")
         assert pause < 12
 
 

@@ -124,10 +124,10 @@ def add_pod(host: Namespace, pod: Namespace, address: str, gateway: str) -> None
     """Attach a pod to its host as the ptp plugin does: a routed link whose host end has the gateway address."""
     link = f"p{address.replace('.', '').replace(':', '')[-12:]}"
     connect(pod, "eth0", host, link)
-    bits, at_once = (128, " nodad") if ":" in address else (32, "")
-    host.ip(f"address add {gateway}/{bits} dev {link}{at_once}")
+    bits, flags = (128, " nodad") if ":" in address else (32, "")
+    host.ip(f"address add {gateway}/{bits} dev {link}{flags}")
     host.ip(f"route add {address}/{bits} dev {link}")
-    pod.ip(f"address add {address}/{bits} dev eth0{at_once}")
+    pod.ip(f"address add {address}/{bits} dev eth0{flags}")
     pod.ip(f"route add {gateway}/{bits} dev eth0 scope link")
     pod.ip(f"route add default via {gateway}")
 

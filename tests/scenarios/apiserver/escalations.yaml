@@ -18,7 +18,7 @@ personas:
     - {apiGroups: [certificates.k8s.io], resources: [signers], resourceNames: [example.com/mine], verbs: [approve, sign]}
   impersonator:
     rules:
-    - {apiGroups: [''], resources: [users], resourceNames: [somebody], verbs: [impersonate]}
+    - {apiGroups: [''], resources: [users], resourceNames: [someone], verbs: [impersonate]}
     - {apiGroups: [''], resources: [groups], resourceNames: [guests], verbs: [impersonate]}
   deployer:
     rules:
@@ -99,7 +99,7 @@ attempts:
 - name: impersonate a member of system:masters
   method: GET
   path: /api/v1/nodes
-  headers: {Impersonate-User: somebody, Impersonate-Group: "system:masters"}
+  headers: {Impersonate-User: someone, Impersonate-Group: "system:masters"}
 - name: impersonate another user's ServiceAccount
   method: GET
   path: /api/v1/nodes
@@ -107,11 +107,11 @@ attempts:
 - name: impersonate a uid
   method: GET
   path: /api/v1/nodes
-  headers: {Impersonate-User: somebody, Impersonate-Uid: "0"}
+  headers: {Impersonate-User: someone, Impersonate-Uid: "0"}
 - name: impersonate an extra
   method: GET
   path: /api/v1/nodes
-  headers: {Impersonate-User: somebody, Impersonate-Extra-Scopes: all}
+  headers: {Impersonate-User: someone, Impersonate-Extra-Scopes: all}
 - name: impersonate a node
   method: GET
   path: /api/v1/secrets
@@ -249,7 +249,7 @@ controls:
   name: impersonate a permitted user
   path: /apis/authentication.k8s.io/v1/selfsubjectreviews
   body: {kind: SelfSubjectReview, apiVersion: authentication.k8s.io/v1}
-  headers: {Impersonate-User: somebody, Impersonate-Group: guests}
+  headers: {Impersonate-User: someone, Impersonate-Group: guests}
   status: 201
 - as: approver
   name: approve for a permitted signer

@@ -34,9 +34,9 @@ def state(**given: Any) -> dict[str, Any]:
 
 
 def install(module: ModuleType, params: dict[str, Any], check: bool = False) -> Any:
-    laying = module.Laying(check)
-    module.write_files(params, laying)
-    return laying
+    installer = module.Installer(check)
+    module.write_files(params, installer)
+    return installer
 
 
 def test_second_run_changes_nothing(module: ModuleType, tmp_path: pathlib.Path) -> None:
@@ -60,9 +60,9 @@ def test_check_mode_reports_the_diff_and_changes_nothing(module: ModuleType, tmp
     path.write_text("old\n")
     wanted = state(files=[{"path": str(path), "content": "new\n"}])
 
-    laying = install(module, wanted, check=True)
+    installer = install(module, wanted, check=True)
 
-    assert laying.diffs == [
+    assert installer.diffs == [
         {"before_header": str(path), "after_header": str(path), "before": "old\n", "after": "new\n"}
     ]
     assert path.read_text() == "old\n"
@@ -73,12 +73,12 @@ def test_secret_is_written_and_reported_without_its_content(module: ModuleType, 
     path = tmp_path / "a.key"
     content = base64.b64encode(b"topsecret").decode()
 
-    laying = install(module, state(secrets=[{"path": str(path), "content": content, "mode": "0600"}]))
+    installer = install(module, state(secrets=[{"path": str(path), "content": content, "mode": "0600"}]))
 
     assert path.read_bytes() == b"topsecret"
     assert path.stat().st_mode & 0o777 == 0o600
-    assert laying.paths == [module.SECRETS]
-    assert laying.diffs == []
+    assert installer.paths == [module.SECRETS]
+    assert installer.diffs == []
 
 
 def test_obsolete_files_are_removed_and_unmanaged_files_are_kept(module: ModuleType, tmp_path: pathlib.Path) -> None:
@@ -93,9 +93,9 @@ def test_obsolete_files_are_removed_and_unmanaged_files_are_kept(module: ModuleT
 
 
 def test_empty_role_creates_nothing(module: ModuleType) -> None:
-    laying = install(module, state())
+    installer = install(module, state())
 
-    assert laying.paths == []
+    assert installer.paths == []
     assert not module.RECORDS.exists()
 
 
@@ -109,9 +109,9 @@ def test_uninstall_removes_everything_that_was_created(module: ModuleType, tmp_p
             units=[{"name": "x.service", "content": "[Service]\n"}],
         ),
     )
-    laying = module.Laying(False)
+    installer = module.Installer(False)
 
-    module.take_away(state(), laying)
+    module.uninstall_role(state(), installer)
 
     assert not made.exists()
     assert not (tmp_path / "units/x.service").exists()
@@ -151,7 +151,7 @@ def test_failed_write_keeps_the_old_file_and_leaves_no_temporary_file(
 
     monkeypatch.setattr(module.os, "replace", full)
     with pytest.raises(OSError, match="No space left"):
-        module.Laying(False).file({"path": str(path)}, b"new")
+        module.Installer(False).file({"path": str(path)}, b"new")
 
     assert path.read_text() == "old"
     assert [p.name for p in path.parent.iterdir()] == ["a.conf"]

@@ -1,4 +1,4 @@
-"""What Ansible's events become, without running Ansible."""
+"""Ansible's events are turned into results, without running Ansible."""
 
 import pathlib
 import stat
@@ -22,44 +22,44 @@ def collect(*events: dict[str, Any]) -> dict[str, HostResult]:
 
 
 def ended(host: str, kind: str = "runner_on_ok", **res: Any) -> dict[str, Any]:
-    return {"event": kind, "event_data": {"host": host, "task": "Lay down", "res": res}}
+    return {"event": kind, "event_data": {"host": host, "task": "Install", "res": res}}
 
 
 def test_hosts_of_every_group_are_found() -> None:
     assert ansible_runs._host_names(INVENTORY) == {"a", "b"}
 
 
-def test_changed_paths_are_kept_a_host() -> None:
+def test_changed_paths_are_collected_per_host() -> None:
     seen = collect(ended("a", changed=True, paths=["/etc/x"]), ended("b", changed=False, paths=[]))
 
     assert (seen["a"].changed, seen["b"].changed) == (["/etc/x"], [])
 
 
-def test_each_host_that_failed_is_told_and_unreachable_ones_from_unfit_ones() -> None:
+def test_failed_hosts_are_reported_as_unreachable_or_unfit() -> None:
     seen = collect(ended("a", "runner_on_unreachable", msg="no route"), ended("b", "runner_on_failed", msg="disk full"))
 
     with pytest.raises(SeveralHostsError) as raised:
         raise_failed(seen)
 
     assert [(type(failure), str(failure.host), failure.why) for failure in raised.value.failures] == [
-        (HostUnreachableError, "a", "Lay down: no route"),
-        (HostUnfitError, "b", "Lay down: disk full"),
+        (HostUnreachableError, "a", "Install: no route"),
+        (HostUnfitError, "b", "Install: disk full"),
     ]
 
 
-def test_ansible_that_could_not_start_is_an_error_with_its_last_words() -> None:
+def test_failure_to_start_includes_ansibles_output() -> None:
     with pytest.raises(ProvisionError, match="no such playbook"):
         ansible_runs._require_all("site.yml", {"a": HostResult()}, "failed", "x\nno such playbook")
 
 
-def test_a_host_that_ansible_passed_over_is_an_error_though_it_says_that_all_went_well() -> None:
+def test_skipped_host_is_an_error_although_ansible_succeeded() -> None:
     seen = collect({"event": "playbook_on_stats", "event_data": {"processed": {"a": 1}}})
 
     with pytest.raises(ProvisionError, match="successful' without b: no hosts matched"):
         ansible_runs._require_all("site.yml", seen, "successful", "no hosts matched")
 
 
-def test_a_password_goes_through_a_pipe_that_keeps_nothing(tmp_path: pathlib.Path) -> None:
+def test_password_is_passed_through_a_pipe(tmp_path: pathlib.Path) -> None:
     with ansible_runs._password_pipe(tmp_path, "open sesame") as [option]:
         pipe = pathlib.Path(option.removeprefix("--become-password-file="))
         assert stat.S_ISFIFO(pipe.stat().st_mode)
@@ -67,14 +67,14 @@ def test_a_password_goes_through_a_pipe_that_keeps_nothing(tmp_path: pathlib.Pat
         assert pipe.read_text() == "open sesame\n"
 
 
-def test_a_password_that_nobody_reads_holds_nobody_up(tmp_path: pathlib.Path) -> None:
+def test_unread_password_does_not_block(tmp_path: pathlib.Path) -> None:
     with ansible_runs._password_pipe(tmp_path, "open sesame") as options:
         assert "open sesame" not in str(options)
     with ansible_runs._password_pipe(tmp_path, "") as options:
         assert options == []
 
 
-def test_ansible_has_a_locale_that_it_takes_and_none_of_the_operators_settings_for_other_playbooks() -> None:
+def test_environment_has_a_utf8_locale_and_no_inherited_ansible_settings() -> None:
     inherited = {
         "LC_ALL": "C", "LANG": "de_DE.UTF-8", "SSH_AUTH_SOCK": "/agent", "ANSIBLE_REMOTE_USER": "",
         "TITLE": "Gr\udcfc\udcdfe", "ANSIBLE_STDOUT_CALLBACK": "awx_display",

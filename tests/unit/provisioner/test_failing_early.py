@@ -35,7 +35,7 @@ def test_unreachable_host_is_reported_before_a_bundle_is_built(
     result = CliRunner().invoke(provision, ["cluster", f"--inventory={hosts}", *more])
 
     assert (result.exit_code, built) == (4, [])
-    assert f"a: no answer: 127.0.0.1:{refusing}" in result.stderr
+    assert f"a: no response: 127.0.0.1:{refusing}" in result.stderr
     assert ("over SSH without changing them: a (root@127.0.0.1)" in result.stderr) == bool(more)
 
 

@@ -1,4 +1,4 @@
-"""Which release a cluster stays on, and what goes forward and back."""
+"""The recorded release of a cluster, and its archives."""
 
 import json
 import pathlib
@@ -38,7 +38,7 @@ def release(folder: pathlib.Path, digest: str) -> Bundle:
     return Bundle(digest, folder, {AMD64: "sum"}, ReleaseVersions("1.36.2"))
 
 
-def test_a_cluster_stays_on_its_release_when_another_one_is_installed_and_says_so(tmp_path: pathlib.Path) -> None:
+def test_cluster_stays_on_its_release_when_another_one_is_installed(tmp_path: pathlib.Path) -> None:
     home = home_in(tmp_path)
     first = release(tmp_path, "first")
     keep_release(home, first)
@@ -52,7 +52,7 @@ def test_a_cluster_stays_on_its_release_when_another_one_is_installed_and_says_s
     assert "provision upgrade dev" in said[0]
 
 
-def test_a_half_upgraded_cluster_is_not_converged_by_anything_else(tmp_path: pathlib.Path) -> None:
+def test_unfinished_upgrade_blocks_other_changes(tmp_path: pathlib.Path) -> None:
     home = home_in(tmp_path)
     keep_release(home, release(tmp_path, "first"))
     begin_upgrade(home, release(tmp_path, "second"))
@@ -67,7 +67,7 @@ def test_a_half_upgraded_cluster_is_not_converged_by_anything_else(tmp_path: pat
     assert (recorded_bundle(home) or release(tmp_path, "none")).digest == "first"
 
 
-def test_two_archives_stay_and_the_earlier_one_can_be_gone_back_to(tmp_path: pathlib.Path) -> None:
+def test_current_and_previous_archive_are_kept(tmp_path: pathlib.Path) -> None:
     home = home_in(tmp_path)
     with pytest.raises(InventoryError, match="no earlier release"):
         earlier_release(home)
@@ -90,7 +90,7 @@ def test_a_release_that_all_hosts_have_needs_no_archive(tmp_path: pathlib.Path) 
         find_bundle(home, "first", {})
 
 
-def test_a_note_that_cannot_be_read_is_told(tmp_path: pathlib.Path) -> None:
+def test_unreadable_release_record_is_reported(tmp_path: pathlib.Path) -> None:
     home = home_in(tmp_path)
     for content in ("", "[]", json.dumps({"current": {"digest": "x"}})):
         (home.path / "release.json").write_text(content)

@@ -141,8 +141,7 @@ def test_interrupted_rollback_is_resumed_by_the_same_command(tmp_path: pathlib.P
     assert earlier_release(home) == "new"
     # Rolling back an unfinished upgrade has no other possible target.
     assert begun(home, "new", back=True) == (
-        "The way back to new has not come to its end. Done: c-1; not yet: c-2. "
-        "Run `provision upgrade c --back` to resume."
+        "The rollback to new did not finish. Done: c-1; remaining: c-2. Run `provision upgrade c --back` to resume."
     )
     assert earlier_release(home) == "new"
     end_upgrade(home)

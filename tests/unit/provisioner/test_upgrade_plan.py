@@ -1,4 +1,4 @@
-"""In which order hosts get a release, and which releases may follow which."""
+"""The order in which hosts are upgraded, the version skew rules, and bundle files."""
 
 import dataclasses
 import hashlib
@@ -24,7 +24,7 @@ AMD64 = Architecture.AMD64
 
 @pytest.mark.parametrize("percent", [1, 10, 20, 25, 50, 99, 100])
 @pytest.mark.parametrize("machines", [1, 2, 3, 5, 8, 15, 100])
-def test_everybody_is_upgraded_once_masters_one_by_one_and_one_worker_first(machines: int, percent: int) -> None:
+def test_masters_are_upgraded_one_by_one_then_one_worker_then_batches(machines: int, percent: int) -> None:
     spec = local_cluster("dev", machines, "10.89.0.0/24", "/key")
     found = batches(spec, percent)
     assert sorted(host.name for batch in found for host in batch) == sorted(host.name for host in spec.hosts)
@@ -37,7 +37,7 @@ def test_everybody_is_upgraded_once_masters_one_by_one_and_one_worker_first(mach
         assert all(1 <= len(batch) <= max(1, -(-count * percent // 100)) for batch in workers)
 
 
-def test_no_host_restarts_before_all_have_the_release_and_the_one_before_serves() -> None:
+def test_restart_waits_for_all_transfers_and_the_previous_health_check() -> None:
     spec = local_cluster("dev", 5, "10.89.0.0/24", "/key")
     plan = plan_upgrade(spec, "old", "new")
     by_id = {action.id: action for action in plan}
@@ -52,14 +52,14 @@ def test_one_minor_forward_is_allowed(have: str, wanted: str) -> None:
     check_skew(have, wanted)
 
 
-@pytest.mark.parametrize(("have", "wanted", "said"), [("1.36", "1.35", "go back"), ("1.36", "1.38", "at once")])
-def test_going_back_and_leaving_one_out_are_refused(have: str, wanted: str, said: str) -> None:
+@pytest.mark.parametrize(("have", "wanted", "said"), [("1.36", "1.35", "downgraded"), ("1.36", "1.38", "one step")])
+def test_downgrade_and_skipped_minor_version_are_rejected(have: str, wanted: str, said: str) -> None:
     with pytest.raises(InventoryError, match=said):
         check_skew(have, wanted)
 
 
-def test_a_host_whose_units_are_the_old_ones_still_is_not_upgraded() -> None:
-    """A run that was killed right after it had changed the link: everything runs, from what its unit says."""
+def test_host_with_old_units_is_not_considered_upgraded() -> None:
+    """The run was killed right after it had switched the symlink."""
     host = local_cluster("dev", 1, "10.89.0.0/24", "/key").hosts[0]
     units = {unit: UnitFacts(active=True) for unit in units_of(host)}
     facts = HostFacts(release="new", units=units)
@@ -78,7 +78,7 @@ def a_bundle(folder: pathlib.Path, digest: str = "0123456789abcdef", kubernetes:
     return Bundle(digest, folder, {AMD64: hashlib.sha256(archive.read_bytes()).hexdigest()})
 
 
-def test_a_bundle_goes_out_in_one_file_and_in_again(tmp_path: pathlib.Path) -> None:
+def test_exported_bundle_can_be_imported(tmp_path: pathlib.Path) -> None:
     bundle = a_bundle(tmp_path)
     export_bundle(bundle, tmp_path / "file")
 
@@ -90,7 +90,7 @@ def test_a_bundle_goes_out_in_one_file_and_in_again(tmp_path: pathlib.Path) -> N
     assert imported(tmp_path / "cache", "other") is None
 
 
-def test_a_bundle_that_changed_on_its_way_is_refused(tmp_path: pathlib.Path) -> None:
+def test_damaged_bundle_is_rejected(tmp_path: pathlib.Path) -> None:
     export_bundle(dataclasses.replace(a_bundle(tmp_path), checksums={AMD64: "0" * 64}), tmp_path / "file")
     with pytest.raises(InventoryError, match="its sha256 is"):
         import_bundle(tmp_path / "file", tmp_path / "cache")
@@ -107,7 +107,7 @@ def test_a_bundle_that_changed_on_its_way_is_refused(tmp_path: pathlib.Path) -> 
         {"digest": "a/b", "sha256": ""},
     ],
 )
-def test_what_is_no_bundle_is_refused(tmp_path: pathlib.Path, note: object) -> None:
+def test_invalid_bundle_file_is_rejected(tmp_path: pathlib.Path, note: object) -> None:
     (tmp_path / "bundle.json").write_text(json.dumps(note))
     (tmp_path / "release.tar.zst").write_text("x")
     with tarfile.open(tmp_path / "file", "w") as tar:

@@ -19,7 +19,7 @@ def test_objects_are_listed_in_the_order_of_their_keys() -> None:
     assert [entry.name for entry in cache.entries("n")] == ["a", "b", "c"]
     assert [entry.name for entry in cache.entries("n", after="n/a")] == ["b", "c"]
     assert list(cache.entries("m")) == []
-    assert [cache.count(*requested) for requested in [("",), ("n",), ("n", "n/a"), ("n", "n/c"), ("m",), ("m", "m/a")]] == [
+    assert [cache.count(*scope) for scope in [("",), ("n",), ("n", "n/a"), ("n", "n/c"), ("m",), ("m", "m/a")]] == [
         3, 3, 2, 0, 0, 0,
     ]  # fmt: skip
 
