@@ -15,6 +15,7 @@ USER = "ops"
 SUDOERS = f"Defaults lecture=never\n{USER} ALL=(ALL:ALL) ALL\n"
 MAKE_USER = f"""
 set -e
+chmod u+s /usr/bin/sudo
 useradd --create-home --shell /bin/bash {USER}
 install -d -m 0700 -o {USER} -g {USER} /home/{USER}/.ssh
 install -m 0600 -o {USER} -g {USER} /root/.ssh/authorized_keys /home/{USER}/.ssh/authorized_keys

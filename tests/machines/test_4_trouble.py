@@ -213,7 +213,7 @@ def test_hosts_of_kubeadm_and_k3s_are_rejected(person: Operator, hosts: Hosts, i
 
     assert_error(done, 3, "plain-1: the host has a kubeadm installation", "`kubeadm reset`",
                  "plain-2: the host has a k3s installation", "`k3s-uninstall.sh`")  # fmt: skip
-    assert not (person.home / "clusters" / OTHER).exists()
+    assert ClusterHome(person.home, OTHER).read_record() is None
 
 
 def test_wrong_sudo_password_is_reported_and_tried_once(

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.timeout(1200)
 INSTALL = """
 systemd-run --unit=install-tools --remain-after-exit --setenv=DEBIAN_FRONTEND=noninteractive sh -ec '
 apt-get update -qq
-apt-get install -qq --no-install-recommends firewalld network-manager dnf rpm createrepo-c'
+apt-get install -qq --no-install-recommends firewalld netbase network-manager dnf rpm createrepo-c'
 """
 # Version 1 of a package that requires a reboot is installed, and the only repository has version 2.
 REPOSITORY = r"""
@@ -51,7 +51,7 @@ def test_the_cluster_works_after_the_firewalld_commands_that_preflight_prints(
     hosts.sh(1, INSTALL)
     state = "systemctl show --property=SubState --value install-tools"
     eventually(lambda: hosts.sh(1, state) in ("exited\n", "failed\n"), "the tools to be installed", 600)
-    hosts.sh(1, "systemctl start firewalld NetworkManager")
+    hosts.sh(1, "systemctl start firewalld NetworkManager && firewall-cmd --state")
     inventory = hosts.write_inventory(tmp_path / "hosts.yaml")
     findings = firewall_findings(person, inventory)
     assert set(findings) == {"net.firewall", "fleet.ports"}
