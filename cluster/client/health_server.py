@@ -13,6 +13,8 @@ from aiohttp import web
 
 from cluster import prometheus_text
 from cluster.client.metrics import exposition
+from cluster.net.bounded_site import BoundedSite
+from cluster.net.connection_budget import ConnectionBudget
 from cluster.net.server_verification import verifying_context
 from cluster.process.serving_tls import RenewedContext
 
@@ -94,7 +96,8 @@ async def serving(server: HealthServer, *, host: str, port: int, context: ssl.SS
     runner = web.ServerRunner(web.Server(server.handle, access_log=None), shutdown_timeout=1.0)
     await runner.setup()
     try:
-        await web.TCPSite(runner, host, port, ssl_context=context).start()
-        yield int(runner.addresses[0][1])
+        site = BoundedSite(runner, host, port, ConnectionBudget(), context)
+        await site.start()
+        yield site.port
     finally:
         await runner.cleanup()

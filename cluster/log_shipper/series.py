@@ -4,9 +4,11 @@ import contextlib
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
 
 from cluster import prometheus_text
 from cluster.client.metrics import Counter, Gauge, exposition
+from cluster.net.connection_budget import ConnectionBudget
 
 SENT = Counter("hanse_log_records_sent_total", "Messages that the receiver has accepted.")
 LOST = Counter(
@@ -21,6 +23,8 @@ FAILURES = Counter("hanse_log_send_failures_total", "Send attempts that failed a
 MALFORMED = Counter("hanse_log_lines_malformed_total", "Lines that are not in the runtime's format.")
 BEHIND = Gauge("hanse_log_unread_bytes", "Bytes of logs that are still to be read.")
 FAILING = Gauge("hanse_log_receiver_failing_seconds", "How long sending to the receiver has been failing.")
+
+MAX_CONNECTIONS = 32
 
 
 class _Pages(BaseHTTPRequestHandler):
@@ -38,10 +42,22 @@ class _Pages(BaseHTTPRequestHandler):
         """Disable the access log."""
 
 
+class _BoundedServer(ThreadingHTTPServer):
+    """Limits the open connections, each of which has a thread."""
+
+    def __init__(self, address: tuple[str, int]) -> None:
+        super().__init__(address, _Pages)
+        self._budget = ConnectionBudget(MAX_CONNECTIONS)
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        self._budget.add(request, client_address[0], client_address[1])
+        super().process_request(request, client_address)
+
+
 @contextlib.contextmanager
 def serving(address: tuple[str, int]) -> Iterator[int]:
     """Serve the metrics while the context is active and yield the port. Raises OSError if it is in use."""
-    server = ThreadingHTTPServer(address, _Pages)
+    server = _BoundedServer(address)
     server.daemon_threads = True
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 5.0}, name="pages", daemon=True)
     thread.start()

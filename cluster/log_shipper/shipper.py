@@ -21,6 +21,7 @@ from cluster.log_shipper.pod_logs import ContainerLog, Lost, PodLogs
 from cluster.log_shipper.positions import Positions, write_positions
 from cluster.log_shipper.record import Record, Source
 from cluster.log_shipper.sender import Batch, Sender
+from cluster.process.systemd import Watchdog
 
 log = logging.getLogger(__name__)
 
@@ -55,8 +56,9 @@ class Shipper:
         self._reported_at = 0.0
 
     def run(self, stop: threading.Event, wake: threading.Event) -> None:
-        due = 0.0
+        due, watchdog = 0.0, Watchdog()
         while not stop.is_set():
+            watchdog.keep_alive()
             now = time.monotonic()
             if self._take_arrived():
                 self._save()

@@ -25,7 +25,8 @@ class Family:
             found = ipaddress.ip_address(text)
         except ValueError:
             return ""
-        return str(found) if found.version == self.version else ""
+        # Python accepts any text as an IPv6 zone after a percent sign.
+        return str(found) if found.version == self.version and "%" not in text else ""
 
     def first_of(self, addresses: Iterable[str]) -> str:
         """Return the first address of this family, or an empty string."""

@@ -35,5 +35,7 @@ def source_ranges(service: Mapping[str, Any], family: Family) -> tuple[str, ...]
 
 def _networks(texts: Iterable[str]) -> Iterator[Network]:
     for text in texts:
+        if "%" in text:  # Python would keep any text after it as an IPv6 zone
+            continue
         with contextlib.suppress(ValueError):  # stored before validation existed
             yield ip_network(text.strip(), strict=False)

@@ -1,12 +1,18 @@
 """
-Report service state to systemd: READY=1 once serving, STOPPING=1 on shutdown.
+Report service state to systemd: READY=1 once serving, WATCHDOG=1 while it responds, STOPPING=1 on shutdown.
 
 Every service calls `notify_ready` once. Without NOTIFY_SOCKET (when started manually) nothing is sent.
 """
 
+import asyncio
+import logging
 import os
 import socket
+import time
 
+log = logging.getLogger(__name__)
+
+KEEP_ALIVES_PER_TIMEOUT = 4
 FAILING = "failing: "
 """The status prefix of a service that is running but cannot do its work. `provision` checks for it."""
 
@@ -24,7 +30,59 @@ def notify(state: str) -> bool:
 
 
 def notify_ready() -> bool:
+    """
+    Report readiness. If the unit sets WatchdogSec, also start sending keep-alives from the running event loop.
+
+    A service without an event loop calls `Watchdog.keep_alive` from its own main loop.
+    """
+    _WATCHDOG.attach_to_running_loop()
     return notify("READY=1")
+
+
+def watchdog_interval() -> float:
+    """Return the seconds between keep-alives, or 0 if systemd expects none from this process."""
+    timeout = os.environ.get("WATCHDOG_USEC", "")
+    if not timeout.isdecimal() or os.environ.get("WATCHDOG_PID", str(os.getpid())) != str(os.getpid()):
+        return 0.0
+    return int(timeout) / 1e6 / KEEP_ALIVES_PER_TIMEOUT
+
+
+class Watchdog:
+    """Sends keep-alives from a service's main loop, so that systemd restarts the service if that loop is blocked."""
+
+    def __init__(self) -> None:
+        self._due = 0.0
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def keep_alive(self) -> None:
+        """Send a keep-alive if one is due."""
+        if time.monotonic() >= self._due and (interval := watchdog_interval()):
+            self._due = time.monotonic() + interval
+            _send_keep_alive()
+
+    def attach_to_running_loop(self) -> None:
+        """Send keep-alives for as long as the running event loop does. Does nothing outside an event loop."""
+        try:
+            loop = asyncio.get_running_loop()
+        except RuntimeError:
+            return
+        if loop is not self._loop and (interval := watchdog_interval()):
+            self._loop = loop
+            self._repeat(loop, interval)
+
+    def _repeat(self, loop: asyncio.AbstractEventLoop, interval: float) -> None:
+        loop.call_later(interval, self._repeat, loop, interval)
+        _send_keep_alive()
+
+
+def _send_keep_alive() -> None:
+    try:
+        notify("WATCHDOG=1")
+    except OSError as error:
+        log.warning("cannot send a watchdog keep-alive to systemd: %s", error)
+
+
+_WATCHDOG = Watchdog()
 
 
 def notify_failing(why: str) -> bool:
