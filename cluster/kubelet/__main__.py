@@ -8,6 +8,7 @@ import os
 import signal
 import socket
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from cluster import settings as house
@@ -143,6 +144,8 @@ async def serve(settings: KubeletSettings) -> None:
 
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
+    # Threads are created on demand. With enough for every pod, one pod's slow file operation delays no other pod.
+    loop.set_default_executor(ThreadPoolExecutor(2 * settings.max_pods + 32))
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
     async with contextlib.AsyncExitStack() as stack:

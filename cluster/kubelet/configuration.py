@@ -69,6 +69,10 @@ class KubeletSettings:
     serves_journal: bool = False
     """Also serve the systemd journal."""
     max_pods: int = 110
+    pod_pids_limit: int = -1
+    """Maximum number of processes and threads in a pod; -1 or 0 for no limit."""
+    seccomp_default: bool = False
+    """Use the RuntimeDefault seccomp profile for containers that specify none."""
     shutdown_periods: tuple[tuple[int, int], ...] = ()
     """(priority, grace period in seconds) pairs for graceful node shutdown. Empty disables it."""
     allowed_unsafe_sysctls: tuple[str, ...] = ()
@@ -155,6 +159,8 @@ FILE_FIELDS: Mapping[str, str] = {
     "enableSystemLogHandler": "serves_node_logs",
     "enableSystemLogQuery": "serves_journal",
     "maxPods": "max_pods",
+    "podPidsLimit": "pod_pids_limit",
+    "seccompDefault": "seccomp_default",
     "staticPodPath": "pod_manifest_path",
     "podCIDR": "pod_cidr",
     "resolvConf": "resolv_conf",

@@ -6,6 +6,7 @@ The kubelet: runs one worker per pod on this node, and the background loops.
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from cluster.api import resources
@@ -52,6 +53,7 @@ from cluster.kubelet.volumes.manager import Volumes
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
+from cluster.process.supervision import restart_on_error
 
 log = logging.getLogger(__name__)
 
@@ -92,7 +94,9 @@ class Kubelet:
             credentials=CredentialProviders(
                 load_providers(settings.credential_provider_config, settings.credential_provider_bin_dir), objects
             ),
-            volumes=Volumes(settings.pods_dir, objects, self._warn_of_volume, csi_volumes),
+            volumes=Volumes(
+                settings.pods_dir, objects, self._warn_of_volume, csi_volumes, self.registration.known_node
+            ),
             devices=self.devices,
             claims=DynamicResources(
                 client, settings.node_name, Path(settings.root_dir) / "hanse_claims.json", self._active_pod_uids
@@ -156,17 +160,20 @@ class Kubelet:
                 self._tasks = tasks
                 tasks.create_task(self.registration.run(), name="registration")
                 tasks.create_task(self.watch.run(), name="runtime watch")
-                tasks.create_task(self._housekeeping(), name="housekeeping")
-                tasks.create_task(self._refresh_volumes(), name="volume refresh")
-                tasks.create_task(self.eviction.run(), name="eviction")
+                for name, loop in (
+                    ("housekeeping", self._housekeeping),
+                    ("volume refresh", self._refresh_volumes),
+                    ("eviction", self.eviction.run),
+                    ("pod resizes", self._resizes.run),
+                    ("cpusets", self._cpusets.run),
+                    ("QoS cgroups", self._qos.run),
+                    ("deleted volumes", self.local_volumes.run),
+                ):
+                    tasks.create_task(restart_on_error(name, loop), name=name)
                 tasks.create_task(self.node.statuses.run(), name="pod statuses")
-                tasks.create_task(self._resizes.run(), name="pod resizes")
                 tasks.create_task(self.devices.run(), name="device plugins")
                 tasks.create_task(self.node.claims.run(), name="dynamic resources")
                 tasks.create_task(self._plugins.run(), name="plugin registry")
-                tasks.create_task(self._cpusets.run(), name="cpusets")
-                tasks.create_task(self._qos.run(), name="QoS cgroups")
-                tasks.create_task(self.local_volumes.run(), name="deleted volumes")
                 if self._csi is not None:
                     csi = self._csi.run(self.registration.registered, lambda: self.registration.node)
                     tasks.create_task(csi, name="CSI")
@@ -301,6 +308,8 @@ class Kubelet:
             await remove_orphan(self.node, uid)
         except (ContainerRuntimeError, VolumeError, OSError) as error:
             log.warning("cannot clean up orphaned pod %s, will retry: %s", uid, error)
+        except Exception:
+            log.exception("unexpected error while cleaning up orphaned pod %s, will retry", uid)
         finally:
             self._orphans.discard(uid)
 
@@ -311,10 +320,8 @@ class Kubelet:
         while True:
             await asyncio.sleep(HOUSEKEEPING_SECONDS)
             turn += 1
+            await self._for_each_pod("rotate the logs and remove the old containers", self._prune)
             try:
-                for worker in list(self.workers.values()):
-                    await rotate_logs(self.runtime, worker.observed.containers, self.settings)
-                    await worker.prune()
                 alive = {run.log_path for worker in self.workers.values() for run in worker.observed.containers}
                 await asyncio.to_thread(remove_dead_links, self.settings.log_dir, alive)
                 if self.sources_ready:
@@ -325,6 +332,20 @@ class Kubelet:
                     await self._free_images()
             except (ContainerRuntimeError, OSError) as error:
                 log.warning("housekeeping failed, will retry: %s", error)
+
+    async def _prune(self, worker: PodWorker) -> None:
+        await rotate_logs(self.runtime, worker.observed.containers, self.settings)
+        await worker.prune()
+
+    async def _for_each_pod(self, what: str, action: Callable[[PodWorker], Awaitable[None]]) -> None:
+        """Run a periodic action for each pod. An error affects only that pod."""
+        for worker in list(self.workers.values()):
+            try:
+                await action(worker)
+            except (ApiError, ContainerRuntimeError, VolumeError, OSError, ValueError) as error:
+                log.warning("cannot %s of pod %s: %s", what, worker.uid, error)
+            except Exception as error:
+                worker.report_unexpected(error)
 
     async def _free_images(self) -> None:
         """Remove unused images if the disk is nearly full. Raises ContainerRuntimeError."""
@@ -349,11 +370,7 @@ class Kubelet:
     async def _refresh_volumes(self) -> None:
         while True:
             await asyncio.sleep(self.settings.volume_interval)
-            for worker in list(self.workers.values()):
-                try:
-                    await worker.refresh_volumes()
-                except (ApiError, VolumeError, OSError, ValueError) as error:
-                    log.warning("cannot refresh the volumes of pod %s: %s", worker.uid, error)
+            await self._for_each_pod("refresh the volumes", PodWorker.refresh_volumes)
 
     # --- static pods ---------------------------------------------------------------------------------------
 

@@ -10,12 +10,16 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from cluster.kubelet.containers.environment import MissingReference
+from cluster.kubelet.size_budget import MEBIBYTE, SizeBudget
 from cluster.kubelet.volumes.sub_paths import OutsideVolume, open_below, resolve_below
 from cluster.machinery.objects import Object
+from cluster.process.file_trees import open_regular
 
-MAX_BYTES = 1024 * 1024
+MAX_BYTES = MEBIBYTE
+MAX_TOTAL_BYTES = 6 * MEBIBYTE
+"""The limit for all env files of a container."""
 _BLANK = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|\Z)")
-_NAME = re.compile(r"[ \t]*([^=\n]*)=")
+_NAME = re.compile(r"[ \t]*(?![ \t])([^=\n]*)=")
 _VALUE = re.compile(r"'([^']*)'[ \t]*(?:#[^\n]*)?(?:\n|\Z)")
 _EMPTY = re.compile(r"[ \t][^\n]*(?:\n|\Z)|(?:\n|\Z)")
 
@@ -48,12 +52,14 @@ def file_references(container: Object) -> Iterator[Object]:
 def read_files(container: Object, volumes: Mapping[str, Path]) -> dict[tuple[str, str], dict[str, str]]:
     """Read the container's env files, keyed by (volume, path). Blocking. Raises MissingReference."""
     found: dict[tuple[str, str], dict[str, str]] = {}
-    for reference in file_references(container):
-        volume, path = reference["volumeName"], reference["path"]
+    budget = SizeBudget("the container's env files", MAX_TOTAL_BYTES)
+    for volume, path in dict.fromkeys((one["volumeName"], one["path"]) for one in file_references(container)):
         if volume not in volumes:
             raise MissingReference(f'cannot find the volume "{volume}" referenced by FileKeyRef')
         try:
-            found[volume, path] = parse(_read(volumes[volume], path))
+            text = _read(volumes[volume], path)
+            budget.spend(len(text))
+            found[volume, path] = parse(text)
         except (OSError, OutsideVolume, ValueError) as error:
             raise MissingReference(f"couldn't parse env file {path}: {error}") from error
     return found
@@ -64,9 +70,9 @@ def _read(volume: Path, path: str) -> str:
     base, parts = resolve_below(volume, path)
     if not base.joinpath(*parts).is_file():
         raise OSError("no such file")
-    descriptor = open_below(base, parts, None)
+    descriptor = open_below(base, parts, None, create=False)
     try:
-        with Path(f"/proc/self/fd/{descriptor}").open("rb") as file:
+        with open_regular(Path(f"/proc/self/fd/{descriptor}")) as file:
             return file.read(MAX_BYTES).decode(errors="surrogateescape")
     finally:
         os.close(descriptor)

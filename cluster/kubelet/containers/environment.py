@@ -14,8 +14,11 @@ from types import MappingProxyType
 
 from cluster.kubelet.pods.accessors import find_container
 from cluster.kubelet.resources.requests_and_limits import limits_of, parse_amount, requests_of
+from cluster.kubelet.size_budget import MEBIBYTE, SizeBudget
 from cluster.machinery.objects import Object
 
+MAX_EXPANDED = 6 * MEBIBYTE
+"""The most that Linux passes to a program as arguments and environment."""
 _REFERENCE = re.compile(r"\$(\$|\([^)]*\)?)?")
 
 
@@ -42,8 +45,19 @@ Files = Mapping[tuple[str, str], Mapping[str, str]]
 """(volume, path) -> the variables in that file."""
 
 
-def expand(text: str, variables: Mapping[str, str]) -> str:
-    """Expand $(NAME) references. $$ is a literal dollar sign, and unknown names are left unchanged."""
+def expand_all(words: Iterable[str], variables: Mapping[str, str]) -> list[str]:
+    """Expand the words of a command. Raises TooLarge."""
+    budget = SizeBudget("the expanded command", MAX_EXPANDED)
+    return [expand(word, variables, budget) for word in words]
+
+
+def expand(text: str, variables: Mapping[str, str], budget: SizeBudget | None = None) -> str:
+    """
+    Expand $(NAME) references. $$ is a literal dollar sign, and unknown names are left unchanged.
+
+    The inserted values count against `budget`. Raises TooLarge.
+    """
+    inserted = budget or SizeBudget("the expanded text", MAX_EXPANDED)
 
     def replace(match: re.Match[str]) -> str:
         body = match.group(1)
@@ -53,7 +67,9 @@ def expand(text: str, variables: Mapping[str, str]) -> str:
             return "$"
         if not body.endswith(")"):
             return match.group(0)
-        return variables.get(body[1:-1], match.group(0))
+        value = variables.get(body[1:-1], match.group(0))
+        inserted.spend(len(value))
+        return value
 
     return _REFERENCE.sub(replace, text)
 
@@ -118,7 +134,8 @@ def decode_secret(secret: Object, key: str) -> bytes | None:
     return None if value is None else base64.b64decode(value)
 
 
-def _from_source(source: Mapping[str, Object], config_maps: Lookup, secrets: Lookup, prefix: str) -> dict[str, str]:
+def _from_source(source: Object, config_maps: Lookup, secrets: Lookup, budget: SizeBudget) -> dict[str, str]:
+    prefix = source.get("prefix") or ""
     for field, lookup, what in (("configMapRef", config_maps, "configmap"), ("secretRef", secrets, "secret")):
         reference = source.get(field)
         if not reference:
@@ -131,6 +148,7 @@ def _from_source(source: Mapping[str, Object], config_maps: Lookup, secrets: Loo
         data = found.get("data") or {}
         if field == "secretRef":
             data = {k: base64.b64decode(v).decode(errors="surrogateescape") for k, v in data.items()}
+        budget.spend(sum(len(prefix) + len(key) + len(value) for key, value in data.items()))
         return {prefix + key: value for key, value in data.items()}
     return {}
 
@@ -187,11 +205,12 @@ def container_environment(
     """
     Return all variables of a container. As upstream, env overrides envFrom, which overrides Service variables.
 
-    Raises MissingReference if something that the pod refers to does not exist.
+    Raises MissingReference if something that the pod refers to does not exist, or TooLarge.
     """
+    budget = SizeBudget("the container's environment", MAX_EXPANDED)
     from_sources: dict[str, str] = {}
     for source in container.get("envFrom") or ():
-        from_sources.update(_from_source(source, config_maps, secrets, source.get("prefix") or ""))
+        from_sources.update(_from_source(source, config_maps, secrets, budget))
     named: dict[str, str] = {}
     scope = {**services, **from_sources}
     for entry in container.get("env") or ():
@@ -199,8 +218,9 @@ def container_environment(
             value = _value_from(entry["valueFrom"], pod, container, facts, config_maps, secrets, files)
             if value is None:
                 continue
+            budget.spend(len(value))
         else:
-            value = expand(str(entry.get("value") or ""), scope)
+            value = expand(str(entry.get("value") or ""), scope, budget)
         named[entry["name"]] = scope[entry["name"]] = value
     # Upstream: a service variable never overrides what the pod itself sets.
     return {**services, **from_sources, **named}

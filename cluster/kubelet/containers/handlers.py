@@ -7,9 +7,10 @@ Failures raise `HandlerFailed` with the message for the Event. The caller enforc
 import asyncio
 from collections.abc import Callable, Sequence
 
-from cluster.kubelet.containers.environment import expand
+from cluster.kubelet.containers.environment import expand_all
 from cluster.kubelet.containers.http_get import HttpFailed, HttpGet, PlainHttpResponse
 from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError
+from cluster.kubelet.size_budget import TooLarge
 from cluster.machinery.objects import Object
 from cluster.net.connection_errors import dial
 from cluster.net.grpc.channel import Channel
@@ -51,7 +52,10 @@ class Handlers:
         """
         if command := probe.get("exec"):
             plain = {e["name"]: str(e.get("value") or "") for e in container.get("env") or () if not e.get("valueFrom")}
-            arguments = [expand(word, plain) for word in command.get("command") or ()]
+            try:
+                arguments = expand_all(command.get("command") or (), plain)
+            except TooLarge as error:
+                raise HandlerFailed(str(error)) from error
             await self._command(container_id, arguments, seconds)
         elif http := probe.get("httpGet"):
             return await self._http_probe(http, container, pod_ip)

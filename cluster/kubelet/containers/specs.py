@@ -10,7 +10,7 @@ from pathlib import PurePosixPath
 
 import orjson
 
-from cluster.kubelet.containers.environment import expand
+from cluster.kubelet.containers.environment import expand_all
 from cluster.kubelet.network.name_resolution import sandbox_hostname
 from cluster.kubelet.pods.accessors import (
     PodContainer,
@@ -127,6 +127,8 @@ class NodeView:
     memory_bytes: int
     seccomp_root: str
     cgroup_version: int = 1
+    seccomp_default: bool = False
+    """Whether containers without a seccomp profile get RuntimeDefault."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,7 +214,7 @@ def security(
         read_only_root=bool(own.get("readOnlyRootFilesystem")),
         no_new_privileges=own.get("allowPrivilegeEscalation") is False and not privileged,
         seccomp=_profile(seccomp if isinstance(seccomp, dict) else None, node.seccomp_root)
-        or SecurityProfile("Unconfined"),
+        or SecurityProfile("RuntimeDefault" if node.seccomp_default else "Unconfined"),
         apparmor=_profile(apparmor if isinstance(apparmor, dict) else None, ""),
         masked_paths=() if unmasked else MASKED_PATHS,
         readonly_paths=() if unmasked else READONLY_PATHS,
@@ -269,8 +271,8 @@ def container_spec(pod: Object, item: PodContainer, inputs: ContainerInputs, nod
         name=item.name,
         attempt=inputs.attempt,
         image=inputs.image.id,
-        command=tuple(expand(word, inputs.env) for word in container.get("command") or ()),
-        args=tuple(expand(word, inputs.env) for word in container.get("args") or ()),
+        command=tuple(expand_all(container.get("command") or (), inputs.env)),
+        args=tuple(expand_all(container.get("args") or (), inputs.env)),
         working_dir=container.get("workingDir") or "",
         env=tuple(inputs.env.items()),
         mounts=inputs.mounts,

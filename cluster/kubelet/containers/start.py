@@ -281,8 +281,15 @@ class ContainerStart:
         node_hosts = Path("/etc/hosts").read_text(errors="replace") if uses_host_network(self.pod) else ""
         text = hosts_file(self.pod, self.pod_resources.ips, self.node.settings.cluster_domain, node_hosts)
         file = pod_dir / "etc-hosts"
-        if not file.exists() or file.read_text() != text:
+        wanted = text.encode()
+        # A container can write anything to this file, so only the expected length is read.
+        if not file.exists() or file.stat().st_size != len(wanted) or not _starts_with(file, wanted):
             file.parent.mkdir(parents=True, exist_ok=True)
-            file.write_text(text)
+            file.write_bytes(wanted)
             file.chmod(0o644)
         return file
+
+
+def _starts_with(file: Path, content: bytes) -> bool:
+    with file.open("rb") as opened:
+        return opened.read(len(content)) == content

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from cluster.kubelet.containers.logs import parse_line
 from cluster.kubelet.runtime.interface import TERMINATION_PATH_ANNOTATION, TERMINATION_POLICY_ANNOTATION, Container
+from cluster.process.file_trees import open_regular
 
 MAX_BYTES = 4096
 LOG_LINES, LOG_BYTES = 80, 2048
@@ -27,7 +28,7 @@ def read_termination_message(run: Container) -> str:
 
 def _end_of(path: Path) -> str:
     try:
-        with path.open("rb") as file:
+        with open_regular(path) as file:
             file.seek(max(0, file.seek(0, 2) - MAX_BYTES))
             return file.read(MAX_BYTES).decode(errors="replace")
     except OSError:

@@ -158,6 +158,7 @@ class CsiVolumes:
         """Unpublish and unstage a pod's volumes. Raises VolumeError or OSError, and can be retried."""
         for record in await asyncio.to_thread(lambda: list(self._records.of_pod(uid))):
             async with self._lock_for(record.volume):
+                self._published.pop((uid, record.name), None)  # unknown from here on, also if the call fails
                 if record.driver_called:
                     try:
                         driver, target = self._drivers.get(record.driver), self._records.target(record)
@@ -165,7 +166,6 @@ class CsiVolumes:
                     except CsiError as error:
                         raise MountError("UnmountVolume.TearDown", record.name, error) from error
                 await asyncio.to_thread(self._records.remove, record)
-                self._published.pop((uid, record.name), None)
                 if not record.is_ephemeral:
                     await self._unstage(record)
 
@@ -178,9 +178,15 @@ class CsiVolumes:
         staged_here, used = await asyncio.to_thread(
             lambda: (list(self._records.staged()), {record.volume for record in self._records.of_pods()})
         )
+        failure: VolumeError | None = None
         for staged in [one for one in staged_here if one.volume not in used]:
             async with self._lock_for(staged.volume):
-                await self._unstage(staged)
+                try:
+                    await self._unstage(staged)
+                except VolumeError as error:  # continue with the other volumes
+                    failure = failure or error
+        if failure is not None:
+            raise failure
 
     # --- steps that run under the volume's lock ---
 
@@ -269,13 +275,14 @@ class CsiVolumes:
             return
         folder = self._records.folder(dataclasses.replace(record, uid=""))
         staged = await asyncio.to_thread(self._records.read, folder)
+        # A failed call may have unmounted the volume, so it must be staged again before it is published.
+        self._staged.discard(record.volume)
         if staged is not None:
             try:
                 driver, path = self._drivers.get(staged.driver), self._records.staging(staged)
                 await _undo(driver.unstage(staged.handle, str(path)), path)
             except CsiError as error:
                 raise MountError("UnmountDevice", staged.name, error) from error
-            self._staged.discard(staged.volume)
             await asyncio.to_thread(self._records.remove, staged)
         if record.is_attached:
             await self._attachments.release(record.driver, record.handle)

@@ -7,6 +7,7 @@ Messages and reasons match upstream (pkg/kubelet/images), because users and tool
 import asyncio
 import re
 import time
+import weakref
 from collections.abc import Awaitable, Callable, Iterable
 
 from cluster.kubelet.backoff import BackOff
@@ -36,6 +37,8 @@ def pull_policy(container: Object) -> str:
     return "IfNotPresent" if "@" in last or (":" in last and not last.endswith(":latest")) else "Always"
 
 
+MAX_REFERENCE_LENGTH = 1024
+"""Above the longest valid reference: a name of 255 characters, a tag of 128 and a digest."""
 _PATH = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
 _DOMAIN = (
     r"(?:[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?(?:\.[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?)*|\[[0-9a-fA-F:]+\])"
@@ -48,6 +51,8 @@ _REFERENCE = re.compile(
 
 def name_error(reference: str) -> str:
     """Return why an image name is invalid, or an empty string. Source: the grammar of distribution/reference."""
+    if len(reference) > MAX_REFERENCE_LENGTH:  # the patterns below are not linear
+        return "repository name must not be more than 255 characters"
     if _REFERENCE.fullmatch(reference):
         return ""
     first, slash, rest = reference.partition("/")
@@ -65,7 +70,7 @@ class ImagePuller:
     def __init__(self, runtime: ContainerRuntime, clock: Callable[[], float] = time.time) -> None:
         self._runtime, self._clock = runtime, clock
         self._backoff = BackOff()
-        self._locks: dict[str, asyncio.Lock] = {}
+        self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
         self._failed: dict[str, float] = {}
 
     async def ensure(
@@ -84,9 +89,8 @@ class ImagePuller:
         """
         reference, policy = str(container.get("image") or ""), pull_policy(container)
         if wrong := name_error(reference):
-            message = (
-                f'Failed to apply default image tag "{reference}": couldn\'t parse image name "{reference}": {wrong}'
-            )
+            shown = reference[:MAX_REFERENCE_LENGTH]
+            message = f'Failed to apply default image tag "{shown}": couldn\'t parse image name "{shown}": {wrong}'
             record("Warning", "InspectFailed", message)
             raise ImageError("InvalidImageName", message)
         try:
@@ -126,6 +130,7 @@ class ImagePuller:
             record("Warning", "Failed", "Error: ErrImagePull")
             raise ImageError("ErrImagePull", error.message, delay) from error
         self._backoff.forget(key)
+        self._failed.pop(key, None)
         seconds = self._clock() - now
         size = f"Image size: {image.size} bytes."
         record("Normal", "Pulled", f'Successfully pulled image "{reference}" in {seconds:.3f}s. {size}')

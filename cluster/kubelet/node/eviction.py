@@ -166,8 +166,8 @@ class EvictionLoop:
         while True:
             chosen = None
             try:
+                chosen = await self.check()  # first, so that a pod whose files cannot be measured does not prevent it
                 await self._limits.enforce()
-                chosen = await self.check()
             except (ContainerRuntimeError, OSError) as error:
                 log.warning("cannot check eviction thresholds, will retry: %s", error)
             await asyncio.sleep(CHECK_INTERVAL)

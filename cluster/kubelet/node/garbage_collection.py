@@ -44,11 +44,16 @@ def old_logs(path: Path) -> list[Path]:
     return sorted(path.parent.glob(f"{path.name}.*"))
 
 
+def is_used(image: Image, used: set[str]) -> bool:
+    """A container refers to a pulled image by its digest, and to an imported one by its ID."""
+    return not used.isdisjoint({image.id, *image.tags, *image.digests})
+
+
 def images_to_remove(
     images: Iterable[Image], used: set[str], last_used: dict[str, float], to_free: int, keep: str
 ) -> list[Image]:
     """Select the least recently used images that free `to_free` bytes. Skip used and pinned images and `keep`."""
-    candidates = [i for i in images if used.isdisjoint({i.id, *i.tags}) and not i.pinned and keep not in i.tags]
+    candidates = [i for i in images if not is_used(i, used) and not i.pinned and keep not in i.tags]
     candidates.sort(key=lambda image: (last_used.get(image.id, 0.0), -image.size))
     chosen, freed = [], 0
     for image in candidates:
@@ -71,7 +76,7 @@ class ImageCollector:
         now = time.time()
         images = await self._runtime.list_images()
         for image in images:
-            if image.id in used or image.id not in self._last_used:
+            if is_used(image, used) or image.id not in self._last_used:
                 self._last_used[image.id] = now
         filesystem = await self._runtime.image_filesystem()
         if filesystem is None:

@@ -53,6 +53,23 @@ def all_containers(pod: Object) -> Iterator[PodContainer]:
     yield from ephemeral_containers(pod)
 
 
+def used_volumes(pod: Object) -> list[Object]:
+    """Return the volumes that a container mounts or otherwise uses. As upstream, the kubelet ignores the others."""
+    names = {
+        used["name"]
+        for container in all_containers(pod)
+        for field in ("volumeMounts", "volumeDevices")
+        for used in container.spec.get(field) or ()
+    }
+    names.update(
+        reference["volumeName"]
+        for container in all_containers(pod)
+        for variable in container.spec.get("env") or ()
+        if (reference := (variable.get("valueFrom") or {}).get("fileKeyRef"))
+    )
+    return [volume for volume in pod["spec"].get("volumes") or () if volume["name"] in names]
+
+
 def find_container(pod: Object, name: str) -> PodContainer | None:
     return next((c for c in all_containers(pod) if c.name == name), None)
 

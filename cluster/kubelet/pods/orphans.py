@@ -2,13 +2,13 @@
 
 import asyncio
 import logging
-import shutil
 from pathlib import Path
 
 from cluster.kubelet.containers.stop import stop_all
 from cluster.kubelet.pods.worker_context import NodeContext
 from cluster.kubelet.runtime.interface import GRACE_PERIOD_ANNOTATION, Container
 from cluster.machinery.objects import Object
+from cluster.process.file_trees import discard_tree
 
 log = logging.getLogger(__name__)
 
@@ -32,7 +32,7 @@ async def remove_orphan(node: NodeContext, uid: str) -> None:
     for sandbox in sandboxes:
         await runtime.remove_sandbox(sandbox.id)
         directory = Path(node.settings.log_dir) / f"{sandbox.namespace}_{sandbox.name}_{uid}"
-        await asyncio.to_thread(shutil.rmtree, directory, True)
+        await asyncio.to_thread(discard_tree, directory)
     await node.volumes.tear_down(uid)
     for quality in ("Guaranteed", "Burstable", "BestEffort"):
         placeholder: Object = {"metadata": {"uid": uid}, "spec": {}, "status": {"qosClass": quality}}

@@ -15,6 +15,7 @@ from cluster.kubelet.pods.api_objects import Reference
 from cluster.kubelet.pods.plan import Observation, PodPlan
 from cluster.kubelet.pods.user_namespaces import NoUserNamespace, check_support, user_range
 from cluster.kubelet.pods.worker_context import NodeContext
+from cluster.kubelet.resources.pid_limits import limit_pids
 from cluster.kubelet.resources.resource_claims import DevicesMissing
 from cluster.kubelet.runtime.interface import ContainerRuntimeError, Sandbox, SandboxSpec
 from cluster.kubelet.volumes.volume import NodeFull, VolumeError
@@ -137,6 +138,7 @@ class PodSetup:
         for old in observed.sandboxes:
             await node.runtime.stop_sandbox(old.id)
         await asyncio.to_thread(node.cgroups.ensure, pod)
+        await asyncio.to_thread(limit_pids, node.cgroups, pod, node.settings.pod_pids_limit)
         directory = Path(log_directory(node.settings.log_dir, pod))
         await asyncio.to_thread(directory.mkdir, parents=True, exist_ok=True)
         try:

@@ -6,7 +6,6 @@ Every step can be retried after a failure.
 
 import asyncio
 import contextlib
-import shutil
 from pathlib import Path
 
 from cluster.api import resources
@@ -16,6 +15,7 @@ from cluster.kubelet.pods.observed_state import PodView
 from cluster.kubelet.pods.worker_context import NodeContext
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
+from cluster.process.file_trees import discard_tree
 
 
 class GracePeriod:
@@ -66,7 +66,7 @@ async def clean_up_pod(node: NodeContext, pod: Object, view: PodView) -> None:
     for sandbox in view.observed.sandboxes:
         await node.runtime.remove_sandbox(sandbox.id)
     directory = Path(log_directory(node.settings.log_dir, pod))
-    await asyncio.to_thread(shutil.rmtree, directory, True)
+    await asyncio.to_thread(discard_tree, directory)
     if node.objects is not None:
         node.objects.forget(uid_of(pod))
 

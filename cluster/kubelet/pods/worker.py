@@ -220,15 +220,21 @@ class PodWorker:
             if isinstance(error, SetupFailed):
                 return error.retry_in
             return self._retry_delay()
-        except Exception:
+        except Exception as error:
             # An unexpected error in one pod must not stop the kubelet and the other pods' workers.
             self._failures += 1
-            log.exception(
-                "pod %s/%s: unexpected error", self.pod["metadata"]["namespace"], self.pod["metadata"]["name"]
-            )
+            self.report_unexpected(error)
             return self._retry_delay()
         self._failures = 0
         return wait
+
+    def report_unexpected(self, error: Exception) -> None:
+        """Log an error with its traceback and record an Event. The Event omits the message, which may hold secrets."""
+        metadata = self.pod["metadata"]
+        log.error("pod %s/%s: unexpected error", metadata["namespace"], metadata["name"], exc_info=error)
+        self._event(
+            "Warning", "FailedSync", f"error syncing pod: unexpected {type(error).__name__}; see the kubelet log"
+        )
 
     async def _run_admission(self) -> None:
         """Run admission once. Raises ApiError if a needed API call fails."""

@@ -76,7 +76,14 @@ class NodeContext:
     def view(self) -> NodeView:
         settings = self.settings
         seccomp = f"{settings.root_dir}/seccomp"
-        return NodeView(settings.log_dir, settings.cluster_domain, self.memory_bytes, seccomp, self.cgroups.version)
+        return NodeView(
+            settings.log_dir,
+            settings.cluster_domain,
+            self.memory_bytes,
+            seccomp,
+            self.cgroups.version,
+            settings.seccomp_default,
+        )
 
     def node_dns(self) -> DnsConfig:
         """The node's resolv.conf, read again when it changed."""

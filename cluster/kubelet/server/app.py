@@ -38,6 +38,8 @@ from cluster.kubelet.server.spdy import StreamingError
 from cluster.kubelet.volumes.statistics import VolumeStatistics
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object
+from cluster.net.bounded_site import BoundedSite, exempt
+from cluster.net.connection_budget import ConnectionBudget
 from cluster.process.serving_tls import RenewedContext
 
 log = logging.getLogger(__name__)
@@ -51,6 +53,8 @@ PendingResponse = Awaitable[web.StreamResponse]
 class KubeletServer:
     def __init__(self, kubelet: Kubelet, auth: ServerAccess) -> None:
         self._kubelet, self._auth = kubelet, auth
+        self.connections = ConnectionBudget()
+        """The connections on which no request has been authorized yet."""
         self._rates = Rates()
         self._volumes = VolumeStatistics(kubelet.node.volumes.of_pod)
         self._pages = MetricPages(kubelet, self._rates, self._volumes)
@@ -76,6 +80,7 @@ class KubeletServer:
         route = self._routes.get(first)
         try:
             await self._auth.check(request)
+            exempt(self.connections, request)
             if route is None:
                 raise web.HTTPNotFound(text="404 page not found\n")
             return await route(request, rest)
@@ -337,10 +342,10 @@ async def serving(kubelet: Kubelet) -> AsyncIterator[KubeletServer]:
         if settings.port:
             context = tls_context(kubelet)
             runner = await _runner(stack, server.handle)
-            await web.TCPSite(runner, settings.address, settings.port, ssl_context=context).start()
+            await BoundedSite(runner, settings.address, settings.port, server.connections, context).start()
         if settings.healthz_port:
             runner = await _runner(stack, _plain_healthz)
-            await web.TCPSite(runner, settings.healthz_address, settings.healthz_port).start()
+            await BoundedSite(runner, settings.healthz_address, settings.healthz_port, ConnectionBudget()).start()
         yield server
 
 

@@ -7,12 +7,14 @@ are symlinks through `..data`. Programs rely on this layout, which matches upstr
 
 import contextlib
 import os
-import shutil
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster.process.file_trees import discard_tree
+
+MAX_PATH_DEPTH = 100
 DATA = "..data"
 _NEW_DATA = "..data_tmp"
 
@@ -33,6 +35,8 @@ def write_files(target: Path, files: Mapping[str, FileContent], group: int | Non
     for name in files:
         if Path(name).is_absolute() or ".." in Path(name).parts or not name:
             raise ValueError(f"file name {name!r} is outside its volume")
+        if len(Path(name).parts) > MAX_PATH_DEPTH:
+            raise ValueError(f"file name {name[:100]!r}... has more than {MAX_PATH_DEPTH} path components")
     current = target / DATA
     if current.exists() and _has_files(current, files):
         return False
@@ -49,11 +53,11 @@ def write_files(target: Path, files: Mapping[str, FileContent], group: int | Non
         temporary.symlink_to(fresh.name)
         temporary.replace(current)
     except OSError:
-        shutil.rmtree(fresh, ignore_errors=True)
+        discard_tree(fresh)
         raise
     _link_names(target, files)
     if old and old != fresh.name:
-        shutil.rmtree(target / old, ignore_errors=True)
+        discard_tree(target / old)
     return True
 
 

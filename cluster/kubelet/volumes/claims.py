@@ -7,11 +7,12 @@ Messages match upstream's pkg/kubelet/volumemanager/populator, because users sea
 from typing import NamedTuple
 
 from cluster.api import resources
+from cluster.api.node_terms import node_term
 from cluster.api.storage.claims import is_fully_bound, volume_mode
 from cluster.api.storage.cloud_volumes import as_csi
 from cluster.kubelet.pods.accessors import all_containers, uid_of
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
-from cluster.kubelet.volumes.volume import VolumeError
+from cluster.kubelet.volumes.volume import MountError, VolumeError
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 
@@ -60,6 +61,17 @@ async def bound_volume(objects: ApiObjects | None, pod: Object, volume: Object) 
     bound = BoundVolume(as_csi(found), claim, bool((volume.get("persistentVolumeClaim") or {}).get("readOnly")))
     _check_mode(pod, volume["name"], bound)
     return bound
+
+
+def check_node_affinity(bound: BoundVolume, node: Object) -> None:
+    """Check that the volume is accessible from this node, also for a pod that was not scheduled. Raises MountError."""
+    required = (bound.volume["spec"].get("nodeAffinity") or {}).get("required")
+    if not required:
+        return
+    metadata = node.get("metadata") or {}
+    name, labels = metadata.get("name") or "", metadata.get("labels") or {}
+    if not any(node_term(term).matches(name, labels) for term in required.get("nodeSelectorTerms") or ()):
+        raise MountError("MountVolume.NodeAffinity check", bound.name, VolumeError("no matching NodeSelectorTerms"))
 
 
 async def _claim(objects: ApiObjects, namespace: str, name: str) -> Object:

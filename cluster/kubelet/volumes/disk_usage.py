@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.kubelet.volumes.mounts import mounts_below
+from cluster.process.file_trees import walk
 
 log = logging.getLogger(__name__)
 
@@ -24,29 +25,22 @@ def bytes_below(directory: Path) -> int:
 
 def use_below(directory: Path) -> DiskUse:
     """Return the usage below a directory. Other mounts are skipped and hard links count once."""
+    total, files, linked = 0, 0, set()
     try:
-        device = directory.stat().st_dev
-    except OSError:
-        return NOTHING
-    top = directory.resolve()
-    total, files, waiting, linked = 0, 0, [str(top)], set()
-    # Claims may be on the same disk but are not the pod's usage. Do not even stat them: a dead server would block.
-    mounted = set(mounts_below(top)) - {str(top)}
-    while waiting:
-        try:
-            with os.scandir(waiting.pop()) as entries:
-                for entry in entries:
-                    if entry.path in mounted:
-                        continue
-                    found = entry.stat(follow_symlinks=False)
-                    if found.st_dev != device or found.st_ino in linked:
-                        continue
-                    if entry.is_dir(follow_symlinks=False):
-                        waiting.append(entry.path)
-                    elif found.st_nlink > 1:
-                        linked.add(found.st_ino)
-                    total += found.st_blocks * 512
-                    files += 1
-        except OSError as error:  # pods may delete files during the scan
-            log.debug("skipped while measuring disk usage: %s", error)
+        device, top = directory.stat().st_dev, directory.resolve()
+        # Claims may be on the same disk but are not the pod's usage. Do not even stat them: a dead server would block.
+        mounted = {Path(point).relative_to(top).parts for point in mounts_below(top)}
+        for parent, name, is_directory in walk(top, skip=mounted):
+            try:
+                found = os.stat(name, dir_fd=parent, follow_symlinks=False)
+            except FileNotFoundError:  # pods may delete files during the scan
+                continue
+            if found.st_dev != device or found.st_ino in linked:
+                continue
+            if not is_directory and found.st_nlink > 1:
+                linked.add(found.st_ino)
+            total += found.st_blocks * 512
+            files += 1
+    except OSError as error:
+        log.debug("stopped measuring the disk usage of %s: %s", directory, error)
     return DiskUse(total, files)

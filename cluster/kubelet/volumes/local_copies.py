@@ -8,12 +8,12 @@ while it is being copied.
 import asyncio
 import contextlib
 import fcntl
-import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from cluster.api.storage.classes import LOCAL_IMAGE
 from cluster.kubelet.volumes.volume import VolumeError
+from cluster.process.file_trees import discard_tree
 
 RESERVATIONS = ".promised"
 """The directory that stores each volume's reserved size, its lock and incomplete volumes."""
@@ -46,7 +46,7 @@ async def copy_files(source: Path, target: Path, begin: Callable[[Path], object]
 
     `begin` is a blocking function that initializes the empty target directory.
     """
-    await asyncio.to_thread(shutil.rmtree, target, ignore_errors=True)  # left by a killed kubelet
+    await asyncio.to_thread(discard_tree, target)  # left by a killed kubelet
     if begin is not None:
         await asyncio.to_thread(target.mkdir, 0o700)
         await asyncio.to_thread(begin, target)
@@ -63,5 +63,5 @@ async def copy_files(source: Path, target: Path, begin: Callable[[Path], object]
         if process.returncode is None:
             process.kill()
             await process.wait()
-        await asyncio.to_thread(shutil.rmtree, target, ignore_errors=True)
+        await asyncio.to_thread(discard_tree, target)
         raise

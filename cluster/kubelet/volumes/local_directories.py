@@ -12,7 +12,6 @@ import errno
 import logging
 import os
 import re
-import shutil
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -24,6 +23,7 @@ from cluster.kubelet.volumes.disk_usage import bytes_below
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked
 from cluster.kubelet.volumes.local_images import grow_image, make_image
 from cluster.process.cancellation import run_uninterrupted
+from cluster.process.file_trees import discard_tree, remove_tree
 
 log = logging.getLogger(__name__)
 
@@ -125,7 +125,7 @@ class LocalDirectories:
                 await asyncio.to_thread(project_quotas.limit, new, size)
         except BaseException:
             (self._reservations / name).unlink(missing_ok=True)
-            await run_uninterrupted(asyncio.to_thread(shutil.rmtree, new, ignore_errors=True))
+            await run_uninterrupted(asyncio.to_thread(discard_tree, new))
             raise
         new.rename(self._root / name)
 
@@ -231,7 +231,7 @@ class LocalDirectories:
                     done = False
                     continue
                 project_quotas.limit(entry, 0)
-                shutil.rmtree(entry)
+                remove_tree(entry)
             except OSError as error:
                 log.warning("cannot remove %s, will retry: %s", entry, error)
                 done = False

@@ -8,8 +8,7 @@ import asyncio
 import dataclasses
 import logging
 import os
-import shutil
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -19,22 +18,26 @@ from cluster.kubelet import series
 from cluster.kubelet.containers.environment import MissingReference, PodFacts
 from cluster.kubelet.csi.requests import of_pod_volume, of_volume
 from cluster.kubelet.csi.volumes import CsiVolumes
-from cluster.kubelet.pods.accessors import uid_of
+from cluster.kubelet.pods.accessors import uid_of, used_volumes
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
 from cluster.kubelet.resources.requests_and_limits import parse_amount
+from cluster.kubelet.size_budget import SizeBudget
 from cluster.kubelet.volumes import nfs
 from cluster.kubelet.volumes.atomic_writer import write_files
-from cluster.kubelet.volumes.claims import ClaimError, bound_volume, claim_name
+from cluster.kubelet.volumes.claims import BoundVolume, ClaimError, bound_volume, check_node_affinity, claim_name
 from cluster.kubelet.volumes.host_paths import check_host_path
 from cluster.kubelet.volumes.mounts import mount_tmpfs, mounts_below, remove_mount_points, unmount
 from cluster.kubelet.volumes.persistent import LOCAL, PersistentVolumes
-from cluster.kubelet.volumes.projections import FileSources, has_projected_files, volume_files
+from cluster.kubelet.volumes.projections import FileSources, files_budget, has_projected_files, volume_files
 from cluster.kubelet.volumes.volume import MountError, NodeFull, Volume, VolumeError, Warn
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import run_uninterrupted
+from cluster.process.file_trees import remove_tree
 
 log = logging.getLogger(__name__)
 
+EXCLUSIVE = "exclusive-volumes"
+"""The folder in a pod's directory that has an empty file for each ReadWriteOncePod volume that the pod holds."""
 _KINDS = {
     "emptyDir": "empty-dir",
     "configMap": "configmap",
@@ -53,15 +56,22 @@ def plugin_of(volume: Object) -> str:
 
 class Volumes:
     def __init__(
-        self, pods_dir: Path, objects: ApiObjects | None, warn: Warn = lambda *_: None, csi: CsiVolumes | None = None
+        self,
+        pods_dir: Path,
+        objects: ApiObjects | None,
+        warn: Warn = lambda *_: None,
+        csi: CsiVolumes | None = None,
+        node: Callable[[], Object] = dict,
     ) -> None:
         """
         Args:
             objects: if None (no apiserver), only emptyDir, hostPath and downwardAPI work.
             warn: records a Warning Event for a problem that does not stop the pod.
             csi: handles the volumes of CSI drivers.
+            node: returns this Node, whose labels a PersistentVolume's node affinity must match.
         """
-        self._csi = csi
+        self._csi, self._node = csi, node
+        self._exclusive_lock = asyncio.Lock()
         self._pods_dir, self._objects = pods_dir, objects
         self._persistent = PersistentVolumes(pods_dir, warn)
         self._volumes: dict[str, dict[str, Volume]] = {}
@@ -82,7 +92,7 @@ class Volumes:
         self, pod: Object, facts: PodFacts, snapshot: Mapping[Reference, Object | None]
     ) -> dict[str, Volume]:
         """
-        Set up or refresh all volumes of the pod. Idempotent.
+        Set up or refresh the volumes that the pod's containers use. Idempotent.
 
         Raises VolumeError with all errors, NodeFull if the pod must be rejected, or ApiError if a token or claim cannot
         be read.
@@ -90,12 +100,13 @@ class Volumes:
         made: dict[str, Volume] = {}
         errors: list[str] = []
         unclaimed: dict[str, str] = {}
-        for volume in pod["spec"].get("volumes") or ():
+        budget = files_budget()
+        for volume in used_volumes(pod):
             if volume.get("image") is not None:
                 continue  # mounted when a container needs it: see image_volumes.py
             try:
                 with series.storage_operation(plugin_of(volume), "volume_mount"):
-                    made[volume["name"]] = await self._set_up_volume(pod, volume, facts, snapshot)
+                    made[volume["name"]] = await self._set_up_volume(pod, volume, facts, snapshot, budget)
             except NodeFull:
                 raise
             except ClaimError as error:
@@ -118,12 +129,12 @@ class Volumes:
         if uid_of(pod) not in self._volumes:
             await self.set_up(pod, facts, snapshot)
             return
-        made = self._volumes[uid_of(pod)]
-        for volume in pod["spec"].get("volumes") or ():
+        made, budget = self._volumes[uid_of(pod)], files_budget()
+        for volume in used_volumes(pod):
             known = made.get(volume["name"])
             if has_projected_files(volume) or (known is not None and known.has_driver):
                 try:
-                    await self._set_up_volume(pod, volume, facts, snapshot, again=True)
+                    await self._set_up_volume(pod, volume, facts, snapshot, budget, again=True)
                 except MissingReference as error:
                     log.info(
                         "cannot refresh volume %s of pod %s, keeping its files: %s", volume["name"], uid_of(pod), error
@@ -135,6 +146,7 @@ class Volumes:
         volume: Object,
         facts: PodFacts,
         snapshot: Mapping[Reference, Object | None],
+        budget: SizeBudget,
         *,
         again: bool = False,
     ) -> Volume:
@@ -150,6 +162,8 @@ class Volumes:
             return await self._csi.set_up(pod, csi, again=again)
         if claim_name(pod, volume):
             bound = await bound_volume(self._objects, pod, volume)
+            if not again:
+                await self._check_access(pod, bound)
             try:
                 if self._csi is not None and bound.volume["spec"].get("csi"):
                     found = await self._csi.claimed(pod, bound, again=again)
@@ -177,11 +191,22 @@ class Volumes:
             secrets=lambda name: snapshot.get(Reference(resources.SECRETS, namespace, name)),
             token=lambda projection: tokens[projection["path"]],
             facts=facts,
+            budget=budget,
         )
         files = volume_files(pod, volume, sources)
         secret = kind == "secret" or bool(tokens)
         await asyncio.to_thread(_write_volume, path, files, group, secret)
         return Volume(path, read_only=True)
+
+    async def _check_access(self, pod: Object, bound: BoundVolume) -> None:
+        """Enforce the scheduler's volume rules, which a pod with spec.nodeName bypasses. Raises MountError."""
+        is_running = (pod.get("status") or {}).get("phase") == "Running"  # a running pod keeps its volumes
+        if not is_running:
+            check_node_affinity(bound, self._node())
+        if "ReadWriteOncePod" in (bound.volume["spec"].get("accessModes") or ()):
+            async with self._exclusive_lock:
+                marker = self.pod_dir(uid_of(pod)) / EXCLUSIVE / bound.name
+                await run_uninterrupted(asyncio.to_thread(_hold_exclusively, marker, is_running))
 
     async def _tokens(self, pod: Object, volume: Object) -> dict[str, str]:
         tokens = {}
@@ -203,6 +228,17 @@ class Volumes:
         self._volumes.pop(uid, None)
 
 
+def _hold_exclusively(marker: Path, is_running: bool) -> None:
+    """Create a pod's marker for a volume, unless another pod has one. Raises MountError or OSError."""
+    if marker.exists():
+        return
+    if not is_running and any(marker.parents[2].glob(f"*/{EXCLUSIVE}/{marker.name}")):
+        why = VolumeError("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
+        raise MountError("MountVolume.SetUp", marker.name, why)
+    marker.parent.mkdir(parents=True, exist_ok=True)
+    marker.touch()
+
+
 def _unmount_all(root: Path) -> None:
     for mount_point in mounts_below(root):
         unmount(Path(mount_point))
@@ -214,8 +250,7 @@ def _remove(root: Path) -> None:
         raise VolumeError(f"still mounted: {', '.join(left)}")
     for places in ("volume-subpaths/*/*/*", f"volumes/{LOCAL}/*", f"volumes/{nfs.FOLDER}/*"):
         remove_mount_points(places, root)
-    if root.exists():
-        shutil.rmtree(root)
+    remove_tree(root)
 
 
 def _write_volume(path: Path, files: Mapping[str, Any], group: int | None, in_memory: bool) -> None:

@@ -5,8 +5,10 @@ import errno
 import functools
 import operator
 import os
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from cluster.kubelet.runtime.interface import HostMount
 
@@ -14,6 +16,7 @@ MS_RDONLY, MS_REMOUNT, MS_BIND, MS_REC = 0x1, 0x20, 0x1000, 0x4000
 _FLAGS = {"ro": MS_RDONLY, "nosuid": 0x2, "nodev": 0x4, "noexec": 0x8, "noatime": 0x400, "nodiratime": 0x800,
           "relatime": 0x200000}  # fmt: skip
 """The mount flags that can be set per bind mount."""
+_ESCAPE = re.compile(r"\\([0-7]{3})")
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -78,15 +81,39 @@ def unmount(path: Path) -> None:
         raise OSError(number, f"cannot unmount {path}: {os.strerror(number)}")
 
 
+class MountEntry(NamedTuple):
+    device: str
+    """MAJOR:MINOR."""
+    point: str
+    kind: str
+    options: tuple[str, ...]
+    """The options of the file system, not those of this mount."""
+
+
+def parse_mounts(table: bytes) -> Iterator[MountEntry]:
+    """
+    Parse /proc/self/mountinfo.
+
+    The table includes the source path of each subPath mount, which a container chooses and which can hold any byte.
+    The kernel escapes only spaces, tabs, newlines and backslashes.
+    """
+    for line in filter(None, table.split(b"\n")):
+        fields = os.fsdecode(line).split(" ")
+        kind, _, options = fields[fields.index("-", 6) + 1 :][:3]
+        point = _ESCAPE.sub(lambda found: chr(int(found[1], 8)), fields[4])
+        yield MountEntry(fields[2], point, kind, tuple(options.split(",")))
+
+
+def read_mounts() -> Iterator[MountEntry]:
+    """Return this process's mounts, oldest first."""
+    return parse_mounts(Path("/proc/self/mountinfo").read_bytes())
+
+
 def mounts_below(root: Path, kind: str = "") -> list[str]:
     """Return the mount points at or below `root`, newest first. `kind` filters by file system type prefix."""
-    points = []
-    for line in Path("/proc/self/mountinfo").read_text().splitlines():
-        point = line.split()[4].encode().decode("unicode_escape")
-        is_below = point == str(root) or point.startswith(f"{root}/")
-        if is_below and line.partition(" - ")[2].startswith(kind):
-            points.append(point)
-    return points[::-1]
+    top, prefix = str(root), f"{root}/"
+    below = (one for one in read_mounts() if one.point == top or one.point.startswith(prefix))
+    return [one.point for one in below if one.kind.startswith(kind)][::-1]
 
 
 def is_mount_point(path: Path) -> bool:
@@ -111,4 +138,4 @@ def is_mounted_disk(device: Path) -> bool:
     """Return whether a block device is mounted on this host."""
     number = device.stat().st_rdev
     wanted = f"{os.major(number)}:{os.minor(number)}"
-    return any(line.split()[2] == wanted for line in Path("/proc/self/mountinfo").read_text().splitlines())
+    return any(one.device == wanted for one in read_mounts())

@@ -11,6 +11,8 @@ import stat
 from collections.abc import Callable
 from pathlib import Path
 
+from cluster.process.file_trees import walk
+
 ON_ROOT_MISMATCH = "OnRootMismatch"
 _FILE, _FOLDER = 0o660, 0o2770
 _READ_ONLY = ~0o220
@@ -34,24 +36,13 @@ def apply_fs_group(
     """
     if policy == ON_ROOT_MISMATCH and has_fs_group(root, group, read_only=read_only):
         return
-    for _, folders, files, folder in os.fwalk(root, topdown=False, onerror=_raise, follow_symlinks=False):
-        for name in (*files, *(f for f in folders if _is_link(f, folder))):
-            _apply_to_entry(name, folder, group, read_only)
+    root = root.resolve()  # an administrator may give a symlink as the volume's path
+    with contextlib.closing(walk(root)) as entries:
+        for parent, name, _ in entries:
+            _apply_to_entry(name, parent, group, read_only)
             count()
-        _set(folder, os.fstat(folder), group, read_only)
-        count()
-
-
-def _raise(error: OSError) -> None:
-    if not isinstance(error, FileNotFoundError):  # another user of the volume may delete files
-        raise error
-
-
-def _is_link(name: str, folder: int) -> bool:
-    try:
-        return stat.S_ISLNK(os.stat(name, dir_fd=folder, follow_symlinks=False).st_mode)
-    except FileNotFoundError:
-        return False
+    _apply_to_entry(str(root), None, group, read_only)
+    count()
 
 
 def _wanted(mode: int, read_only: bool) -> int:
@@ -59,7 +50,7 @@ def _wanted(mode: int, read_only: bool) -> int:
     return wanted & _READ_ONLY if read_only else wanted
 
 
-def _apply_to_entry(name: str, folder: int, group: int, read_only: bool) -> None:
+def _apply_to_entry(name: str, folder: int | None, group: int, read_only: bool) -> None:
     try:
         opened = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=folder)
     except FileNotFoundError:

@@ -16,6 +16,8 @@ import zlib
 from collections.abc import Iterator
 from pathlib import Path
 
+from cluster.kubelet.volumes.mounts import read_mounts
+
 log = logging.getLogger(__name__)
 
 _GET_ATTRIBUTES, _SET_ATTRIBUTES = 0x801C581F, 0x401C5820
@@ -70,11 +72,7 @@ def _has_project_quotas(directory: Path) -> bool:
     """Return whether the directory's file system is mounted with `prjquota`."""
     device = directory.stat().st_dev
     wanted = f"{os.major(device)}:{os.minor(device)}"
-    for line in Path("/proc/self/mountinfo").read_text().splitlines():
-        mount, _, system = line.partition(" - ")
-        if mount.split()[2] == wanted:
-            return "prjquota" in system.split()[-1].split(",")
-    return False
+    return any("prjquota" in mount.options for mount in read_mounts() if mount.device == wanted)
 
 
 def _attributes(opened: int) -> tuple[int, int, int, int, int]:

@@ -2,14 +2,23 @@
 
 import base64
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cluster.kubelet.containers.environment import Lookup, MissingReference, PodFacts, field_value, resource_value
 from cluster.kubelet.pods.accessors import all_containers
+from cluster.kubelet.size_budget import MEBIBYTE, SizeBudget
 from cluster.kubelet.volumes.atomic_writer import FileContent
 from cluster.machinery.objects import Object
 
 DEFAULT_MODE = 0o644
+MAX_POD_BYTES = 128 * MEBIBYTE
+"""The limit for the files of all ConfigMap, Secret, downward API and projected volumes of a pod."""
+FILE_OVERHEAD = 4096
+"""The bytes that each file counts in addition to its content."""
+
+
+def files_budget() -> SizeBudget:
+    return SizeBudget("the pod's ConfigMap, Secret, downward API and projected volumes", MAX_POD_BYTES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,10 +30,16 @@ class FileSources:
     token: Callable[[Object], str]
     """A serviceAccountToken projection -> the token."""
     facts: PodFacts
+    budget: SizeBudget = field(default_factory=files_budget)
+
+    def file(self, data: bytes, mode: int) -> FileContent:
+        """Raises TooLarge."""
+        self.budget.spend(len(data) + FILE_OVERHEAD)
+        return FileContent(data, mode)
 
 
 def volume_files(pod: Object, volume: Object, sources: FileSources) -> dict[str, FileContent]:
-    """Path -> content. Raises MissingReference."""
+    """Path -> content. Raises MissingReference or TooLarge."""
     if source := volume.get("configMap"):
         return _config_map(source, source.get("name", ""), _mode(source), sources)
     if source := volume.get("secret"):
@@ -78,31 +93,36 @@ def _config_map(source: Object, name: str, mode: int, sources: FileSources) -> d
     if found is None and not source.get("optional"):
         raise MissingReference(f'configmap "{name}" not found')
     found = found or {}
-    data = {key: str(value).encode() for key, value in (found.get("data") or {}).items()}
-    data |= {key: base64.b64decode(value) for key, value in (found.get("binaryData") or {}).items()}
-    return _items(source, data, mode, "references non-existent config key")
+    text, binary = found.get("data") or {}, found.get("binaryData") or {}
+    return _items(source, text, binary, mode, sources, "references non-existent config key")
 
 
 def _secret(source: Object, name: str, mode: int, sources: FileSources) -> dict[str, FileContent]:
     found = sources.secrets(name)
     if found is None and not source.get("optional"):
         raise MissingReference(f'secret "{name}" not found')
-    data = {key: base64.b64decode(value) for key, value in ((found or {}).get("data") or {}).items()}
-    return _items(source, data, mode, "references non-existent secret key")
+    return _items(source, {}, (found or {}).get("data") or {}, mode, sources, "references non-existent secret key")
 
 
-def _items(source: Object, data: Mapping[str, bytes], mode: int, missing: str) -> dict[str, FileContent]:
+def _items(
+    source: Object, text: Mapping[str, str], binary: Mapping[str, str], mode: int, sources: FileSources, missing: str
+) -> dict[str, FileContent]:
+    """Return the files for the selected keys. The values of `binary` are in base64."""
+
+    def content(key: str) -> bytes:
+        return base64.b64decode(binary[key]) if key in binary else str(text[key]).encode()
+
     items = source.get("items")
     if not items:
-        return {key: FileContent(value, mode) for key, value in data.items()}
+        return {key: sources.file(content(key), mode) for key in (*text, *binary)}
     files = {}
     for item in items:
-        if item["key"] not in data:
+        if item["key"] not in text and item["key"] not in binary:
             if source.get("optional"):
                 continue
             raise MissingReference(f"{missing}: {item['key']}")
         own = item.get("mode")
-        files[item["path"]] = FileContent(data[item["key"]], mode if own is None else int(own))
+        files[item["path"]] = sources.file(content(item["key"]), mode if own is None else int(own))
     return files
 
 
@@ -114,5 +134,5 @@ def _downward(pod: Object, source: Object, mode: int, sources: FileSources) -> d
         else:
             text = resource_value(pod, item["resourceFieldRef"], {}, sources.facts)
         own = item.get("mode")
-        files[item["path"]] = FileContent(text.encode(), mode if own is None else int(own))
+        files[item["path"]] = sources.file(text.encode(), mode if own is None else int(own))
     return files

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from cluster.kubelet.volumes.mounts import bind_open_file, mounts_below, unmount
 
+MAX_PATH_LENGTH = 4096
 FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
@@ -35,18 +36,28 @@ def resolve_below(volume: Path, sub_path: str) -> tuple[Path, tuple[str, ...]]:
     if Path(sub_path).is_absolute() or ".." in Path(sub_path).parts:
         raise OutsideVolume(f"subPath {sub_path!r} must be relative and without ..")
     base = volume.resolve()
-    target = (volume / sub_path).resolve()
-    if target != base and base not in target.parents:
+    if len(sub_path) > MAX_PATH_LENGTH:
+        raise OutsideVolume(f"failed to prepare subPath: it is longer than {MAX_PATH_LENGTH} characters")
+    try:
+        target = (volume / sub_path).resolve()
+    except RuntimeError:  # a loop of symlinks, or RecursionError for a long chain
+        raise OutsideVolume(f'failed to prepare subPath "{sub_path}": too many levels of symbolic links') from None
+    if not target.is_relative_to(base):
         raise OutsideVolume(f'failed to prepare subPath: "{sub_path}" leads out of its volume')
     return base, target.relative_to(base).parts
 
 
-def open_below(base: Path, parts: tuple[str, ...], group: int | None) -> int:
-    """Open the path with O_PATH. A symlink in any component means that the volume changed, and is rejected."""
+def open_below(base: Path, parts: tuple[str, ...], group: int | None, *, create: bool = True) -> int:
+    """
+    Open the path with O_PATH. A symlink in any component means that the volume changed, and is rejected.
+
+    With `create`, missing directories are created with the mode of the volume's root, as upstream does.
+    """
     here = os.open(base, FLAGS)
+    mode = stat.S_IMODE(os.fstat(here).st_mode)
     for part in parts:
         try:
-            existing = _step(here, part, group)
+            existing = _step(here, part, group, mode) if create else os.open(part, FLAGS, dir_fd=here)
         finally:
             os.close(here)
         if stat.S_ISLNK(os.fstat(existing).st_mode):
@@ -56,7 +67,7 @@ def open_below(base: Path, parts: tuple[str, ...], group: int | None) -> int:
     return here
 
 
-def _step(here: int, part: str, group: int | None) -> int:
+def _step(here: int, part: str, group: int | None, mode: int) -> int:
     try:
         return os.open(part, FLAGS, dir_fd=here)
     except FileNotFoundError:
@@ -66,7 +77,7 @@ def _step(here: int, part: str, group: int | None) -> int:
     try:
         if group is not None:
             os.fchown(made, -1, group)
-        os.fchmod(made, 0o777 if group is None else 0o2777)
+        os.fchmod(made, mode)
     finally:
         os.close(made)
     return os.open(part, FLAGS, dir_fd=here)

@@ -32,3 +32,20 @@ async def test_teardown_succeeds_when_driver_returns_not_found(method: str) -> N
             await service.sweep()
         assert api.in_use == []
         assert not left(root)
+
+
+@pytest.mark.parametrize("code", [grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.INVALID_ARGUMENT])
+async def test_volume_is_staged_again_after_a_failed_unstage(code: grpc.StatusCode) -> None:
+    api = Api()
+    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
+        root = Path(made)
+        async with DirectoryDriver(root, mounts=False).running() as driver, kubelet(root, api, driver) as service:
+            await service.volumes.claimed(pod("p1"), claim("Filesystem"))
+            driver.failures["NodeUnstageVolume"] = code
+            with pytest.raises(MountError, match="not today"):
+                await service.volumes.tear_down("p1")
+            driver.staged.clear()  # the driver unmounted the volume before the call failed
+            driver.calls.clear()
+            await service.volumes.claimed(pod("p2"), claim("Filesystem"))
+        assert driver.calls[:2] == ["Stage", "Publish"]
+        assert driver.refusals == []

@@ -14,7 +14,10 @@ DISK = "/subscriptions/s/resourceGroups/g/providers/Microsoft.Compute/disks/d"
 SOURCE = {"diskName": "d", "diskURI": DISK, "fsType": "ext4", "kind": "Managed"}
 POD: Any = {
     "metadata": {"name": "old", "namespace": "lab", "uid": "p1"},
-    "spec": {"volumes": [{"name": "data", "azureDisk": SOURCE}]},
+    "spec": {
+        "containers": [{"name": "main", "volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
+        "volumes": [{"name": "data", "azureDisk": SOURCE}],
+    },
 }
 
 

@@ -83,8 +83,8 @@ async def test_deleted_volume_is_removed_once_unused(
     await directories.delete("pvc-1")
     assert (await directories.disk_capacity()).volumes == {}
     assert not (tmp_path / "pvc-1").exists()
-    real = local_directories.shutil.rmtree
-    monkeypatch.setattr(local_directories.shutil, "rmtree", lambda path: (real(path), turn.set()))
+    real = local_directories.remove_tree
+    monkeypatch.setattr(local_directories, "remove_tree", lambda path: (real(path), turn.set()))
     running = asyncio.create_task(directories.run())
     assert await asyncio.to_thread(requested.wait, 60)
     assert _left(tmp_path) == ["pvc-1"]

@@ -42,6 +42,13 @@ def test_group_is_applied_to_files_directories_and_links(volume):
     assert len(counted) == 5
 
 
+def test_volume_whose_path_is_a_symlink_gets_the_group(volume):
+    (volume.parent / "alias").symlink_to(volume)
+    apply_fs_group(volume.parent / "alias", GROUP)
+    assert _seen(volume / "data" / "file") == (GROUP, 0o660)
+    assert has_fs_group(volume, GROUP)
+
+
 def test_symlink_target_is_unchanged(volume):
     before = _seen(volume.parent / "outside")
     apply_fs_group(volume, GROUP)

@@ -50,10 +50,21 @@ def test_nothing_is_created_through_a_symlink(tmp_path: Path) -> None:
     assert not list(outside.iterdir())
 
 
-def test_missing_directory_is_created_world_writable(tmp_path: Path) -> None:
+@pytest.mark.parametrize("mode", [0o700, 0o755, 0o777, 0o2770])
+def test_missing_directories_get_the_mode_of_the_volume(tmp_path: Path, mode: int) -> None:
+    tmp_path.chmod(mode)
     descriptor = open_below(tmp_path, ("x", "y"), None)
     try:
         assert os.fstat(descriptor).st_ino == (tmp_path / "x" / "y").stat().st_ino
-        assert (tmp_path / "x" / "y").stat().st_mode & 0o777 == 0o777
+        assert [(tmp_path / name).stat().st_mode & 0o7777 for name in ("x", "x/y")] == [mode, mode]
     finally:
         os.close(descriptor)
+
+
+@pytest.mark.parametrize("last", ["0", "end"])
+def test_loop_or_long_chain_of_links_is_refused(tmp_path: Path, last: str) -> None:
+    for number in range(1100):
+        (tmp_path / str(number)).symlink_to(str(number + 1))
+    (tmp_path / "1100").symlink_to(last)
+    with pytest.raises(OutsideVolume, match="too many levels"):
+        resolve_below(tmp_path, "0")
