@@ -13,7 +13,7 @@ Source: Multi-Cluster Services API, DNS specification 1.0.0.
 from collections.abc import Iterable
 
 from cluster.dns.names import encode_name
-from cluster.dns.records import Records, add_address, add_srv, ports_of
+from cluster.dns.records import Records, add_address, add_srv, has_srv_records, ports_of, without_duplicates
 from cluster.machinery.objects import Object
 
 CLUSTERSET_DOMAIN = "clusterset.local"
@@ -28,21 +28,23 @@ def import_records(service_import: Object, slices: Iterable[Object], domain: str
     base = f"{metadata['name']}.{metadata['namespace']}.svc.{domain}"
     records: Records = {encode_name(base): {}}
     if spec.get("type") == "Headless":
+        slices = list(slices)
+        with_ports = has_srv_records(base, slices)
         for each in slices:
-            _headless(records, base, each)
-        return records
+            _headless(records, base, each, with_ports)
+        return without_duplicates(records)
     addresses = spec.get("ips") or [address for each in slices for _, address in ready_addresses(each)]
     for address in addresses:
         add_address(records, base, address)
     if records[encode_name(base)]:
         for port in ports_of(spec.get("ports")):
             add_srv(records, base, port, base)
-    return records
+    return without_duplicates(records)
 
 
-def _headless(records: Records, base: str, each: Object) -> None:
+def _headless(records: Records, base: str, each: Object, with_ports: bool) -> None:
     labels = each["metadata"].get("labels") or {}
-    cluster, ports = labels.get(CLUSTER_LABEL) or "", ports_of(each.get("ports"))
+    cluster, ports = labels.get(CLUSTER_LABEL) or "", ports_of(each.get("ports")) if with_ports else []
     for hostname, address in ready_addresses(each):
         host = hostname or address.replace(".", "-").replace(":", "-")
         name = f"{host}.{cluster}.{base}" if cluster else base

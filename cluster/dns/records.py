@@ -11,15 +11,22 @@ Names derived from a pod's IP need no API object and are resolved in zone.py.
 Source: Kubernetes DNS-Based Service Discovery, schema version 1.1.0.
 """
 
-from collections.abc import Iterable
+import contextlib
+import logging
+from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
 from typing import NamedTuple
 
 from cluster.dns.names import encode_name, reverse_name
 from cluster.dns.wire import Type, srv_rdata
 from cluster.machinery.objects import Object
+from cluster.process.flag_values import HIGHEST_PORT
+
+log = logging.getLogger(__name__)
 
 SCHEMA_VERSION = "1.1.0"
+MAX_SRV_RECORDS = 50_000
+"""The limit for ports times endpoints of a headless Service. Above it, the Service has no SRV records."""
 
 Records = dict[bytes, dict[int, list[bytes]]]
 """Owner name -> record type -> rdata of each record."""
@@ -47,10 +54,25 @@ def service_records(service: Object, slices: Iterable[Object], domain: str) -> R
     if spec.get("type") == "ExternalName":
         _external_name(records, base, spec.get("externalName") or "")
     elif spec.get("clusterIP") == "None":
-        _headless(records, base, slices)
+        _headless(records, base, list(slices))
     else:
         _cluster_ip(records, base, spec)
-    return records
+    return without_duplicates(records)
+
+
+def without_duplicates(records: Records) -> Records:
+    return {name: {kind: list(dict.fromkeys(data)) for kind, data in kinds.items()} for name, kinds in records.items()}
+
+
+def has_srv_records(base: str, slices: Sequence[Object]) -> bool:
+    """Return whether a headless Service is small enough for an SRV record per port and endpoint."""
+    count = sum(
+        len(each.get("ports") or ()) * sum(len(one.get("addresses") or ()) for one in each.get("endpoints") or ())
+        for each in slices
+    )
+    if count > MAX_SRV_RECORDS:
+        log.warning("%s has no SRV records: it needs %d, and the limit is %d", base, count, MAX_SRV_RECORDS)
+    return count <= MAX_SRV_RECORDS
 
 
 def _external_name(records: Records, base: str, target: str) -> None:
@@ -73,11 +95,12 @@ def _cluster_ip(records: Records, base: str, spec: Object) -> None:
         add_srv(records, base, port, base)
 
 
-def _headless(records: Records, base: str, slices: Iterable[Object]) -> None:
+def _headless(records: Records, base: str, slices: Sequence[Object]) -> None:
+    with_ports = has_srv_records(base, slices)
     for each in slices:
         if each.get("addressType") == "FQDN":
             continue
-        ports = ports_of(each.get("ports"))
+        ports = ports_of(each.get("ports")) if with_ports else []
         for endpoint in each.get("endpoints") or ():
             # An unknown readiness counts as ready: EndpointSlice API, conditions.ready.
             if (endpoint.get("conditions") or {}).get("ready") is False:
@@ -92,37 +115,40 @@ def _endpoint(records: Records, base: str, hostname: str, address: str, ports: I
     name = f"{hostname}.{base}"
     add_address(records, base, address)
     add_address(records, name, address)
-    _add_raw(records, reverse_name(address), Type.PTR, encode_name(name))
+    with contextlib.suppress(ValueError):  # the name is too long for DNS
+        _add_raw(records, reverse_name(address), Type.PTR, encode_name(name))
     for port in ports:
         add_srv(records, base, port, name)
 
 
 def ports_of(ports: Iterable[Object] | None) -> list[Port]:
-    """Return the ports of a Service, ServiceImport or EndpointSlice, skipping those without a number."""
+    """Return the ports of a Service, ServiceImport or EndpointSlice, skipping those without a valid number."""
     return [
         Port(port.get("name") or "", (port.get("protocol") or "TCP").lower(), port["port"])
         for port in ports or ()
-        if port.get("port")
+        if 0 < (port.get("port") or 0) <= HIGHEST_PORT
     ]
 
 
 def add_srv(records: Records, base: str, port: Port, target: str) -> None:
     """Add the SRV record of a port under the port's name and under the Service's name."""
-    rdata = srv_rdata(port.number, encode_name(target))
+    try:
+        rdata = srv_rdata(port.number, encode_name(target))
+    except ValueError:  # the target is too long for DNS
+        return
     if port.name:
         add(records, f"_{port.name}._{port.protocol}.{base}", Type.SRV, rdata)
     add(records, base, Type.SRV, rdata)
 
 
 def add(records: Records, name: str, rtype: Type, rdata: bytes) -> None:
-    """Add a record unless it already exists. Raises ValueError if the name is invalid."""
-    _add_raw(records, encode_name(name), rtype, rdata)
+    """Add a record, unless DNS cannot express its name, such as that of a port name with 63 characters."""
+    with contextlib.suppress(ValueError):
+        _add_raw(records, encode_name(name), rtype, rdata)
 
 
 def _add_raw(records: Records, name: bytes, rtype: Type, rdata: bytes) -> None:
-    rdatas = records.setdefault(name, {}).setdefault(rtype, [])
-    if rdata not in rdatas:
-        rdatas.append(rdata)
+    records.setdefault(name, {}).setdefault(rtype, []).append(rdata)
 
 
 def _is_address(text: str) -> bool:
@@ -130,7 +156,7 @@ def _is_address(text: str) -> bool:
         ip_address(text)
     except ValueError:
         return False
-    return True
+    return "%" not in text  # an IPv6 zone
 
 
 def add_address(records: Records, name: str, address: str) -> None:

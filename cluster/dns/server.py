@@ -77,20 +77,28 @@ class Connections:
     """Tracks open TCP connections and limits them per client and in total."""
 
     def __init__(self) -> None:
-        self._open: set[TcpConnection] = set()
+        self._open: dict[TcpConnection, str] = {}
+        """Connection -> client address, oldest first."""
         self._by_source: Counts[str] = Counts()
 
     def add(self, connection: "TcpConnection", source: str) -> bool:
-        """Add a connection. Return False if the per-client or total limit is reached."""
-        if len(self._open) >= MAX_TCP_CONNECTIONS or self._by_source[source] >= MAX_TCP_PER_CLIENT:
+        """Add a connection. Return False if a limit is reached and no busier client can give one up."""
+        if self._by_source[source] >= MAX_TCP_PER_CLIENT:
             return False
-        self._open.add(connection)
+        if len(self._open) >= MAX_TCP_CONNECTIONS:
+            ((busiest, count),) = self._by_source.most_common(1)
+            if count <= self._by_source[source] + 1:
+                return False
+            oldest = next(one for one, address in self._open.items() if address == busiest)
+            self.discard(oldest, busiest)
+            oldest.abort()
+        self._open[connection] = source
         self._by_source[source] += 1
         return True
 
     def discard(self, connection: "TcpConnection", source: str) -> None:
         if connection in self._open:
-            self._open.discard(connection)
+            del self._open[connection]
             self._by_source[source] -= 1
             if not self._by_source[source]:
                 del self._by_source[source]

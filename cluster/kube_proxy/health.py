@@ -22,6 +22,8 @@ from aiohttp import web
 from cluster.kube_proxy.proxy import ServiceProxy
 from cluster.kube_proxy.services import ProxiedService
 from cluster.machinery.objects import Key
+from cluster.net.bounded_site import BoundedSite
+from cluster.net.connection_budget import ConnectionBudget
 
 log = logging.getLogger(__name__)
 
@@ -74,6 +76,7 @@ class ServiceHealthPorts:
         self._health = health
         self._services = services
         self._open: dict[int, web.ServerRunner] = {}
+        self._budget = ConnectionBudget()
         self._wake = asyncio.Event()
 
     def touch(self) -> None:
@@ -105,7 +108,7 @@ class ServiceHealthPorts:
         runner = web.ServerRunner(web.Server(handle, access_log=None), shutdown_timeout=0.5)
         await runner.setup()
         try:
-            await web.TCPSite(runner, "0.0.0.0", port).start()  # noqa: S104  (for external load balancers)
+            await BoundedSite(runner, "0.0.0.0", port, self._budget).start()  # noqa: S104  (for external load balancers)
         except OSError as error:
             await runner.cleanup()
             log.error("cannot open health check port %s: %s. Free it or change healthCheckNodePort.", port, error)

@@ -24,6 +24,7 @@ from cluster.process.systemd import notify_failing
 
 log = logging.getLogger(__name__)
 
+TURN = 0.05  # seconds of compiling before other tasks run
 DEBOUNCE = 0.02  # seconds to batch changes
 CLEANUP_DELAY = 1.0  # seconds until emptied chains are removed
 RETRY = 1.0  # seconds after a refused transaction; doubles
@@ -75,6 +76,8 @@ class ServiceProxy:
         self._balanced: frozenset[str] = frozenset()
         self.proxied: dict[Key, ProxiedService] = {}
         self.on_health_ports: Callable[[], None] = lambda: None
+        self.warn: Callable[[Object, str, str], None] = lambda service, reason, message: None
+        """Records a Warning Event for a Service."""
         self.has_synced = asyncio.Event()
         self.last_success = 0.0
         """time.time() of the last good synchronisation; 0 before the first."""
@@ -145,7 +148,7 @@ class ServiceProxy:
         """Apply the pending changes. Raises NftablesError, in which case they remain pending."""
         started = time.monotonic()
         keys, self._changed = self._changed, set()
-        stale = [each for key in keys for each in self._recompile(key)]
+        stale = await self._recompile_all(keys)
         text = self._table.transaction()
         if text:
             try:
@@ -176,6 +179,22 @@ class ServiceProxy:
                 except ValueError:
                     continue  # the annotation is missing or malformed
 
+    async def _recompile_all(self, keys: Iterable[Key]) -> list[Stale]:
+        """Compile the changed Services, yielding to the event loop. An error affects only its Service."""
+        stale: list[Stale] = []
+        turn_ends = time.monotonic() + TURN
+        for key in keys:
+            try:
+                stale += self._recompile(key)
+            except Exception as error:
+                log.exception("cannot compile the rules of %s; keeping its previous rules", key)
+                if (service := self._service_of(key)) is not None:
+                    self.warn(service, "FailedSync", f"kube-proxy cannot compile the Service's rules: {error}")
+            if time.monotonic() >= turn_ends:
+                await asyncio.sleep(0)
+                turn_ends = time.monotonic() + TURN
+        return stale
+
     def _recompile(self, key: Key) -> list[Stale]:
         if key == HOST_PORTS:
             before, self._host_ports = self._host_ports, compile_host_ports(self._pods(), self._family)
@@ -184,14 +203,18 @@ class ServiceProxy:
         if key == BALANCED:
             self._table.put(key, Rules({"balanced-ips": dict.fromkeys(self._balanced, "")}))
             return []
-        old = self.proxied.pop(key, None)
+        old = self.proxied.get(key)
         service = self._service_of(key)
         new = None if service is None else read_service(service, self._slices_of(key), self.node, self._family)
-        if new is None:
+        if service is None or new is None:
             self._table.put(key, None)
+            self.proxied.pop(key, None)
         else:
-            self.proxied[key] = new
             self._table.put(key, compile_service(key, new, self._settings.cluster_cidr))
+            self.proxied[key] = new
+            if new.warning and (old is None or old.warning != new.warning):
+                log.warning("%s: %s", key, new.warning)
+                self.warn(service, "LimitExceeded", new.warning)
         return stale_flows(old, new)
 
 

@@ -359,5 +359,5 @@ def _put_host_port(rules: Rules, address: str, port: Object, family: Family) -> 
     every = "0.0.0.0" if family is IPV4 else "::"  # noqa: S104  (what pods write for "every address")
     if host_ip in ("", every):
         rules.put("host-ports", key, target)
-    elif family.address(host_ip):
-        rules.put("host-ports-by-ip", f"{host_ip} . {key}", target)
+    elif canonical := family.address(host_ip):
+        rules.put("host-ports-by-ip", f"{canonical} . {key}", target)

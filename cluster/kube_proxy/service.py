@@ -4,11 +4,13 @@ import asyncio
 import logging
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from aiohttp import web
 
 from cluster.api import resources
+from cluster.client.events import EventRecorder
 from cluster.client.health_server import HealthServer, serving
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
@@ -182,8 +184,11 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
     _follow_nodes(informers.nodes, settings.node_name, proxies, agent)
     health = ProxyHealth(proxies, lambda: _is_eligible(informers.nodes.get(Key("", settings.node_name))))
     ports = ServiceHealthPorts(health, lambda: _proxied(proxies))
+    events = EventRecorder(client, "kube-proxy", host=settings.node_name)
+    policies.warn = partial(_warn, events, "networking.k8s.io/v1", "NetworkPolicy")
     for proxy in proxies:
         proxy.on_health_ports = ports.touch
+        proxy.warn = partial(_warn, events, "v1", "Service")
     pages = {"/proxyMode": "nftables"}
     metrics = HealthServer({"proxy": lambda: health.is_live}, allow=_metrics_are_open, pages=pages)
     async with (
@@ -193,6 +198,7 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
     ):
         for informer in (informers.services, informers.slices, informers.nodes, informers.pods):
             tasks.create_task(informer.run(), name=f"watch {informer.resource.plural}")
+        tasks.create_task(events.run(), name="events")
         tasks.create_task(ports.run(), name="service health ports")
         if settings.virtual_address is not None:
             tasks.create_task(
@@ -211,6 +217,10 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
             tasks.create_task(_run_proxy(proxy, informers), name="service proxy")
         tasks.create_task(_configure_conntrack(proxies[0]), name="connection tracking")
         await _announce(proxies)
+
+
+def _warn(events: EventRecorder, api_version: str, kind: str, obj: Object, reason: str, message: str) -> None:
+    events.record({**obj, "apiVersion": api_version, "kind": kind}, "Warning", reason, message)
 
 
 def _proxied(proxies: Sequence[ServiceProxy]) -> Mapping[Key, ProxiedService]:

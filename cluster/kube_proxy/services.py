@@ -12,9 +12,11 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple
 
+from cluster.kube_proxy.service_limits import fit_to_limits
 from cluster.machinery.objects import Object
 from cluster.net.families import IPV4, Family
 from cluster.net.source_ranges import source_ranges
+from cluster.process.flag_values import HIGHEST_PORT
 
 PROXY_NAME_LABEL = "service.kubernetes.io/service-proxy-name"
 HEADLESS_LABEL = "service.kubernetes.io/headless"
@@ -67,6 +69,8 @@ class ProxiedService:
     health_check_port: int
     """The healthCheckNodePort, or 0 if there is none."""
     local_backends: int
+    warning: str = ""
+    """Why the Service is served only in part, if it exceeds a limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,22 +108,27 @@ def read_service(
     cluster_ips = cluster_addresses(service, family)
     if not cluster_ips:
         return None
-    spec = service["spec"]
     slices = [
         each
         for each in slices
         if each.get("addressType") == family.name
         and HEADLESS_LABEL not in ((each.get("metadata") or {}).get("labels") or {})
     ]
+    service, warning = fit_to_limits(service, slices, family)
+    spec = service["spec"]
+    by_port = _slices_by_port(slices)
+    ranges = source_ranges(service, family)
     frontends: list[Frontend] = []
     local_addresses: set[str] = set()
     for port in spec.get("ports") or ():
-        endpoints = _endpoints_of(slices, port.get("name") or "", family)
+        endpoints = _endpoints_of(by_port.get(port.get("name") or "", ()), family)
         local_addresses.update(e.backend.address for e in endpoints if e.node == node.name and e.ready)
-        frontends.extend(_port_frontends(service, port, endpoints, cluster_ips, node, family))
+        frontends.extend(_port_frontends(service, port, endpoints, cluster_ips, ranges, node, family))
     health_port = spec.get("healthCheckNodePort") or 0
     wants_health = spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
-    return ProxiedService(cluster_ips, tuple(frontends), health_port if wants_health else 0, len(local_addresses))
+    return ProxiedService(
+        cluster_ips, tuple(frontends), health_port if wants_health else 0, len(local_addresses), warning
+    )
 
 
 def _port_frontends(
@@ -127,6 +136,7 @@ def _port_frontends(
     port: Object,
     endpoints: Sequence[_Endpoint],
     cluster_ips: Sequence[str],
+    sources: tuple[str, ...] | None,
     node: NodeContext,
     family: Family,
 ) -> Iterable[Frontend]:
@@ -156,11 +166,10 @@ def _port_frontends(
         yield frontend(Origin.CLUSTER_IP, address, port["port"])
     for address in filter(None, map(family.address, spec.get("externalIPs") or ())):
         yield frontend(Origin.EXTERNAL, address, port["port"])
-    ranges = source_ranges(service, family)
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
     for each in ingress if spec.get("type") == "LoadBalancer" else ():
         if (address := family.address(each.get("ip") or "")) and each.get("ipMode") != "Proxy":
-            yield frontend(Origin.EXTERNAL, address, port["port"], ranges)
+            yield frontend(Origin.EXTERNAL, address, port["port"], sources)
     if port.get("nodePort") and spec.get("type") in ("NodePort", "LoadBalancer"):
         yield frontend(Origin.NODE_PORT, "", port["nodePort"])
 
@@ -192,12 +201,19 @@ def _hinted(endpoints: Sequence[_Endpoint], node: NodeContext) -> Sequence[_Endp
     return endpoints
 
 
-def _endpoints_of(slices: Iterable[Object], port_name: str, family: Family) -> list[_Endpoint]:
-    found: list[_Endpoint] = []
+def _slices_by_port(slices: Iterable[Object]) -> dict[str, list[tuple[int, Object]]]:
+    """Return, for each port name, the slices that have a valid number for it, with that number."""
+    found: dict[str, list[tuple[int, Object]]] = {}
     for each in slices:
-        number = next((p.get("port") for p in each.get("ports") or () if (p.get("name") or "") == port_name), None)
-        if not number:
-            continue
+        for name, number in {p.get("name") or "": p.get("port") or 0 for p in each.get("ports") or ()}.items():
+            if 0 < number <= HIGHEST_PORT:
+                found.setdefault(name, []).append((number, each))
+    return found
+
+
+def _endpoints_of(slices: Iterable[tuple[int, Object]], family: Family) -> list[_Endpoint]:
+    found: list[_Endpoint] = []
+    for number, each in slices:
         for endpoint in each.get("endpoints") or ():
             conditions = endpoint.get("conditions") or {}
             # Unknown counts as ready; an unknown serving follows ready. Source: EndpointSlice API.

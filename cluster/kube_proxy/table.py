@@ -21,6 +21,8 @@ Elements = dict[str, dict[str, str]]
 """Map or set -> key -> value; the value of a set's element is empty."""
 _IPV4_KEYWORDS = re.compile(r"\bip(?= (?:saddr|daddr|to)\b)|\bipv4(?=_addr\b)")
 _IPV6_KEYWORDS = {"ip": "ip6", "ipv4": "ipv6"}
+_ELEMENT = re.compile(r"[A-Za-z0-9 .:/_-]*")
+_RULE = re.compile(r"[A-Za-z0-9 .:/_@{},!=\[\]-]*")
 _CHUNK = 2000  # elements per statement: nft parses long lists fastest, up to a point
 
 
@@ -37,6 +39,8 @@ class Rules:
     """Set name -> declaration, in braces."""
 
     def put(self, table_map: str, key: str, value: str = "") -> None:
+        """Add an element. Raises ValueError for text that could end it."""
+        _check(_ELEMENT, key + value)
         self.elements.setdefault(table_map, {})[key] = value
 
 
@@ -67,7 +71,10 @@ class Table:
         self._next: tuple[dict[str, tuple[str, ...]], dict[str, str], frozenset[str]] = ({}, {}, frozenset())
 
     def put(self, key: Key, rules: Rules | None) -> None:
-        """Replace the rules of one owner. None removes them."""
+        """Replace the rules of one owner. None removes them. Raises ValueError for text that could end a rule."""
+        if rules is not None:
+            for lines in (*rules.shared_chains.values(), *rules.own_chains.values()):
+                _check(_RULE, " ".join(lines))
         old = self._rules.pop(key, None)
         self._with_chains.pop(key, None)
         for element in _elements(old):
@@ -78,10 +85,14 @@ class Table:
         if rules.shared_chains or rules.own_chains or rules.sets:
             self._with_chains[key] = rules
         for element, value in _valued(rules):
-            self.claim(key, element, value)
+            self._claim(key, element, value)
 
     def claim(self, key: Key, element: Element, value: str = "") -> None:
-        """Add one element for an owner, in addition to those from `put`."""
+        """Add one element for an owner, in addition to those from `put`. Raises ValueError like `Rules.put`."""
+        _check(_ELEMENT, element[1] + value)
+        self._claim(key, element, value)
+
+    def _claim(self, key: Key, element: Element, value: str) -> None:
         self._claims.setdefault(element, {})[key] = value
         self._touched.add(element)
 
@@ -190,6 +201,11 @@ class Table:
         parts += [f"add rule {table} {name} {line}" for name, lines in chains.items() for line in lines]
         parts += _statements(table, "add", sorted((element, value or "") for element, value in self._sent.items()))
         return "\n".join(parts) + "\n"
+
+
+def _check(allowed: re.Pattern[str], text: str) -> None:
+    if not allowed.fullmatch(text):
+        raise ValueError(f"{text[:200]!r} has a character that is not allowed in an nftables rule")
 
 
 def _elements(rules: Rules | None) -> Iterable[Element]:

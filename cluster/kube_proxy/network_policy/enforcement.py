@@ -20,6 +20,7 @@ from cluster.client.informer import Informer
 from cluster.client.metrics import Counter, Histogram
 from cluster.client.rest import ApiClient
 from cluster.kube_proxy.conntrack import Flow, delete_flows, tracked_flows
+from cluster.kube_proxy.network_policy.limits import excess_of
 from cluster.kube_proxy.network_policy.pod_starts import StartedPods, listening
 from cluster.kube_proxy.network_policy.pods import labels_of, trimmed
 from cluster.kube_proxy.network_policy.rules import TABLE, PolicyRules
@@ -71,6 +72,8 @@ class PolicyEnforcer:
         self._waiting: list[asyncio.Future[None]] = []
         """Futures of Pods that are waiting for their rules to be applied."""
         self._all_pods: Informer | None = None
+        self.warn: Callable[[Object, str, str], None] = lambda policy, reason, message: None
+        """Records a Warning Event for a NetworkPolicy."""
         _follow(self.policies, self._policy_changed)
         pods.add_handler(None, None, self._started.deleted)
         _follow(pods, self._pod_changed)
@@ -112,9 +115,15 @@ class PolicyEnforcer:
         self._wake.set()
 
     def _policy_changed(self, key: Key) -> None:
+        policy = self.policies.get(key)
         try:
             for rules in self._rules:
-                rules.put_policy(key, self.policies.get(key))
+                rules.put_policy(key, policy)
+            if policy is not None and self._rules and (excess := excess_of(policy.get("spec") or {})):
+                log.warning("NetworkPolicy %s allows no traffic: %s", key, excess)
+                self.warn(
+                    policy, "LimitExceeded", f"The NetworkPolicy isolates its Pods but allows no traffic: {excess}."
+                )
         except ValueError as error:
             log.error("NetworkPolicy %s is invalid, keeping its previous version: %s", key, error)
         self._touch()

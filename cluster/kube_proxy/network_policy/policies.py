@@ -13,6 +13,7 @@ from enum import StrEnum
 from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_address
 from typing import Any, TypeVar
 
+from cluster.kube_proxy.network_policy.limits import excess_of
 from cluster.kube_proxy.network_policy.pods import address_of, labels_of, ports_named
 from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object, key_of
@@ -129,21 +130,22 @@ class Policy:
 
 
 def read_policy(policy: Object, family: Family = IPV4) -> Policy:
-    """Parse a NetworkPolicy. Raises ValueError for an invalid selector."""
+    """Parse a NetworkPolicy. One that exceeds a limit allows nothing. Raises ValueError for an invalid selector."""
     spec, namespace = policy.get("spec") or {}, key_of(policy).namespace
     # The apiserver defaults policyTypes. If missing, isolate ingress, and egress if there are egress rules.
     types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
-    allowances = {}
+    allowances, excess = {}, excess_of(spec)
     for direction, peers in ((Direction.INGRESS, "from"), (Direction.EGRESS, "to")):
         if direction.capitalize() in types:
-            rules = spec.get(str(direction)) or ()
+            rules = () if excess else spec.get(str(direction)) or ()
             allowances[direction] = frozenset(o for rule in rules for o in _allowances(rule, peers, namespace, family))
     return Policy(selector_of(spec.get("podSelector") or {}), allowances)
 
 
 def _allowances(rule: Object, peers: str, namespace: str, family: Family) -> Iterator[Allowance]:
+    every_ports = list(_ports(rule.get("ports") or (), family))
     for peer in _peers(rule.get(peers) or (), namespace, family):
-        for ports in _ports(rule.get("ports") or (), family):
+        for ports in every_ports:
             yield Allowance(peer, ports)
 
 
@@ -177,19 +179,23 @@ def _allowed_networks(kind: type[_One], blocks: Iterable[Object], version: int) 
     for block in blocks:
         if family_of(block["cidr"]).version != version:
             continue
-        left = [kind(block["cidr"], strict=False)]
-        for text in block.get("except") or ():
-            if family_of(text).version == version:
-                hole = kind(text, strict=False)
-                left = [part for network in left for part in _without(network, hole)]
-        every += left
+        whole = kind(block["cidr"], strict=False)
+        holes = [kind(text, strict=False) for text in block.get("except") or () if family_of(text).version == version]
+        start, end = int(whole.network_address), int(whole.broadcast_address) + 1
+        for first, last in sorted((int(hole.network_address), int(hole.broadcast_address)) for hole in holes):
+            every += _covering(kind, whole.max_prefixlen, start, min(first, end))
+            start = max(start, last + 1)
+        every += _covering(kind, whole.max_prefixlen, start, end)
     return tuple(collapse_addresses(every))
 
 
-def _without(network: _One, hole: _One) -> Iterable[_One]:
-    if not network.overlaps(hole):
-        return (network,)
-    return () if network.subnet_of(hole) else network.address_exclude(hole)
+def _covering(kind: type[_One], bits: int, start: int, end: int) -> Iterator[_One]:
+    """Yield the fewest networks that cover the addresses from `start` up to, but not including, `end`."""
+    while start < end:
+        aligned = (start & -start).bit_length() - 1 if start else bits
+        size = min(aligned, (end - start).bit_length() - 1)
+        yield kind((start, bits - size))
+        start += 1 << size
 
 
 def _ports(ports: Iterable[Any], family: Family) -> Iterator[Ports | NamedPort | None]:
