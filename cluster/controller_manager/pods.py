@@ -13,6 +13,9 @@ from cluster.machinery.timestamps import parse_time
 
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 
+LONGEST_SECONDS = 2**31
+"""A cap for the 64-bit durations in a Pod, which would overflow a datetime."""
+
 
 def condition(obj: Object, kind: str) -> Object | None:
     for entry in (obj.get("status") or {}).get("conditions") or ():

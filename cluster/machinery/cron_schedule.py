@@ -206,6 +206,10 @@ def latest_scheduled_time(
     schedule: Schedule, after: datetime.datetime, now: datetime.datetime, zone: datetime.tzinfo
 ) -> tuple[datetime.datetime | None, int]:
     """Return the last scheduled time in (after, now] and the number of such times, capped at 101."""
+    if schedule.every is not None:
+        start = after.replace(microsecond=0)
+        runs = max((now - start) // schedule.every, 0)
+        return start + runs * schedule.every if runs else None, min(runs, 101)
     found, count = None, 0
     scheduled = schedule.next_after(after, zone)
     while scheduled is not None and scheduled <= now:

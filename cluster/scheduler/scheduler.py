@@ -38,6 +38,7 @@ log = logging.getLogger(__name__)
 
 CONCURRENT_BINDINGS = 16
 """Concurrent bindings. Each needs its own connection, which is expensive to establish."""
+SECONDS_PER_YIELD = 0.1
 CYCLES_PER_YIELD = 16
 """Pods scheduled before yielding to the event loop."""
 
@@ -114,8 +115,9 @@ class Scheduler:
     async def _schedule(self) -> None:
         while True:
             queued: QueuedPod | None = await self.queue.pop()
+            turn_ends = time.monotonic() + SECONDS_PER_YIELD
             for _ in range(CYCLES_PER_YIELD):
-                if queued is None:
+                if queued is None or time.monotonic() >= turn_ends:
                     break
                 self._schedule_one(queued)
                 queued = self.queue.pop_now()
@@ -138,7 +140,11 @@ class Scheduler:
                 promised = self._volumes.reserve(pod, self.state.ready[node_name])
         except Unschedulable as why:
             result = "unschedulable"
-            self._unschedulable(queued, name, why)
+            try:
+                self._unschedulable(queued, name, why)
+            except Exception as error:
+                log.exception("preemption for %s failed", pod.key)
+                self._failed(queued, name, f"{type(error).__name__}: {error}")
         except Exception as error:
             # One unparsable Pod, such as one with an unknown rule, must not stop the scheduler.
             log.exception("%s cannot be scheduled", pod.key)
@@ -183,6 +189,9 @@ class Scheduler:
         except ApiError as error:
             log.warning("%s could not be bound to %s, trying again: %s", pod.key, node_name, error)
             self._handle_bind_failure(queued, name, f'running Bind plugin "DefaultBinder": {error}')
+        except Exception as error:
+            log.exception("%s could not be bound to %s, trying again", pod.key, node_name)
+            self._handle_bind_failure(queued, name, f"{type(error).__name__}: {error}")
         else:
             self.queue.done(pod.uid)
             END_TO_END.observe(time.monotonic() - queued.first, str(queued.attempts))

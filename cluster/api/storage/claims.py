@@ -36,6 +36,16 @@ def is_fully_bound(claim: Object) -> bool:
     return named and annotation(claim, annotations.BIND_COMPLETED) is not None
 
 
+def is_bound_to(volume: Object, claim: Object) -> bool:
+    """
+    Return whether the volume's claimRef names this claim.
+
+    A claim's author can set its volumeName and annotations, so only the volume can prove a binding.
+    """
+    uid = ((volume.get("spec") or {}).get("claimRef") or {}).get("uid")
+    return bool(uid) and uid == claim["metadata"].get("uid")
+
+
 def requested_bytes(claim: Object) -> int:
     requests = ((claim.get("spec") or {}).get("resources") or {}).get("requests") or {}
     return Quantity.parse(requests.get("storage") or 0).value

@@ -15,6 +15,7 @@ from cluster.controller_manager.pod_disruption import force_delete
 from cluster.controller_manager.pods import is_ready, is_terminal
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
+from cluster.process.supervision import restart_on_error
 
 log = logging.getLogger(__name__)
 
@@ -73,6 +74,9 @@ class PodGarbageCollector:
         self._missing_since: dict[str, float] = {}
 
     async def run(self) -> None:
+        await restart_on_error("Pod garbage collection", self._run)
+
+    async def _run(self) -> None:
         while True:
             await self.collect(asyncio.get_running_loop().time())
             await asyncio.sleep(PERIOD)

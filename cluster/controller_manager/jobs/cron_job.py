@@ -193,8 +193,8 @@ class CronJobController:
             return None
         after = parse_time(status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"])
         deadline = spec.get("startingDeadlineSeconds")
-        if deadline is not None:
-            after = max(after, now - datetime.timedelta(seconds=float(deadline)))
+        if deadline is not None and deadline < (now - after).total_seconds():
+            after = now - datetime.timedelta(seconds=deadline)
         due, missed = latest_scheduled_time(schedule, after, now, zone)
         if missed > 100:
             self._events.record(

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from cluster.controller_manager.jobs.job_indexes import all_failures_before
-from cluster.controller_manager.pods import condition, is_sidecar
+from cluster.controller_manager.pods import LONGEST_SECONDS, condition, is_sidecar
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 
@@ -29,7 +29,7 @@ def finished_at(pod: Object) -> datetime.datetime:
     if ready is not None and ready.get("status") == "False" and ready.get("lastTransitionTime"):
         return parse_time(ready["lastTransitionTime"])
     if metadata.get("deletionTimestamp"):
-        grace = datetime.timedelta(seconds=metadata.get("deletionGracePeriodSeconds") or 0)
+        grace = datetime.timedelta(seconds=min(metadata.get("deletionGracePeriodSeconds") or 0, LONGEST_SECONDS))
         return parse_time(metadata["deletionTimestamp"]) - grace
     return parse_time(metadata["creationTimestamp"])
 

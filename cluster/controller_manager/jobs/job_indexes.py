@@ -5,8 +5,9 @@ Source: kube-controller-manager, pkg/controller/job/indexed_job_utils.go.
 """
 
 import itertools
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable
 
+from cluster.controller_manager.jobs.index_set import IndexSet
 from cluster.machinery.objects import Object
 
 INDEX = "batch.kubernetes.io/job-completion-index"
@@ -14,6 +15,8 @@ FAILURES = "batch.kubernetes.io/job-index-failure-count"
 IGNORED_FAILURES = "batch.kubernetes.io/job-index-ignored-failure-count"
 """Pod annotations with the index's previous counted and ignored failures."""
 _MAX_PREFIX = 58  # maximum length of a generateName
+_MAX_INDEXES = 2**31
+_MAX_DIGITS = 100
 
 
 def is_indexed(job: Object) -> bool:
@@ -24,27 +27,23 @@ def has_limit_per_index(job: Object) -> bool:
     return job["spec"].get("backoffLimitPerIndex") is not None
 
 
-def parse_indexes(text: str, completions: int | None = None) -> set[int]:
+def parse_indexes(text: str, completions: int = _MAX_INDEXES) -> IndexSet:
     """Parse `0-2,5` as {0, 1, 2, 5}, ignoring malformed parts and indexes of `completions` or more."""
-    found: set[int] = set()
+    found: list[range] = []
     for part in text.split(","):
         first, dash, last = part.partition("-")
-        if not first.isdecimal() or (dash and not last.isdecimal()):
-            continue
-        end = int(last or first) + 1
-        found.update(range(int(first), end if completions is None else min(end, completions)))
-    return found
+        if _is_number(first) and (not dash or _is_number(last)):
+            found.append(range(int(first), min(int(last or first) + 1, completions)))
+    return IndexSet(found)
 
 
-def format_indexes(indexes: Iterable[int]) -> str:
+def _is_number(text: str) -> bool:
+    return len(text) <= _MAX_DIGITS and text.isdecimal()
+
+
+def format_indexes(indexes: IndexSet) -> str:
     """Format indexes as upstream does: `1,2` for two consecutive indexes and `1-3` for more."""
-    parts: list[list[int]] = []
-    for index in sorted(indexes):
-        if parts and index == parts[-1][-1] + 1:
-            parts[-1][1:] = [index]
-        else:
-            parts.append([index])
-    return ",".join(_range_text(part[0], part[-1]) for part in parts)
+    return ",".join(_range_text(part[0], part[-1]) for part in indexes.ranges)
 
 
 def _range_text(first: int, last: int) -> str:
@@ -53,7 +52,7 @@ def _range_text(first: int, last: int) -> str:
 
 def index_of(pod: Object) -> int | None:
     text = (pod["metadata"].get("annotations") or {}).get(INDEX, "")
-    return int(text) if text.isdecimal() else None
+    return int(text) if _is_number(text) else None
 
 
 def valid_index(job: Object, pod: Object) -> int | None:
@@ -62,15 +61,14 @@ def valid_index(job: Object, pod: Object) -> int | None:
     return index if index is not None and index < int(job["spec"].get("completions") or 0) else None
 
 
-def next_indexes(completions: int, taken: Collection[int], count: int) -> list[int]:
+def next_indexes(completions: int, taken: IndexSet, count: int) -> list[int]:
     """Return the lowest indexes that are not completed, failed or active."""
-    free: Iterator[int] = (index for index in range(completions) if index not in taken)
-    return list(itertools.islice(free, count))
+    return list(itertools.islice(taken.missing(completions), count))
 
 
 def _number(pod: Object, annotation: str) -> int:
     text = (pod["metadata"].get("annotations") or {}).get(annotation, "")
-    return int(text) if text.isdecimal() and int(text) < 2**31 else 0
+    return int(text) if _is_number(text) and int(text) < 2**31 else 0
 
 
 def failures_before(pod: Object) -> int:

@@ -7,6 +7,7 @@ Source: kube-controller-manager, pkg/controller/job/{pod_failure_policy,success_
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from cluster.controller_manager.jobs.index_set import IndexSet
 from cluster.controller_manager.jobs.job_indexes import parse_indexes
 from cluster.machinery.objects import Object, key_of
 
@@ -67,17 +68,17 @@ def _matching_condition(pod: Object, patterns: Collection[Object]) -> Object | N
     return None
 
 
-def met_success_rule(job: Object, succeeded: Collection[int]) -> int | None:
+def met_success_rule(job: Object, succeeded: IndexSet) -> int | None:
     """Return the index of the first successPolicy rule that the succeeded indexes satisfy."""
     completions = int(job["spec"].get("completions") or 0)
     for number, rule in enumerate((job["spec"].get("successPolicy") or {}).get("rules") or ()):
         count = rule.get("succeededCount")
-        counted = set(succeeded)
+        counted = len(succeeded)
         if rule.get("succeededIndexes") is not None:
             wanted = parse_indexes(rule["succeededIndexes"], completions)
-            if wanted and wanted <= counted:
+            counted = succeeded.count_common(wanted)
+            if wanted and counted == len(wanted):
                 return number
-            counted &= wanted
-        if succeeded and count is not None and len(counted) >= int(count):
+        if succeeded and count is not None and counted >= int(count):
             return number
     return None

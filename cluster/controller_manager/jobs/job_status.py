@@ -11,6 +11,7 @@ import datetime
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
+from cluster.controller_manager.jobs.index_set import IndexSet
 from cluster.controller_manager.jobs.job_backoff import finished_at
 from cluster.controller_manager.jobs.job_indexes import (
     all_failures_before,
@@ -98,10 +99,10 @@ class Tally:
     succeeded: int = field(init=False)
     failed: int = field(init=False)
     """`succeeded` and `failed` include Pods that are not yet in the status counters."""
-    known_indexes: set[int] = field(default_factory=set)
+    known_indexes: IndexSet = field(default_factory=IndexSet)
     """Completed indexes already recorded in the status."""
-    completed: set[int] = field(default_factory=set)
-    failed_indexes: set[int] = field(default_factory=set)
+    completed: IndexSet = field(default_factory=IndexSet)
+    failed_indexes: IndexSet = field(default_factory=IndexSet)
     """Indexes that reached their backoff limit or matched a FailIndex rule."""
     awaiting: dict[int, Object] = field(default_factory=dict)
     """The last failed Pod of each index that will be retried. Its replacement inherits the failure count."""
@@ -132,12 +133,11 @@ class Tally:
         completions = int(job["spec"].get("completions") or 0)
         self.known_indexes = parse_indexes(status.get("completedIndexes") or "", completions)
         ended = {valid_index(job, pod) for pod in fresh if phase(pod) == "Succeeded"}
-        self.completed = self.known_indexes | {index for index in ended if index is not None}
+        self.completed = self.known_indexes.with_indexes(ended)
         self.succeeded = len(self.completed)
         if has_limit_per_index(job):
             lost = {valid_index(job, pod) for pod in fresh if _fails_index(job, pod)}
-            self.failed_indexes = parse_indexes(status.get("failedIndexes") or "", completions)
-            self.failed_indexes |= {index for index in lost if index is not None}
+            self.failed_indexes = parse_indexes(status.get("failedIndexes") or "", completions).with_indexes(lost)
             self._read_awaiting(fresh)
 
     def _read_awaiting(self, fresh: Sequence[Object]) -> None:
@@ -152,10 +152,10 @@ class Tally:
             ):
                 self.awaiting[index] = pod
 
-    def indexes_of(self, pods: Sequence[Object]) -> set[int]:
-        return {index for pod in pods if (index := valid_index(self.job, pod)) is not None}
+    def indexes_of(self, pods: Sequence[Object]) -> IndexSet:
+        return IndexSet().with_indexes(valid_index(self.job, pod) for pod in pods)
 
-    def settled_indexes(self) -> set[int]:
+    def settled_indexes(self) -> IndexSet:
         """Return the indexes that need no new Pod: completed, failed or active."""
         busy = self.indexes_of(self.active)
         if replaces_failed_only(self.job):

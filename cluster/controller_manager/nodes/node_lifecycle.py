@@ -22,6 +22,7 @@ from cluster.controller_manager.pods import condition, is_ready
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
+from cluster.process.supervision import restart_on_error
 
 log = logging.getLogger(__name__)
 
@@ -162,6 +163,9 @@ class NodeLifecycleController:
             self._changed.set()
 
     async def run(self) -> None:
+        await restart_on_error("Node monitoring", self._run)
+
+    async def _run(self) -> None:
         while True:
             await self.monitor_nodes(time.monotonic())
             try:

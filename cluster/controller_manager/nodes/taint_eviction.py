@@ -11,7 +11,7 @@ from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.pod_disruption import TARGET, patch_pod_status, pod_condition
-from cluster.controller_manager.pods import condition
+from cluster.controller_manager.pods import LONGEST_SECONDS, condition
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import parse_time
@@ -100,7 +100,7 @@ class TaintEvictionController:
             if self._forget(uid):
                 self._events.record(pod, "Normal", "TaintManagerEviction", f"Cancelling deletion of Pod {key}")
             return None
-        until = now + datetime.timedelta(seconds=left)
+        until = now + datetime.timedelta(seconds=min(left, LONGEST_SECONDS))
         until = min(until, self._until.get(uid, until))
         if until > now:
             self._since[uid], self._until[uid] = since, until

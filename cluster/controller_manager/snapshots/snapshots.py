@@ -8,7 +8,7 @@ Source: kubernetes-csi/external-snapshotter, pkg/common-controller/snapshot_cont
 from datetime import UTC, datetime
 
 from cluster.api.storage import snapshots as kinds
-from cluster.api.storage.claims import is_fully_bound
+from cluster.api.storage.claims import is_bound_to, is_fully_bound
 from cluster.client.controller import Controller
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
@@ -127,6 +127,8 @@ class Snapshots:
         volume = self._volumes.get(Key("", claim["spec"].get("volumeName") or ""))
         if not is_fully_bound(claim) or volume is None:
             raise SnapshotError(f"the PVC {name} is not yet bound to a PV, will not attempt to take a snapshot")
+        if not is_bound_to(volume, claim):
+            raise SnapshotError(f"claim in dataSource not bound or invalid: the volume of {name} does not refer to it")
         chosen = class_for(snapshot, driver_of(volume), self.classes.list())
         wanted = new_content(snapshot, volume, chosen)
         await self._protect_claim(claim)

@@ -89,6 +89,8 @@ class AttachableVolumes:
         claim = self._claims.get(key)
         if claim is None or claim["spec"].get("volumeName") != name:
             return []
+        if holder.get("uid") and holder["uid"] != claim["metadata"].get("uid"):  # a new claim with the same name
+            return []
         return list(self._pods.by_index(PODS_BY_CLAIM, str(key)))
 
 

@@ -8,7 +8,14 @@ import asyncio
 
 from cluster.api import resources
 from cluster.api.storage import annotations
-from cluster.api.storage.claims import annotation, capacity_bytes, class_of_claim, is_fully_bound, requested_bytes
+from cluster.api.storage.claims import (
+    annotation,
+    capacity_bytes,
+    class_of_claim,
+    is_bound_to,
+    is_fully_bound,
+    requested_bytes,
+)
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, STORAGE_CLASSES
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context, enqueue_all
@@ -160,12 +167,16 @@ class LocalProvisioner:
     async def _expand(self, claim: Object) -> None:
         """Expand a volume: first the reservation on the Node, then the volume's capacity, then the claim's."""
         volume = self._volumes.get(Key("", claim["spec"]["volumeName"]))
-        if volume is None or not is_local(volume):
+        if volume is None or not is_local(volume) or not is_bound_to(volume, claim):
             return
         size, capacity = requested_bytes(claim), (claim.get("status") or {}).get("capacity") or {}
         if not capacity or size <= Quantity.parse(capacity.get("storage") or 0).value:
             return
         grown = {"storage": str(Quantity(size * 10**9, BINARY_SI))}
+        if (claim["status"].get("allocatedResources") or {}).get("storage") != grown["storage"]:
+            claim = copy_object(claim)
+            claim["status"]["allocatedResources"] = {**(claim["status"].get("allocatedResources") or {}), **grown}
+            claim = await self._client.update(CLAIMS, claim, subresource="status")
         if capacity_bytes(volume) < size:
             node = self._node_of(volume)
             if node is None:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from cluster.api.storage import snapshots as kinds
-from cluster.api.storage.claims import capacity_bytes, is_fully_bound, requested_bytes, volume_mode
+from cluster.api.storage.claims import capacity_bytes, is_bound_to, is_fully_bound, requested_bytes, volume_mode
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
@@ -101,6 +101,8 @@ class LocalSources:
         if other is None or not is_fully_bound(other):
             raise NoSource(f"claim {key.name} does not exist or is not bound yet")
         volume = self._volumes.get(Key("", other["spec"]["volumeName"]))
+        if volume is not None and not is_bound_to(volume, other):
+            raise NoSource(f"claim {key.name} is not bound: its volume does not refer to it")
         if volume is None or not is_local(volume):
             raise NoSource(f"claim {key.name} is not bound to a local volume")
         return of_volume(volume)

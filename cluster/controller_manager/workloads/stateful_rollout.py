@@ -5,11 +5,13 @@ Source: kube-controller-manager, pkg/controller/statefulset/stateful_set_control
 """
 
 import datetime
+import itertools
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cluster.controller_manager.ownership import is_being_deleted
+from cluster.controller_manager.pod_batch import BURST
 from cluster.controller_manager.pods import is_available, is_ready, is_terminal, phase
 from cluster.controller_manager.workloads.controller_revision import HASH_LABEL
 from cluster.controller_manager.workloads.deployment_rollout import scaled_value
@@ -102,9 +104,11 @@ class _Planner:
         return phase(pod) == "Running" and is_ready(pod) and self.available(pod)
 
     def replicas(self) -> bool:
-        """Plan for the desired ordinals. Return whether planning may continue."""
+        """Plan for the desired ordinals, creating at most BURST Pods. Return whether planning may continue."""
         parallel = is_parallel(self.stateful_set)
-        for ordinal in ordinals(self.stateful_set):
+        wanted = ordinals(self.stateful_set)
+        missing = itertools.islice((o for o in wanted if o not in self.pods), BURST)
+        for ordinal in sorted((*missing, *(o for o in self.pods if o in wanted))):
             pod = self.pods.get(ordinal)
             if pod is None:
                 self.create.append(Create(ordinal, self.revision_for(ordinal)))
@@ -126,7 +130,8 @@ class _Planner:
         """Delete excess Pods, highest ordinal first. An unhealthy Pod is deleted only if it is the first one."""
         wanted = ordinals(self.stateful_set)
         condemned = sorted((o for o in self.pods if o not in wanted), reverse=True)
-        unhealthy = [o for o in (*wanted, *reversed(condemned)) if not self.available(self.pods.get(o))]
+        in_order = itertools.chain(wanted, reversed(condemned))
+        first_unhealthy = next((o for o in in_order if not self.available(self.pods.get(o))), None)
         for ordinal in condemned:
             pod = self.pods[ordinal]
             terminating = is_being_deleted(pod)
@@ -134,19 +139,20 @@ class _Planner:
                 if not terminating:
                     self.delete.append(pod)
                 continue
-            if not terminating and (self.steady(pod) or ordinal == unhealthy[0]):
+            if not terminating and (self.steady(pod) or ordinal == first_unhealthy):
                 self.delete.append(pod)
             return False
         return True
 
     def outdated(self) -> None:
         """Delete Pods with an old template, highest ordinal first, so that they are recreated."""
-        targets = [o for o in reversed(ordinals(self.stateful_set)) if o >= first_updated(self.stateful_set)]
+        wanted = ordinals(self.stateful_set)
+        targets = range(max(wanted.start, first_updated(self.stateful_set)), wanted.stop)[::-1]
         deleting = {pod["metadata"]["uid"] for pod in self.delete}
         allowed = max_unavailable(self.stateful_set)
         if allowed is not None:
-            down = sum(not self.available(self.pods.get(o)) for o in ordinals(self.stateful_set))
-            old = [p for o in targets if (p := self.pods.get(o)) is not None and self._is_old(p)]
+            down = len(wanted) - sum(self.available(pod) for o, pod in self.pods.items() if o in wanted)
+            old = [self.pods[o] for o in sorted(self.pods, reverse=True) if o in targets and self._is_old(self.pods[o])]
             self.delete += [p for p in old if p["metadata"]["uid"] not in deleting][: max(allowed - down, 0)]
             return
         for ordinal in targets:

@@ -270,7 +270,7 @@ def test_indexes_survive_the_round_trip(text: str) -> None:
 
 
 def test_out_of_range_and_malformed_indexes_are_ignored() -> None:
-    assert job_indexes.parse_indexes("0-2,x,5,7-", 6) == {0, 1, 2, 5}
+    assert set(job_indexes.parse_indexes("0-2,x,5,7-", 6)) == {0, 1, 2, 5}
 
 
 def ended(second: int) -> Object:
