@@ -32,14 +32,21 @@ def read_manifests(content: bytes) -> list[Object]:
         documents = list(yaml_document.load_all(text_file.decode(content).encode(), MAX_DEPTH))
     except ValueError as error:
         raise ManifestError(str(error)) from None
-    return [_checked(obj) for document in documents if document is not None for obj in _members(document)]
+    found = [_checked(obj) for document in documents if document is not None for obj in _members(document)]
+    if not found:  # usually left by a failed command, and must not delete what the file defined before
+        raise ManifestError("the file has no objects; to delete its objects, remove the file")
+    return found
 
 
 def _members(document: Any) -> Iterator[Any]:
-    if isinstance(document, dict) and isinstance(document.get("items"), list) and document.get("kind") == "List":
-        yield from document["items"]
-    else:
+    kind = document.get("kind") if isinstance(document, dict) else None
+    if not (isinstance(kind, str) and kind.endswith("List") and isinstance(document.get("items"), list)):
         yield document
+        return
+    # The items of a typed list, such as RoleList, may omit their kind and apiVersion.
+    defaults = {} if kind == "List" else {"apiVersion": document.get("apiVersion"), "kind": kind.removesuffix("List")}
+    for item in document["items"]:
+        yield {**defaults, **item} if isinstance(item, dict) else item
 
 
 def _checked(obj: Any) -> Object:

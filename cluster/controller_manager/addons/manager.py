@@ -2,7 +2,8 @@
 Keep the manifests in one directory applied, like upstream's kube-addon-manager.
 
 The label `addonmanager.kubernetes.io/mode` is `Reconcile` (the default: changes are reverted, and the object is deleted
-when its file is removed) or `EnsureExists` (created if missing and never modified).
+when its file is removed) or `EnsureExists` (created if missing and never modified). Objects that hold data are deleted
+only on request.
 
 Runs in the leading controller manager. An invalid file or a rejected object does not block the others; it is reported
 in the log and as an Event on the ConfigMap kube-system/addon-manager.
@@ -45,6 +46,13 @@ RESYNC_INTERVAL = 60.0
 """Seconds between checks of the live objects (upstream's value)."""
 RETRY_DELAY = 2.0
 """Initial retry delay in seconds; doubles up to RESYNC_INTERVAL."""
+
+PRUNE_ANNOTATION = "hanse.io/prune"
+HOLDS_DATA = frozenset(
+    {("", "Namespace"), ("", "PersistentVolumeClaim"), ("", "PersistentVolume")}
+    | {("apiextensions.k8s.io", "CustomResourceDefinition")}
+)
+"""Kinds whose deletion destroys data that no manifest has. They are pruned only if PRUNE_ANNOTATION is "true"."""
 
 FAILING = Gauge("hanse_addons_failing", "Number of addon files and objects that could not be applied.")
 
@@ -104,7 +112,7 @@ class AddonManager:
         gone = [key for key, file in record.files.items() if key not in wanted and file not in folder.broken]
         await record.save({**record.files, **wanted})
         failed, waiting = await self._apply(folder.addons)
-        left = {key: why for key in reversed(gone) if (why := await self._prune(key))}
+        left = {key: why for key in reversed(gone) if (why := await self._prune(key, record))}
         await record.save({key: file for key, file in record.files.items() if key not in gone or key in left})
         problems = {
             **folder.broken,
@@ -169,7 +177,7 @@ class AddonManager:
             written = await self._client.apply(resource, wanted, field_manager=FIELD_MANAGER)
         return str(written["metadata"]["resourceVersion"])
 
-    async def _prune(self, key: AddonKey) -> str:
+    async def _prune(self, key: AddonKey, record: AddonRecord) -> str:
         """Delete an object. Return the error message, or "" if it is deleted or no longer managed."""
         self._applied.pop(key, None)
         try:
@@ -178,6 +186,14 @@ class AddonManager:
                 return ""
             live = await self._client.get(resource, key.name, namespace=key.namespace)
             if (live["metadata"].get("labels") or {}).get(MODE_LABEL) != RECONCILE:
+                return ""
+            requested = (live["metadata"].get("annotations") or {}).get(PRUNE_ANNOTATION) == "true"
+            if (key.group, key.kind) in HOLDS_DATA and not requested:
+                text = (
+                    f"{key} is no longer in any manifest. It is kept because it may hold data; delete it with kubectl"
+                )
+                log.info("%s", text)
+                self._record_event(record, "AddonKept", text)
                 return ""
             options = {"propagationPolicy": "Background", "preconditions": {"uid": live["metadata"]["uid"]}}
             await self._client.delete(resource, key.name, namespace=key.namespace, options=options)
@@ -195,10 +211,13 @@ class AddonManager:
             if self._reported.get(what) == why:
                 continue
             log.warning("cannot apply addon %s: %s", what, why)
-            if record is not None and record.config_map is not None:
-                about = {**record.config_map, "apiVersion": "v1", "kind": "ConfigMap"}
-                self._events.record(about, "Warning", "AddonNotApplied", f"{what}: {why}")
+            self._record_event(record, "AddonNotApplied", f"{what}: {why}")
         self._reported = dict(problems)
+
+    def _record_event(self, record: AddonRecord | None, reason: str, message: str) -> None:
+        if record is not None and record.config_map is not None:
+            about = {**record.config_map, "apiVersion": "v1", "kind": "ConfigMap"}
+            self._events.record(about, "Warning", reason, message)
 
 
 def _will_be_served(key: AddonKey, addons: Iterable[AddonKey]) -> bool:

@@ -25,10 +25,18 @@ items:
     ]
 
 
+def test_typed_list_gives_its_kind_to_its_items() -> None:
+    text = "{apiVersion: v1, kind: SecretList, items: [{metadata: {name: a}}, {kind: Secret, metadata: {name: b}}]}"
+    assert [(obj["apiVersion"], obj["kind"]) for obj in read_manifests(text.encode())] == [("v1", "Secret")] * 2
+
+
 @pytest.mark.parametrize(
     ("text", "said"),
     [
         ("a: [", "line"),
+        ("", "has no objects"),
+        ("# rendered nothing\n---\n", "has no objects"),
+        ("{apiVersion: v1, kind: List, items: []}", "has no objects"),
         ("a: 1\na: 2", 'key "a" already set'),
         ("- 1", "expected an object, got a list"),
         ("metadata: {name: a}", "lacks its kind"),

@@ -1,4 +1,4 @@
-"""A kind that cannot be listed does not block addons of other kinds."""
+"""A kind that cannot be listed blocks no other addon, and a mistake in a file deletes no data."""
 
 import asyncio
 import logging
@@ -12,7 +12,7 @@ from cluster.api.resources import Resource
 from cluster.controller_manager.addons.manager import AddonManager
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ServiceUnavailable
+from cluster.machinery.status_errors import AlreadyExists, ServiceUnavailable
 from tests.fakes import virtual_time
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 
@@ -26,6 +26,16 @@ class Client(MemoryClient):
         if resource is resources.SECRETS:
             raise ServiceUnavailable("conversion webhook failed")
         return await super().list(resource, **more)
+
+
+class ApplyingClient(MemoryClient):
+    """Applies an object by creating it, which is enough for manifests that do not change."""
+
+    async def apply(self, resource: Resource, obj: Object, **_: Any) -> Object:
+        try:
+            return await self.create(resource, obj)
+        except AlreadyExists:
+            return await self.get(resource, obj["metadata"]["name"], namespace=obj["metadata"].get("namespace", ""))
 
 
 async def run_inline(call: Any, *given: Any) -> Any:
@@ -54,3 +64,35 @@ def test_other_kinds_are_applied_when_one_cannot_be_listed(
     assert virtual_time.run(play()) == ["wanted"]
     applied = [line.message for line in caplog.records if "applied" in line.message]
     assert applied == ["ConfigMap.yaml: applied ConfigMap default/wanted"]
+
+
+def test_emptied_file_deletes_nothing_and_namespaces_go_only_on_request(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(asyncio, "to_thread", run_inline)
+    file = tmp_path / "shop.yaml"
+    file.write_text("""
+apiVersion: v1
+kind: List
+items:
+  - {apiVersion: v1, kind: Namespace, metadata: {name: shop}}
+  - {apiVersion: v1, kind: Namespace, metadata: {name: shop-test, annotations: {hanse.io/prune: "true"}}}
+  - {apiVersion: v1, kind: Secret, metadata: {name: shop-key}}
+""")
+
+    async def play() -> list[list[str]]:
+        api, found = MemoryApi(), []
+        client = ApplyingClient(api)
+        context = Context(client, SharedInformers(client), ManagerSettings(addons_dir=tmp_path))
+        running = asyncio.create_task(AddonManager(context).run())
+        for change in (lambda: None, lambda: file.write_text(""), file.unlink):
+            change()
+            await asyncio.sleep(120)
+            objects = [*api.list(resources.NAMESPACES), *api.list(resources.SECRETS)]
+            live = [one["metadata"] for one in objects if not one["metadata"].get("deletionTimestamp")]
+            found.append(sorted(one["name"] for one in live if one["name"].startswith("shop")))
+        running.cancel()
+        return found
+
+    everything = ["shop", "shop-key", "shop-test"]
+    assert virtual_time.run(play()) == [everything, everything, ["shop"]]
