@@ -5,6 +5,7 @@ A pool is a ConfigMap in kube-system with the label `hanse.io/address-pool`. Its
 separated by commas or spaces: `192.0.2.200-192.0.2.220, 192.0.2.240/29`.
 """
 
+import re
 from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network, summarize_address_range
 
@@ -16,17 +17,28 @@ LOAD_BALANCER_CLASS = "hanse.io/l2"
 WANTED = "metallb.io/loadBalancerIPs"
 SHARED = "metallb.io/allow-shared-ip"
 """Services with the same value of this annotation may share an address if their ports differ."""
+POOL = "metallb.io/address-pool"
+"""Restricts a Service to the pool with this name: that of a ConfigMap, or of one of its keys."""
+_OLDER_PREFIX = "metallb.universe.tf/"
 
 
 class NoAddress(Exception):
     """No address can be assigned to a Service. The message gives the reason and the fix."""
 
 
-def read_pool(pool: Object) -> list[Network]:
-    """Parse a pool. Raises ValueError for an invalid address, CIDR or range."""
+def annotation_of(service: Object, name: str) -> str:
+    """Return the value of a MetalLB annotation under its current or its older prefix, or ""."""
+    noted = service["metadata"].get("annotations") or {}
+    return str(noted.get(name) or noted.get(_OLDER_PREFIX + name.partition("/")[2]) or "")
+
+
+def read_pool(pool: Object, name: str = "") -> list[Network]:
+    """Parse a pool, or only its part with this name. Raises ValueError for an invalid address, CIDR or range."""
     found: list[Network] = []
-    for text in (pool.get("data") or {}).values():
-        for part in text.replace(",", " ").split():
+    for key, text in (pool.get("data") or {}).items():
+        if name and name not in (key, pool["metadata"]["name"]):
+            continue
+        for part in re.sub(" ?- ?", "-", " ".join(text.split())).replace(",", " ").split():
             first, dash, last = part.partition("-")
             if dash:
                 found += _range(ip_address(first), ip_address(last))
@@ -78,7 +90,11 @@ def choose_address(
         if not usable(wanted):
             raise NoAddress(f"{wanted} is taken; request another address, or share it with the annotation {SHARED}")
         return wanted
-    shared = [one for one, others in taken.items() if others and family.address(one) and usable(one)]
+    shared = [
+        one
+        for one, others in taken.items()
+        if others and family.address(one) and usable(one) and any(ip_address(one) in pool for pool in pools)
+    ]
     every = (str(address) for pool in pools for address in pool if not _is_router_anycast(address))
     free = (address for address in every if address not in taken and usable(address))
     found = next(iter(sorted(shared)), None) or next(free, None)
@@ -94,7 +110,7 @@ def _is_router_anycast(address: IPv4Address | IPv6Address) -> bool:
 
 def wanted_address(service: Object, family: Family = IPV4) -> str:
     """Return the address of this family that the Service requests, or "". Raises NoAddress if it is invalid."""
-    text = (service["metadata"].get("annotations") or {}).get(WANTED) or service["spec"].get("loadBalancerIP") or ""
+    text = annotation_of(service, WANTED) or service["spec"].get("loadBalancerIP") or ""
     named = [part.strip() for part in text.split(",") if part.strip()]
     try:
         return family.first_of(str(ip_address(one)) for one in named)
@@ -103,7 +119,7 @@ def wanted_address(service: Object, family: Family = IPV4) -> str:
 
 
 def may_share(one: Object, other: Object) -> bool:
-    keys = {(each["metadata"].get("annotations") or {}).get(SHARED) or None for each in (one, other)}
+    keys = {annotation_of(each, SHARED) or None for each in (one, other)}
     if len(keys) > 1 or None in keys or _ports(one) & _ports(other):
         return False
     # With the Local policy, only nodes that run the Service's Pods can announce the address.

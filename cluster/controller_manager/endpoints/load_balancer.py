@@ -14,8 +14,10 @@ from cluster.api import resources
 from cluster.client.controller import Controller
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.endpoints.address_pools import (
+    POOL,
     POOL_LABEL,
     NoAddress,
+    annotation_of,
     choose_address,
     is_balanced,
     may_share,
@@ -46,7 +48,7 @@ class LoadBalancerController:
         """Addresses already assigned, which the cache may not show yet."""
         self.controller = Controller("service-lb", self.reconcile, workers=1)
         enqueue_all(self.controller, self._services)
-        self._services.add_handler(on_delete=self._retry)
+        self._services.add_handler(on_update=self._service_updated, on_delete=self._retry)
         self._pools.add_handler(self._pool_changed, lambda _, new: self._pool_changed(new), self._pool_changed)
 
     async def run(self) -> None:
@@ -56,6 +58,10 @@ class LoadBalancerController:
         if POOL_LABEL in (config_map["metadata"].get("labels") or {}):
             for service in self._services.list():
                 self.controller.enqueue(service)
+
+    def _service_updated(self, old: Object, new: Object) -> None:
+        if set(_addresses_of(old)) - set(_addresses_of(new)):
+            self._retry(old)
 
     def _retry(self, _: Object) -> None:
         """Requeue Services that are waiting for an address, because one may have been freed."""
@@ -69,7 +75,7 @@ class LoadBalancerController:
             self._assigned.pop(key, None)
             return
         managed = condition(service, BALANCED) is not None
-        pools = self._known_pools()
+        pools, is_complete = self._known_pools()
         if not is_balanced(service):
             self._assigned.pop(key, None)
             if managed:
@@ -77,7 +83,18 @@ class LoadBalancerController:
             return
         if not pools and not managed:
             return
+        if name := annotation_of(service, POOL):
+            pools = self._known_pools(name)[0]
+        if managed and _addresses_of(service) and (not is_complete or (name and not pools)):
+            # A mistake in a pool or its name must not move addresses, which DNS records point to.
+            if is_complete:
+                self._events.record(
+                    service, "Warning", "SyncLoadBalancerFailed", f"Keeping the address: {_empty(name)}"
+                )
+            return
         try:
+            if name and not pools:
+                raise NoAddress(_empty(name))
             addresses = self._addresses(service, pools)
         except NoAddress as rejection:
             self._assigned.pop(key, None)
@@ -130,17 +147,23 @@ class LoadBalancerController:
         }
         return choose_address(service, pools, taken, hosts, family)
 
-    def _known_pools(self) -> list[Network]:
+    def _known_pools(self, name: str = "") -> tuple[list[Network], bool]:
+        """Return the addresses of all valid pools, or of the named one, and whether every pool is valid."""
         found: list[Network] = []
+        is_complete = True
         for pool in self._pools.list():
             if POOL_LABEL in (pool["metadata"].get("labels") or {}):
                 try:
-                    found += read_pool(pool)
+                    found += read_pool(pool, name)
                 except ValueError as error:
+                    is_complete = False
                     self._events.record(
-                        pool, "Warning", "InvalidAddressPool", f"Ignoring invalid address pool: {error}"
+                        pool,
+                        "Warning",
+                        "InvalidAddressPool",
+                        f"Invalid address pool; Services keep their addresses: {error}",
                     )
-        return found
+        return found, is_complete
 
     async def _write(self, service: Object, addresses: Sequence[str], reason: str, message: str) -> None:
         """Write the Service's addresses and condition. An empty `reason` removes the condition."""
@@ -165,6 +188,10 @@ class LoadBalancerController:
             )
         except NotFound:
             return
+
+
+def _empty(name: str) -> str:
+    return f"the address pool {name!r} of the annotation {POOL} does not exist or has no addresses"
 
 
 def _families_of(service: Object) -> list[Family]:

@@ -8,7 +8,7 @@ from cluster.machinery.objects import Object
 from cluster.net.families import IPV4, IPV6
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
-from tests.fakes.memory_api import MemoryApi
+from tests.fakes.memory_api import MemoryApi, MemoryClient
 
 SHARED = {"metallb.io/allow-shared-ip": "web"}
 
@@ -131,3 +131,52 @@ def test_exhausted_second_family_does_not_block_the_first() -> None:
         [["192.0.2.1", "fd00::50"], ["192.0.2.2"], []],
         [["192.0.2.2", "fd00::50"], []],
     ]
+
+
+def assigned(api: MemoryApi) -> dict[str, str]:
+    balancers = {one["metadata"]["name"]: one["status"]["loadBalancer"] for one in api.list(resources.SERVICES)}
+    return {name: one["ingress"][0]["ip"] for name, one in balancers.items() if one.get("ingress")}
+
+
+def test_range_may_have_spaces_around_its_dash() -> None:
+    assert read_pool(pool("192.0.2.2 - 192.0.2.3")) == read_pool(pool("192.0.2.2/31"))
+
+
+def test_invalid_pool_moves_no_address_and_a_freed_address_is_reused() -> None:
+    async def play() -> list[dict[str, str]]:
+        api, found = MemoryApi(), []
+        client = MemoryClient(api)
+        async with managed(api, "service-lb-controller"):
+            await api.create(resources.CONFIG_MAPS, pool("192.0.2.1-192.0.2.2"))
+            for name in ("b", "a", "waiting"):
+                await api.create(resources.SERVICES, service(name))
+                await settle(api)
+            for text in ("192.0.2.1-192.0.2,2", "192.0.2.1-192.0.2.2"):
+                await client.patch(resources.CONFIG_MAPS, "office", {"data": {"part-0": text}}, namespace="kube-system")
+                await settle(api)
+                found.append(assigned(api))
+            await client.patch(resources.SERVICES, "b", {"spec": {"type": "NodePort"}}, namespace="default")
+            await settle(api)
+            return [*found, assigned(api)]
+
+    before = {"b": "192.0.2.1", "a": "192.0.2.2"}
+    assert virtual_time.run(play()) == [before, before, {"waiting": "192.0.2.1", "a": "192.0.2.2"}]
+
+
+@pytest.mark.parametrize("prefix", ["metallb.io", "metallb.universe.tf"])
+def test_annotations_select_a_pool_or_an_address(prefix: str) -> None:
+    async def play() -> dict[str, str]:
+        api = MemoryApi()
+        async with managed(api, "service-lb-controller"):
+            await api.create(resources.CONFIG_MAPS, pool("192.0.2.1-192.0.2.9", "192.0.2.100"))
+            for name, key, value in (
+                ("by-key", "address-pool", "part-1"),
+                ("by-name", "address-pool", "office"),
+                ("unknown", "address-pool", "lab"),
+                ("fixed", "loadBalancerIPs", "192.0.2.7"),
+            ):
+                await api.create(resources.SERVICES, service(name, annotations={f"{prefix}/{key}": value}))
+                await settle(api)
+            return assigned(api)
+
+    assert virtual_time.run(play()) == {"by-key": "192.0.2.100", "by-name": "192.0.2.1", "fixed": "192.0.2.7"}
