@@ -1,5 +1,6 @@
 """Send batches from a separate thread, retrying each until it is delivered, so that none is reordered or skipped."""
 
+import datetime as dt
 import logging
 import queue
 import threading
@@ -10,12 +11,14 @@ from typing import Any
 
 from cluster.log_shipper import series
 from cluster.log_shipper.outputs.base import Output, RefusedError, RetryableError
-from cluster.log_shipper.record import Record
+from cluster.log_shipper.record import Record, Source
 
 log = logging.getLogger(__name__)
 
 FIRST_PAUSE, LONGEST_PAUSE = 1.0, 30.0
 """Seconds until a batch is sent again."""
+SMALLEST_PART = 16 * 1024
+"""A rejected message with more characters than this is sent again in two halves, in case it was too long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +36,8 @@ class Sender:
         self._waiting: queue.Queue[Batch] = queue.Queue(1)
         self._arrived: queue.SimpleQueue[Batch] = queue.SimpleQueue()
         self._stopped = threading.Event()
+        self._has_accepted = False
+        """Whether the receiver has accepted anything since the current batch began."""
         self.failing_since = 0.0
         """When sending started to fail; 0 while it succeeds."""
         self._thread = threading.Thread(target=self._run, name="sender", daemon=True)
@@ -66,6 +71,7 @@ class Sender:
             except queue.Empty:
                 continue
             self._wake.set()  # the queue can take the next batch
+            self._has_accepted = False
             if self._deliver(list(batch.records)):
                 self._arrived.put(batch)
                 self._wake.set()
@@ -79,14 +85,33 @@ class Sender:
             raise
         except Exception as error:
             raise RetryableError(f"{type(error).__name__}: {error}") from error
+        self._has_accepted = True
+
+    def _send_or_probe(self, records: list[Record]) -> None:
+        """
+        Send records. A rejection of a single one is final only if the receiver accepts others.
+
+        A misconfigured receiver, such as a TLS port that gets plain HTTP, rejects everything, and nothing may be lost.
+        """
+        try:
+            self._send(records)
+        except RefusedError:
+            if len(records) == 1 and not self._has_accepted:
+                try:
+                    self._send([_probe(records[0])])
+                except (RefusedError, RetryableError) as error:
+                    raise RetryableError(f"the receiver accepts no line at all: {error}") from error
+            raise
 
     def _deliver(self, records: list[Record]) -> bool:
         """Send until every record is delivered or permanently rejected. Return False if stopped first."""
         pause = FIRST_PAUSE
         while records:
             try:
-                self._send(records)
+                self._send_or_probe(records)
             except RefusedError as error:
+                if len(records) == 1 and len(records[0].text) > SMALLEST_PART:
+                    records = _halves(records[0])
                 if len(records) > 1:
                     middle = len(records) // 2
                     if not self._deliver(records[:middle]):
@@ -114,3 +139,18 @@ class Sender:
                 self.failing_since = 0.0
             return True
         return True
+
+
+def _probe(rejected: Record) -> Record:
+    """Return a short, current line from the log shipper itself, which a working receiver accepts."""
+    source = Source(cluster=rejected.source.cluster, node=rejected.source.node, unit="log-shipper")
+    text = f"the log receiver rejected a line of {rejected.source.key}"
+    return Record(source, dt.datetime.now(dt.UTC).isoformat(), "stderr", text, f"{rejected.id}.rejected")
+
+
+def _halves(record: Record) -> list[Record]:
+    middle = len(record.text) // 2
+    return [
+        record._replace(text=record.text[:middle], id=f"{record.id}.0"),
+        record._replace(text=record.text[middle:], id=f"{record.id}.1"),
+    ]

@@ -3,11 +3,12 @@ Parse the URL of a log receiver:
 
     kafka://b1:9092,b2:9092/TOPIC          kafka+tls://…
     gelf://graylog:12201                   gelf+tls://…, gelf+udp://…, gelf+http://…:12201/gelf, gelf+https://…
-    loki://loki:3100                       loki+https://…
+    loki://loki:3100                       loki+https://…; ?tenant=NAME sets X-Scope-OrgID
     opensearch://search:9200/INDEX         opensearch+https://…; elasticsearch is an alias
     http://collector:8080/PATH             https://…
 """
 
+import re
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
@@ -69,14 +70,18 @@ def read_receiver(address: str, *, credentials_file: Path | None = None, ca_file
         raise ReceiverError(
             f"{kind} does not support the transport {transport}; supported: {', '.join(_TRANSPORTS[kind])}"
         )
-    listed, _, tail = rest.partition("/")
+    listed = re.split("[/?]", rest, maxsplit=1)[0]
+    tail = rest.removeprefix(listed).removeprefix("/")
     if "@" in listed:
         raise ReceiverError("the URL must not contain credentials; use a credentials file")
     servers = tuple(_server(one, kind, transport) for one in listed.split(",") if one)
     if not servers or (len(servers) > 1 and kind != "kafka"):
         raise ReceiverError(f"{kind} needs {'a server' if not servers else 'one server, not several'}")
     path, _, query = (tail, "", "") if kind == "http" else tail.partition("?")
-    if query and kind != "kafka":
+    if kind == "loki":
+        if query and not re.fullmatch(r"tenant=[A-Za-z0-9!_.*'()-]{1,150}", query):
+            raise ReceiverError("loki accepts only the query parameter tenant=NAME, with a valid Loki tenant ID")
+    elif query and kind != "kafka":
         raise ReceiverError(f"{kind} does not accept query parameters")
     if kind in ("kafka", "opensearch") and (not path or "/" in path):
         raise ReceiverError(f"{kind} needs {'a topic' if kind == 'kafka' else 'an index name'} as the URL path")

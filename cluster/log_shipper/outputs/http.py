@@ -92,6 +92,8 @@ class HttpOutput:
 
     def _post(self, path: str, content_type: str, body: bytes) -> bytes:
         headers = {"Content-Type": content_type, "User-Agent": "hanse-log-shipper", **self._auth_headers()}
+        if tenant := dict(self._receiver.options).get("tenant"):
+            headers["X-Scope-OrgID"] = tenant
         if len(body) > 1024 and self._receiver.kind != "gelf":
             body, headers["Content-Encoding"] = gzip.compress(body, 1), "gzip"
         try:

@@ -23,6 +23,7 @@ from cluster.log_shipper.record import Record, Source, gelf, nanoseconds
 from cluster.log_shipper.sender import Batch, Sender
 from cluster.machinery.log_receiver import read_receiver
 from tests.fakes.kafka_cluster import NOT_LEADER, TIMED_OUT, TOO_FEW_REPLICAS, KafkaCluster
+from tests.waiting import eventually
 
 POD = Source(
     cluster="prod", node="n1", namespace="shop", pod="web", uid="u1", container="main", image="web:1",
@@ -246,3 +247,39 @@ def test_kafka_keeps_the_order_of_each_pod_over_errors(monkeypatch: pytest.Monke
 )
 def test_times_keep_their_nanoseconds(time: str, expected: int) -> None:
     assert nanoseconds(time) == expected
+
+
+@pytest.mark.parametrize("address", ["loki://SERVER?tenant=shop", "loki://SERVER/loki/api/v1/push?tenant=shop"])
+def test_loki_tenant_is_sent_as_a_header(server: Server, address: str) -> None:
+    to = output(server, address)
+    to.send([record("one")])
+    to.close()
+    [(path, headers, _)] = server.got
+    assert (path, headers["X-Scope-OrgID"]) == ("/loki/api/v1/push", "shop")
+
+
+def delivered(server: Server, *texts: str) -> tuple[list[str], list[str]]:
+    """Send one batch. Return the Pod's lines in the requests after the queued answers, and the Events' reasons."""
+    refusals, reported = len(server.answers), []
+    sender = Sender(output(server, "http://SERVER/x"), threading.Event(), lambda reason, _: reported.append(reason))
+    sender.put(Batch([record(text) for text in texts], texts))
+    eventually(sender.arrived, "the batch is done")
+    sender.close(60)
+    lines = [orjson.loads(line) for _, _, body in server.got[refusals:] for line in body.splitlines()]
+    return [line["message"] for line in lines if "kubernetes" in line], reported
+
+
+def test_receiver_that_rejects_everything_loses_no_line(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sending, "FIRST_PAUSE", 0.001)
+    server.answers = [(400, b"Client sent an HTTP request to an HTTPS server.")] * 8
+    assert delivered(server, *"abcd") == (list("abcd"), [])
+
+
+def test_only_line_of_a_batch_is_dropped_if_the_receiver_works(server: Server) -> None:
+    server.answers = [(400, b"entry too far behind")]
+    assert delivered(server, "old") == ([], ["LogLineRefused"])
+
+
+def test_message_that_is_too_long_arrives_in_parts(server: Server) -> None:
+    server.answers = [(413, b"too large")]
+    assert delivered(server, "a" * 10_000 + "b" * 10_000) == (["a" * 10_000, "b" * 10_000], [])

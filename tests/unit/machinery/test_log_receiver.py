@@ -36,6 +36,8 @@ def test_url_specifies_type_transport_servers_and_path(
         ("loki://user:secret@x", "must not contain credentials"),
         ("loki://x:port", "not a valid server address"),
         ("loki://", "needs a server"),
+        ("loki://x?org=a", "only the query parameter tenant"),
+        ("loki://x?tenant=a%0Ab", "valid Loki tenant ID"),
         ("opensearch://s/index?pipeline=x", "does not accept query parameters"),
     ],
 )
