@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -23,7 +23,7 @@ from cluster.kube_proxy.load_balancer.routed_addresses import RoutedAddresses, d
 from cluster.kube_proxy.network_policy.enforcement import PolicyEnforcer
 from cluster.kube_proxy.nftables import Nftables
 from cluster.kube_proxy.pod_network.agent import PodNetworkAgent
-from cluster.kube_proxy.pod_network.plan import Mode, pod_cidr
+from cluster.kube_proxy.pod_network.plan import Mode, pod_cidr, tunnel_addresses
 from cluster.kube_proxy.proxy import HOST_PORTS, ServiceProxy
 from cluster.kube_proxy.rules import ProxySettings
 from cluster.kube_proxy.services import NodeContext, ProxiedService
@@ -181,7 +181,13 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
     neighbours = NodeProber(lambda: addresses_of_others(informers.nodes.list(), settings.node_name), missed)
     for proxy in proxies:
         informers.feed(proxy)
-    _follow_nodes(informers.nodes, settings.node_name, proxies, agent)
+    policies.tunnels = lambda family: tunnel_addresses(informers.nodes.list(), family)
+
+    def network_changed() -> None:
+        agent.touch()
+        policies.nodes_changed()
+
+    _follow_nodes(informers.nodes, settings.node_name, proxies, network_changed)
     health = ProxyHealth(proxies, lambda: _is_eligible(informers.nodes.get(Key("", settings.node_name))))
     ports = ServiceHealthPorts(health, lambda: _proxied(proxies))
     events = EventRecorder(client, "kube-proxy", host=settings.node_name)
@@ -260,7 +266,9 @@ async def _announce(proxies: Sequence[ServiceProxy]) -> None:
     notify_ready()
 
 
-def _follow_nodes(nodes: Informer, own_name: str, proxies: Sequence[ServiceProxy], agent: PodNetworkAgent) -> None:
+def _follow_nodes(
+    nodes: Informer, own_name: str, proxies: Sequence[ServiceProxy], network_changed: Callable[[], None]
+) -> None:
     def own(node: Object) -> None:
         if node["metadata"]["name"] == own_name:
             labels = node["metadata"].get("labels") or {}
@@ -269,15 +277,15 @@ def _follow_nodes(nodes: Informer, own_name: str, proxies: Sequence[ServiceProxy
 
     def added(node: Object) -> None:
         own(node)
-        agent.touch()
+        network_changed()
 
     def updated(old: Object, new: Object) -> None:
         own(new)
         # Nodes update their status every few minutes, but only these fields affect the pod network.
         if _network_of(old) != _network_of(new):
-            agent.touch()
+            network_changed()
 
-    nodes.add_handler(added, updated, lambda _: agent.touch())
+    nodes.add_handler(added, updated, lambda _: network_changed())
 
 
 def _network_of(node: Object) -> tuple[object, object]:

@@ -72,6 +72,8 @@ class PolicyEnforcer:
         self._waiting: list[asyncio.Future[None]] = []
         """Futures of Pods that are waiting for their rules to be applied."""
         self._all_pods: Informer | None = None
+        self.tunnels: Callable[[Family], dict[str, str]] = lambda family: {}
+        """Returns each node's address in the pod network by its node IP."""
         self.warn: Callable[[Object, str, str], None] = lambda policy, reason, message: None
         """Records a Warning Event for a NetworkPolicy."""
         _follow(self.policies, self._policy_changed)
@@ -113,6 +115,15 @@ class PolicyEnforcer:
     def _touch(self) -> None:
         self._changed_at = self._changed_at or time.monotonic()
         self._wake.set()
+
+    def nodes_changed(self) -> None:
+        """Apply the current addresses of the nodes, which ipBlocks can name."""
+        wanted = [self.tunnels(rules.family) for rules in self._rules]
+        if wanted != [rules.tunnels for rules in self._rules]:
+            for rules, tunnels in zip(self._rules, wanted, strict=True):
+                rules.tunnels = tunnels
+            for policy in self.policies.list():
+                self._policy_changed(key_of(policy))
 
     def _policy_changed(self, key: Key) -> None:
         policy = self.policies.get(key)
@@ -166,6 +177,8 @@ class PolicyEnforcer:
             while not all(map(self._pod_cidr, self._families)):  # noqa: ASYNC110  (a new node gets its range within a second)
                 await asyncio.sleep(0.1)
             self._rules = tuple(PolicyRules(self._node, self._pod_cidr(family)) for family in self._families)
+            for rules in self._rules:
+                rules.tunnels = self.tunnels(rules.family)
             self._all_pods = pods
             _follow(namespaces, partial(self._namespace_changed, namespaces))
             _follow(pods, self._pod_changed)

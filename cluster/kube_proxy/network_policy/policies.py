@@ -6,11 +6,12 @@ A policy allows the union of its rules. Each rule is split into allowances, one 
 Source: kubernetes, staging/src/k8s.io/api/networking/v1/types.go.
 """
 
+import bisect
 import hashlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_address
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, collapse_addresses, ip_address, ip_network
 from typing import Any, TypeVar
 
 from cluster.kube_proxy.network_policy.limits import excess_of
@@ -140,6 +141,35 @@ def read_policy(policy: Object, family: Family = IPV4) -> Policy:
             rules = () if excess else spec.get(str(direction)) or ()
             allowances[direction] = frozenset(o for rule in rules for o in _allowances(rule, peers, namespace, family))
     return Policy(selector_of(spec.get("podSelector") or {}), allowances)
+
+
+def with_tunnel_addresses(policy: Policy, tunnels: Mapping[str, str]) -> Policy:
+    """
+    Extend each ingress ipBlock that has a node's IP by that node's address in the pod network.
+
+    `tunnels` maps the first to the second, which is the source of the node's own traffic to Pods on other nodes.
+    """
+    ingress = policy.allowances.get(Direction.INGRESS) or ()
+    blocks = {one.peer for one in ingress if isinstance(one.peer, tuple)}
+    if not blocks or not tunnels:
+        return policy
+    pairs = [(ip_address(node), ip_address(tunnel)) for node, tunnel in tunnels.items()]
+    added = {
+        block: tuple(
+            ip_network(tunnel) for node, tunnel in pairs if _covers(block, node) and not _covers(block, tunnel)
+        )
+        for block in blocks
+    }
+    extended = frozenset(
+        Allowance(one.peer + added[one.peer], one.ports) if isinstance(one.peer, tuple) else one for one in ingress
+    )
+    return Policy(policy.pods, {**policy.allowances, Direction.INGRESS: extended})
+
+
+def _covers(networks: Networks, address: IPv4Address | IPv6Address) -> bool:
+    """`networks` are sorted and do not overlap."""
+    after = bisect.bisect_right(networks, int(address), key=lambda network: int(network.network_address))
+    return after > 0 and address in networks[after - 1]
 
 
 def _allowances(rule: Object, peers: str, namespace: str, family: Family) -> Iterator[Allowance]:

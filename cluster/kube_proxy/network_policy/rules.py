@@ -13,7 +13,14 @@ import hashlib
 from collections.abc import Iterable
 
 from cluster.kube_proxy.network_policy.pods import address_of, labels_of
-from cluster.kube_proxy.network_policy.policies import Allowance, Direction, PodSet, Policy, read_policy
+from cluster.kube_proxy.network_policy.policies import (
+    Allowance,
+    Direction,
+    PodSet,
+    Policy,
+    read_policy,
+    with_tunnel_addresses,
+)
 from cluster.kube_proxy.table import Rules, Table
 from cluster.machinery.objects import Key, Object
 from cluster.net.families import family_of
@@ -60,6 +67,8 @@ class PolicyRules:
     def __init__(self, node_name: str, pod_cidr: str) -> None:
         self.family = family_of(pod_cidr)
         self.table = Table(TABLE, base_table(pod_cidr), self.family)
+        self.tunnels: dict[str, str] = {}
+        """Node IP -> the node's address in the pod network. Put the policies again after changing it."""
         self._node = node_name
         self._policies: dict[str, dict[str, Policy]] = {}
         self._namespaces: dict[str, dict[str, str]] = {}
@@ -80,7 +89,7 @@ class PolicyRules:
 
     def put_policy(self, key: Key, policy: Object | None) -> None:
         """Set or delete a policy. Raises ValueError if it is invalid, keeping the previous version."""
-        read = None if policy is None else read_policy(policy, self.family)
+        read = None if policy is None else with_tunnel_addresses(read_policy(policy, self.family), self.tunnels)
         policies = self._policies.setdefault(key.namespace, {})
         if read == policies.get(key.name):
             return

@@ -96,6 +96,12 @@ def pod_cidr(node: Object, family: Family = IPV4) -> str:
     return next((text for text in ranges if text and family.address(text.partition("/")[0])), "")
 
 
+def tunnel_addresses(nodes: Iterable[Object], family: Family) -> dict[str, str]:
+    """Return each node's own address in the pod network, by its InternalIP."""
+    pairs = sorted((node_address(node, family), pod_cidr(node, family)) for node in nodes)
+    return {address: device_address(cidr) for address, cidr in pairs if address and cidr}
+
+
 def peers_of(nodes: Iterable[Object], own_name: str, family: Family = IPV4, reached_by: Family = IPV4) -> list[Peer]:
     """Return the other nodes that have both an address and a pod CIDR of `family`."""
     found = [
