@@ -13,6 +13,9 @@ from cluster.kubelet.runtime.interface import Container, ContainerRuntime, Conta
 
 log = logging.getLogger(__name__)
 
+RELEASE_IMAGES = "hanse.local/"
+"""The prefix of the images that come with a release. No registry has them, so they are never removed."""
+
 
 async def rotate_logs(runtime: ContainerRuntime, containers: Iterable[Container], settings: KubeletSettings) -> None:
     """Rename each log over the size limit to NAME.log.TIME and make the runtime open a new one."""
@@ -53,6 +56,7 @@ def images_to_remove(
     images: Iterable[Image], used: set[str], last_used: dict[str, float], to_free: int, keep: str
 ) -> list[Image]:
     """Select the least recently used images that free `to_free` bytes. Skip used and pinned images and `keep`."""
+    images = [i for i in images if not any(tag.startswith(RELEASE_IMAGES) for tag in i.tags)]
     candidates = [i for i in images if not is_used(i, used) and not i.pinned and keep not in i.tags]
     candidates.sort(key=lambda image: (last_used.get(image.id, 0.0), -image.size))
     chosen, freed = [], 0

@@ -25,6 +25,7 @@ from cluster.kubelet.volumes.manager import Volumes
 from cluster.kubelet.volumes.ownership import apply_fs_group
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object
+from cluster.settings import WEB_DEMO_IMAGE
 from tests.fakes.fake_runtime import FakeRuntime
 from tests.unit.process.test_file_trees import DEPTH, nest
 
@@ -159,3 +160,7 @@ def test_pod_pids_limit(tmp_path: Path, hierarchy: str, marker: str, limit: int,
 def test_image_in_use_is_kept(reference: str) -> None:
     assert images_to_remove([IMAGE], set(), {}, 1, "pause") == [IMAGE]
     assert images_to_remove([IMAGE], {reference}, {}, 1, "pause") == []
+
+
+def test_images_of_the_release_are_kept() -> None:
+    assert images_to_remove([dataclasses.replace(IMAGE, tags=(WEB_DEMO_IMAGE,))], set(), {}, 1, "pause") == []
