@@ -254,3 +254,30 @@ async def test_claim_is_protected_while_any_snapshot_is_in_progress() -> None:
         task.cancel()
     await asyncio.gather(*running, return_exceptions=True)
     assert kinds.SOURCE_CLAIM in api.list(CLAIMS)[0]["metadata"]["finalizers"]
+
+
+def test_claim_that_names_the_volume_of_another_cannot_copy_or_expand_it() -> None:
+    async def play() -> None:
+        api = MemoryApi()
+        await add_node(api, "n1")
+        await install(api)
+        async with managed(api, CONTROLLERS):
+            await ask(api, "data", "n1")
+            await settle(api)
+            name = volume_of(api, "data")["metadata"]["name"]
+            bound = {"pv.kubernetes.io/bind-completed": "yes"}
+            spec = {**claim(api, "data")["spec"], "resources": {"requests": {"storage": "5Gi"}}}
+            metadata = {"name": "forged", "namespace": "default", "annotations": bound}
+            await api.create(CLAIMS, {"metadata": metadata, "spec": spec})
+            await settle(api)
+            await api.update(CLAIMS, {**claim(api, "forged"), "status": claim(api, "data")["status"]}, "status")
+            await take(api, "stolen", "forged")
+            await ask(api, "cloned", "n1", dataSource=source("PersistentVolumeClaim", "forged"))
+            await asyncio.sleep(120)
+        assert claim(api, "forged")["spec"]["volumeName"] == name
+        assert "does not refer to it" in snapshot(api, "stolen")["status"]["error"]["message"]
+        assert "volumeName" not in claim(api, "cloned")["spec"]
+        assert (api.list(kinds.CONTENTS), list(api.disks.volumes["n1"])) == ([], [name])
+        assert volume_of(api, "data")["spec"]["capacity"] == {"storage": "1Gi"}
+
+    virtual_time.run(play())

@@ -353,3 +353,21 @@ def test_overcommitted_disk_reports_zero_capacity() -> None:
         assert [reported["capacity"] for reported in api.list(CAPACITIES)] == ["0"]
 
     virtual_time.run(play())
+
+
+def test_expanded_claim_reports_its_allocated_resources() -> None:
+    async def play() -> Object:
+        api = MemoryApi()
+        await add_node(api, "n1")
+        async with managed(api, "persistentvolume-binder-controller,local-volume-controller"):
+            await ask(api, "data", "n1")
+            await settle(api)
+            small = claim(api, "data")
+            await api.update(
+                CLAIMS, {**small, "spec": {**small["spec"], "resources": {"requests": {"storage": "2Gi"}}}}
+            )
+            await settle(api)
+        return claim(api, "data")
+
+    status = virtual_time.run(play())["status"]
+    assert status["allocatedResources"] == status["capacity"] == {"storage": "2Gi"}
