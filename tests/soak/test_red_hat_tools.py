@@ -23,7 +23,7 @@ apt-get install -qq --no-install-recommends firewalld netbase network-manager dn
 # Version 1 of a package that requires a reboot is installed, and the only repository has version 2.
 REPOSITORY = r"""
 set -e
-mkdir -p /var/tmp/rpms /etc/yum.repos.d /etc/dnf/vars; cd /var/tmp/rpms
+mkdir -p /var/tmp/rpms /etc/yum.repos.d /etc/dnf/vars /etc/rpm; cd /var/tmp/rpms
 for version in 1 2; do
     printf 'Name: microcode_ctl\nEpoch: 4\nVersion: %s\nRelease: 1.el9\nBuildArch: noarch\n' $version > probe.spec
     printf 'Summary: probe\nLicense: MIT\n%%description\nprobe\n%%files\n' >> probe.spec
