@@ -28,6 +28,7 @@ import dataclasses
 import json
 import os
 import pathlib
+import shlex
 import subprocess
 import time
 import uuid
@@ -37,6 +38,7 @@ from typing import Any
 import pytest
 
 from provisioner.bundle.debian.fetch import unpack_packages
+from tests.docs.guides import Terminal, guide
 from tests.long_runs import long_run as long_run
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -119,6 +121,17 @@ class Operator:
 
     def get(self, *args: str) -> Any:
         return json.loads(self.kubectl("get", *args, "-o", "json"))
+
+    def terminal(self, folder: pathlib.Path, replacements: dict[str, str]) -> Terminal:
+        """Return a terminal for the commands of the manual."""
+        return Terminal(folder, {**self.env, "PATH": f"{BIN}{os.pathsep}{os.environ['PATH']}"}, replacements)
+
+
+def documented(page: str, heading: str) -> list[str]:
+    """Return the arguments of the last `provision` command under a heading of the manual, for the shared cluster."""
+    program, *arguments = shlex.split(guide(page)[heading][-1])
+    assert program == "provision"
+    return [argument.replace("dev", NAME) for argument in arguments]
 
 
 def run_runbook(cluster: Operator, name: str, **variables: str) -> Done:
@@ -216,7 +229,7 @@ def cluster(operator: Operator) -> Iterator[Operator]:
     if not KEEP:
         operator.provision("destroy", NAME, "--purge")
     try:
-        done = operator.provision("cluster", NAME, "--nodes", "5", timeout=900)
+        done = operator.provision(*documented("quickstart", "Create a cluster"), timeout=900)
         assert done.code == 0, f"provision cluster ended with {done.code}:\n{done.err}\n{done.out}"
         yield operator
     finally:

@@ -3,7 +3,7 @@
 import base64
 import json
 
-from tests.machines.conftest import ETCDCTL, NAME, Operator, machine_address, on_host
+from tests.machines.conftest import ETCDCTL, NAME, Operator, documented, machine_address, on_host
 
 
 def ready(node: dict[str, object]) -> bool:
@@ -32,7 +32,7 @@ def test_kubectl_get_nodes_shows_status_and_roles(cluster: Operator) -> None:
 def test_verify_passes_and_leaves_nothing_behind(cluster: Operator) -> None:
     before = cluster.get("namespaces")["items"]
 
-    done = cluster.provision("verify", NAME)
+    done = cluster.provision(*documented("create-cluster", "Run a smoke test"))
 
     assert done.code == 0, done.err + done.out
     after = {n["metadata"]["name"] for n in cluster.get("namespaces")["items"]}
@@ -66,7 +66,7 @@ def test_skipping_an_unknown_check_is_rejected(cluster: Operator) -> None:
 def test_second_run_changes_nothing(cluster: Operator) -> None:
     versions = {n["metadata"]["name"]: n["metadata"]["uid"] for n in cluster.get("nodes")["items"]}
 
-    done = cluster.provision("cluster", NAME, "--nodes", "5")
+    done = cluster.provision(*documented("create-cluster", "Create the cluster"))
 
     assert done.code == 0, done.err
     assert "Nothing to do" in done.out
@@ -74,7 +74,7 @@ def test_second_run_changes_nothing(cluster: Operator) -> None:
 
 
 def test_dry_run_of_a_finished_cluster_plans_nothing(cluster: Operator) -> None:
-    done = cluster.provision("cluster", NAME, "--nodes", "5", "--dry-run")
+    done = cluster.provision(*documented("create-cluster", "Preview the plan"))
 
     assert done.code == 0, done.err
     assert "Nothing to do" in done.out

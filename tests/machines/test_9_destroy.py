@@ -1,13 +1,13 @@
 """`provision destroy` removes what was created and nothing else."""
 
-from tests.machines.conftest import NAME, Operator, Traces
+from tests.machines.conftest import NAME, Operator, Traces, documented
 
 
 def test_destroy_leaves_nothing_behind(cluster: Operator) -> None:
     traces = Traces.of(cluster.home, NAME)
     assert all(traces.found().values()), "every kind of trace is detectable"
 
-    done = cluster.provision("destroy", NAME)
+    done = cluster.provision(*documented("quickstart", "Delete the cluster"))
 
     assert done.code == 0, done.err
     assert traces.found() == {"links": [], "nft": [], "mounts": [], "processes": []}
@@ -24,7 +24,7 @@ def test_second_destroy_reports_that_the_cluster_does_not_exist(cluster: Operato
 
 
 def test_purge_deletes_the_snapshots(cluster: Operator) -> None:
-    done = cluster.provision("destroy", NAME, "--purge")
+    done = cluster.provision(*documented("create-cluster", "Delete the cluster"))
 
     assert done.code == 0, done.err
     assert not (cluster.home / "clusters" / NAME).exists()
