@@ -16,7 +16,7 @@ import pytest
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import AlreadyExists, ApiError
-from tests.machines.conftest import NAME, Operator, long_run, run, run_runbook
+from tests.machines.conftest import NAME, Operator, documented, long_run, run, run_runbook
 from tests.machines.other_releases import other_release, release_file
 from tests.machines.prometheus import seen, wait_for_all_pages
 
@@ -110,7 +110,11 @@ def test_upgrade_pauses_and_blocks_other_changes(cluster: Operator, work: pathli
     [now] = releases(cluster)
     digest = other_release(cluster, work, "other", OTHER)
 
-    done = cluster.provision("upgrade", NAME, "--to", digest, "--pause-after", f"{NAME}-1")
+    preview = cluster.provision(*documented("upgrade", "Preview the upgrade"), "--to", digest)
+    assert preview.code == 0, preview.err
+    assert f"release: {now} -> {digest}" in preview.out
+
+    done = cluster.provision(*documented("upgrade", "Pause an upgrade"), "--to", digest)
 
     assert done.code == 0, done.err
     assert f"is paused after {NAME}-1. Done: {NAME}-1; remaining: {NAME}-2" in done.out
@@ -139,8 +143,11 @@ def test_upgrade_of_all_hosts_loses_no_write(cluster: Operator, work: pathlib.Pa
     found = {one["metadata"]["name"] for one in cluster.get("configmaps")["items"]}
     assert set(writer.acknowledged) <= found
     assert {pod["metadata"]["uid"] for pod in cluster.get("pods", "-A")["items"]} >= pods
-    again = cluster.provision("upgrade", NAME, "--to", digest)
+    again = cluster.provision(*documented("upgrade", "Run the upgrade"), "--to", digest)
     assert (again.code, again.out) == (0, f"Nothing to do: Cluster {NAME} runs release {digest}.\n"), again.err
+    back = cluster.provision(*documented("upgrade", "Roll back"), "--dry-run")
+    assert back.code == 0, back.err
+    assert f"release: {digest} -> " in back.out
 
 
 def test_the_cluster_stays_on_its_release_until_it_is_upgraded(cluster: Operator) -> None:
