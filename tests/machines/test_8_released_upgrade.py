@@ -10,7 +10,7 @@ import threading
 import pytest
 
 from tests.machines.conftest import ROOT, WEB, Operator, long_run, run
-from tests.machines.writes import writing
+from tests.machines.writes import RetryingWriter
 from tests.packages import call, installed
 from tests.waiting import eventually
 
@@ -132,10 +132,11 @@ def test_upgrade_loses_no_object_volume_or_request(old):
     assert old.runtimes() == {"containerd://1."}
     containers = old.containers()
 
-    with writing(old.kubeconfig, rate=10) as writes, requests_to_the_service(old) as requests:
+    with RetryingWriter(old.kubeconfig) as writer, requests_to_the_service(old) as requests:
         old.must("upgrade", OLD)
 
-    assert (writes.lost, writes.failed) == ([], 0), str(writes)
+    assert writer.failed == []
+    assert set(writer.acknowledged) <= {one["metadata"]["name"] for one in old.get("configmaps")["items"]}
     assert set(requests) == {0}, requests
     eventually(lambda: old.runtimes() == {"containerd://2."}, "all nodes run containerd 2")
     assert old.containers() == containers

@@ -4,76 +4,19 @@ Upgrade a cluster under write load, and roll back a broken release automatically
 The other releases are the installed one with a changed file.
 """
 
-import asyncio
 import json
 import pathlib
 import shutil
-import threading
 from collections.abc import Callable, Iterator
 
 import pytest
 
-from cluster.api import resources
-from cluster.client.rest import ApiClient
-from cluster.machinery.status_errors import AlreadyExists, ApiError
 from tests.machines.conftest import NAME, Operator, documented, long_run, run, run_runbook
 from tests.machines.other_releases import other_release, release_file
 from tests.machines.prometheus import seen, wait_for_all_pages
+from tests.machines.writes import RetryingWriter
 
-WRITE_EVERY = 0.05  # seconds
 OTHER = {"site-packages/cluster/other.txt": "another release\n"}
-
-
-class Writer:
-    """Creates ConfigMaps continuously, with retries, and records which were acknowledged."""
-
-    def __init__(self, kubeconfig: pathlib.Path) -> None:
-        self._kubeconfig = kubeconfig
-        self._stop = threading.Event()
-        self.acknowledged: list[str] = []
-        self.failed: list[str] = []
-        self.longest_gap = 0.0
-        self._thread = threading.Thread(target=lambda: asyncio.run(self._write()))
-
-    def __enter__(self) -> "Writer":
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stop.set()
-        self._thread.join()
-
-    async def _write(self) -> None:
-        async with ApiClient.from_kubeconfig(str(self._kubeconfig), user_agent="writer") as client:
-            last, number = asyncio.get_running_loop().time(), 0
-            while not self._stop.is_set():
-                name = f"written-{number}"
-                if await self._create(client, name):
-                    now = asyncio.get_running_loop().time()
-                    self.longest_gap, last = max(self.longest_gap, now - last), now
-                number += 1
-                await asyncio.sleep(WRITE_EVERY)
-
-    async def _create(self, client: ApiClient, name: str) -> bool:
-        said = ""
-        for _ in range(40):
-            try:
-                await client.create(
-                    resources.CONFIG_MAPS,
-                    {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default"}},
-                )
-            except AlreadyExists:  # an earlier attempt succeeded, but its response was lost
-                break
-            except (ApiError, OSError) as error:
-                said = str(error)
-                await asyncio.sleep(0.25)
-            else:
-                break
-        else:
-            self.failed.append(f"{name}: {said}")
-            return False
-        self.acknowledged.append(name)
-        return True
 
 
 def releases(cluster: Operator) -> set[str]:
@@ -95,7 +38,7 @@ def test_unhealthy_release_is_rolled_back(cluster: Operator, work: pathlib.Path)
         {"site-packages/cluster/kubelet/__main__.py": "raise SystemExit('broken on purpose')\n"},
     )
 
-    with Writer(cluster.kubeconfig) as writer:
+    with RetryingWriter(cluster.kubeconfig) as writer:
         done = cluster.provision("upgrade", NAME, "--to", broken, timeout=900)
 
     assert done.code == 1
@@ -133,7 +76,7 @@ def test_upgrade_of_all_hosts_loses_no_write(cluster: Operator, work: pathlib.Pa
     digest = other_release(cluster, work, "other", OTHER)
     pods = {pod["metadata"]["uid"] for pod in cluster.get("pods", "-A")["items"]}
 
-    with Writer(cluster.kubeconfig) as writer:
+    with RetryingWriter(cluster.kubeconfig) as writer:
         done = run_runbook(cluster, "upgrade", RELEASE=digest)
 
     assert done.code == 0, done.err + done.out

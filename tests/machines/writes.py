@@ -20,6 +20,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError
 
 RATE = 50
+WRITE_EVERY = 0.05  # seconds between the writes of RetryingWriter
 WRITE_TIMEOUT = 5.0  # timeout of one write in seconds
 
 
@@ -124,3 +125,55 @@ async def _one(client: ApiClient, reported: Writes, name: str) -> None:
         reported.why.append(f"{name}: {error!r}")
         return
     reported.acknowledged.append((time.monotonic(), name))
+
+
+class RetryingWriter:
+    """Creates ConfigMaps continuously, with retries, and records which were acknowledged."""
+
+    def __init__(self, kubeconfig: pathlib.Path) -> None:
+        self._kubeconfig = kubeconfig
+        self._stop = threading.Event()
+        self.acknowledged: list[str] = []
+        self.failed: list[str] = []
+        self.longest_gap = 0.0
+        self._thread = threading.Thread(target=lambda: asyncio.run(self._write()))
+
+    def __enter__(self) -> "RetryingWriter":
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stop.set()
+        self._thread.join()
+
+    async def _write(self) -> None:
+        async with ApiClient.from_kubeconfig(str(self._kubeconfig), user_agent="writer") as client:
+            last, number = asyncio.get_running_loop().time(), 0
+            while not self._stop.is_set():
+                name = f"written-{number}"
+                if await self._create(client, name):
+                    now = asyncio.get_running_loop().time()
+                    self.longest_gap, last = max(self.longest_gap, now - last), now
+                number += 1
+                await asyncio.sleep(WRITE_EVERY)
+
+    async def _create(self, client: ApiClient, name: str) -> bool:
+        last_error = ""
+        for _ in range(40):
+            try:
+                await client.create(
+                    resources.CONFIG_MAPS,
+                    {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default"}},
+                )
+            except AlreadyExists:  # an earlier attempt succeeded, but its response was lost
+                break
+            except (ApiError, OSError) as error:
+                last_error = str(error)
+                await asyncio.sleep(0.25)
+            else:
+                break
+        else:
+            self.failed.append(f"{name}: {last_error}")
+            return False
+        self.acknowledged.append(name)
+        return True
