@@ -1,7 +1,7 @@
 """Pluralization helpers for messages."""
 
 
-def counted(number: int, noun: str) -> str:
+def pluralize(number: int, noun: str) -> str:
     """Format a count with its noun: `1 cluster`, `2 clusters`."""
     return f"{number} {noun}{'' if number == 1 else 's'}"
 

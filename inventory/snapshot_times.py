@@ -20,8 +20,8 @@ def calendar(interval: int, members: int, position: int) -> list[str]:
         turns = range(-(-hour * 60 // interval), -(-(hour + 1) * 60 // interval))
         if minutes := tuple(turn * interval % 60 for turn in turns if turn % members == position):
             hours.setdefault(minutes, []).append(hour)
-    return [f"*-*-* {_listed(at)}:{_listed(minutes)}:00 UTC" for minutes, at in hours.items()]
+    return [f"*-*-* {_join_numbers(at)}:{_join_numbers(minutes)}:00 UTC" for minutes, at in hours.items()]
 
 
-def _listed(numbers: "list[int] | tuple[int, ...]") -> str:
+def _join_numbers(numbers: "list[int] | tuple[int, ...]") -> str:
     return ",".join(f"{number:02}" for number in numbers)

@@ -46,7 +46,7 @@ def render(name: str, server: str, servers: Sequence[str], pki: Path) -> Config:
                 "name": name,
                 "cluster": {
                     "server": server,
-                    "certificate-authority-data": _encoded(pki / "ca.crt"),
+                    "certificate-authority-data": _read_base64(pki / "ca.crt"),
                     "extensions": [extension],
                 },
             }
@@ -55,8 +55,8 @@ def render(name: str, server: str, servers: Sequence[str], pki: Path) -> Config:
             {
                 "name": name,
                 "user": {
-                    "client-certificate-data": _encoded(pki / "admin.crt"),
-                    "client-key-data": _encoded(pki / "admin.key"),
+                    "client-certificate-data": _read_base64(pki / "admin.crt"),
+                    "client-key-data": _read_base64(pki / "admin.key"),
                 },
             }
         ],
@@ -153,5 +153,5 @@ def _malformed_error(path: Path, why: str) -> ProvisionError:
     )
 
 
-def _encoded(path: Path) -> str:
+def _read_base64(path: Path) -> str:
     return base64.b64encode(path.read_bytes()).decode()

@@ -44,13 +44,13 @@ def _go_name(short: str) -> str:
     return ".".join(short.split(".")[-2:])
 
 
-def _restored(node: Any) -> Any:
+def _upstream_definition(node: Any) -> Any:
     """The definition as upstream publishes it."""
     if isinstance(node, list):
-        return [_restored(item) for item in node]
+        return [_upstream_definition(item) for item in node]
     if not isinstance(node, dict):
         return node
-    found = {key: _restored(value) for key, value in node.items()}
+    found = {key: _upstream_definition(value) for key, value in node.items()}
     declared = found.get("type")
     if isinstance(declared, list):
         found["type"] = next(name for name in declared if name != "null")
@@ -68,7 +68,7 @@ def _restored(node: Any) -> Any:
 def openapi_definitions(source: Path) -> dict[str, Any]:
     """Every definition by its full name, as in upstream's swagger.json."""
     raw = orjson.loads((source / "_definitions.json").read_bytes())["$defs"]
-    definitions = {name: _restored(definition) for name, definition in raw.items()}
+    definitions = {name: _upstream_definition(definition) for name, definition in raw.items()}
     quantity = definitions["io.k8s.apimachinery.pkg.api.resource.Quantity"]
     quantity.pop("oneOf", None)
     quantity["type"] = "string"

@@ -103,17 +103,19 @@ def _struct(type_name: str, value: Any) -> Object:
 def shown(type_name: str, value: Any) -> Verbatim:
     """Format a value as its internal type, for a field error."""
     text = json.dumps(internal(type_name, value), separators=(",", ":"), ensure_ascii=False)
-    return Verbatim(_escaped(text))
+    return Verbatim(_escape_html(text))
 
 
 def difference(type_name: str, before: Any, after: Any) -> str:
     """Return a unified diff of two values as indented JSON."""
     old, new = (
-        f"{_escaped(json.dumps(internal(type_name, value), indent=1, ensure_ascii=False))}\n".splitlines(keepends=True)
+        f"{_escape_html(json.dumps(internal(type_name, value), indent=1, ensure_ascii=False))}\n".splitlines(
+            keepends=True
+        )
         for value in (before, after)
     )
     return "".join(list(difflib.unified_diff(old, new))[2:])
 
 
-def _escaped(text: str) -> str:
+def _escape_html(text: str) -> str:
     return text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")

@@ -25,7 +25,7 @@ def scopes_match(quota: Object, qualified: str, obj: Object) -> bool:
 def _pod_in_scope(requirement: Object, pod: Object) -> bool:
     spec = pod.get("spec") or {}
     if requirement.get("scopeName") == "PriorityClass":
-        return _selects(requirement, {spec.get("priorityClassName") or ""} - {""})
+        return _matches_requirement(requirement, {spec.get("priorityClassName") or ""} - {""})
     check = _SCOPES.get(str(requirement.get("scopeName")))
     return check is not None and check(spec)
 
@@ -40,10 +40,10 @@ def _claim_in_scope(requirement: Object, claim: Object) -> bool:
         status.get("currentVolumeAttributesClassName"),
         (status.get("modifyVolumeStatus") or {}).get("targetVolumeAttributesClassName"),
     }
-    return _selects(requirement, {str(name) for name in names if name})
+    return _matches_requirement(requirement, {str(name) for name in names if name})
 
 
-def _selects(requirement: Object, names: set[str]) -> bool:
+def _matches_requirement(requirement: Object, names: set[str]) -> bool:
     """Evaluate the requirement like a label selector, matching if any of the names matches."""
     values = set(requirement.get("values") or ())
     responses = {

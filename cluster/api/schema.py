@@ -127,9 +127,9 @@ class Schemas:
 
     def shape(self, api_version: str, kind: str) -> Shape:
         """Return a kind's shape, or ANY for an unknown kind, so that its objects pass unchanged."""
-        return self._known(api_version, kind) or ANY
+        return self._find_shape(api_version, kind) or ANY
 
-    def _known(self, api_version: str, kind: str) -> Shape | None:
+    def _find_shape(self, api_version: str, kind: str) -> Shape | None:
         found = self._custom.get((api_version, kind)) or self._built_in.get((api_version, kind))
         if found is None:
             name = self._kinds.get(f"{api_version}/{kind}")
@@ -164,16 +164,16 @@ class Schemas:
         """
         version, kind = self._type_meta(expected, obj)
         short_version = version.rpartition("/")[2]
-        shape = self._known(version, kind)
+        shape = self._find_shape(version, kind)
         if shape is None:
             if (version, kind) == (expected.api_version, expected.kind):
                 return []
             if (expected.api_version, expected.kind) in self._custom:
-                raise _other_custom(version, kind, expected, obj)
+                raise _wrong_custom_kind_error(version, kind, expected, obj)
             if kind in _RETIRED.get(version, "").split():
-                raise _other_version(version, expected)
+                raise _wrong_version_error(version, expected)
             if (version, kind) == ("v1", "List"):
-                raise _other_kind(short_version, kind, expected)
+                raise _wrong_kind_error(short_version, kind, expected)
             shown = version.rpartition("/")[0] + "/" + short_version if "/" in version else version
             cause = f'no kind "{kind}" is registered for version "{shown}" in scheme "{_SCHEME}"'
             raise Undecodable(kind, short_version, expected.kind, cause)
@@ -182,9 +182,9 @@ class Schemas:
         except typed.TypeMismatchError as error:
             raise Undecodable(kind, short_version, expected.kind, str(error), error.converting) from None
         if version != expected.api_version:
-            raise _other_version(version, expected)
+            raise _wrong_version_error(version, expected)
         if kind != expected.kind:
-            raise _other_kind(short_version, kind, expected)
+            raise _wrong_kind_error(short_version, kind, expected)
         return sorted(errors, key=_as_pruned) if shape.lenient else errors
 
     def _type_meta(self, expected: TypeMeta, obj: Object) -> tuple[str, str]:
@@ -210,21 +210,21 @@ def _as_pruned(error: str) -> tuple[int, str]:
     return (2, "") if ".metadata." in error else (1, error)
 
 
-def _other_kind(version: str, kind: str, expected: TypeMeta) -> Undecodable:
+def _wrong_kind_error(version: str, kind: str, expected: TypeMeta) -> Undecodable:
     group = (expected.api_version.rpartition("/")[0] or "core").partition(".")[0]
     cause = f"converting ({version}.{kind}) to ({group}.{expected.kind}): unknown conversion"
     return Undecodable(kind, version, expected.kind, cause)
 
 
-def _other_version(version: str, expected: TypeMeta) -> BadRequest:
+def _wrong_version_error(version: str, expected: TypeMeta) -> BadRequest:
     return BadRequest(
         f"the API version in the data ({version}) does not match the expected API version ({expected.api_version})"
     )
 
 
-def _other_custom(version: str, kind: str, expected: TypeMeta, obj: Object) -> ApiError:
+def _wrong_custom_kind_error(version: str, kind: str, expected: TypeMeta, obj: Object) -> ApiError:
     if version != expected.api_version:
-        return _other_version(version, expected)
+        return _wrong_version_error(version, expected)
     metadata = obj.get("metadata")
     name = metadata.get("name") if isinstance(metadata, dict) else ""
     causes = [("FieldValueInvalid", f"Invalid value: {quoted(kind)}: must be {expected.kind}", "kind")]

@@ -66,7 +66,7 @@ def _number(path: str) -> Callable[[Object], str]:
     return lambda obj: text(obj) or "0"
 
 
-def _first_of(*paths: str) -> Callable[[Object], str]:
+def _first_non_empty(*paths: str) -> Callable[[Object], str]:
     reads = [_text(path) for path in paths]
     return lambda obj: next((found for read in reads if (found := read(obj))), "")
 
@@ -88,7 +88,7 @@ _SPECIAL: Mapping[tuple[str, str], Mapping[str, Callable[[Object], str]]] = {
         **{f"involvedObject.{key}": _text(f"involvedObject.{key}") for key in _EVENT_REFERENCE},
         "reason": _text("reason"),
         "reportingComponent": _text("reportingComponent"),
-        "source": _first_of("source.component", "reportingComponent"),
+        "source": _first_non_empty("source.component", "reportingComponent"),
         "type": _text("type"),
     },
     ("events.k8s.io", "events"): {  # Events are stored in the core group's form

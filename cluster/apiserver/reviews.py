@@ -57,7 +57,7 @@ class Reviews:
         """
         match resource.plural:
             case "tokenreviews":
-                return await self._token(obj)
+                return await self._review_token(obj)
             case "selfsubjectreviews":
                 return self._self(obj, user)
             case "subjectaccessreviews":
@@ -71,11 +71,11 @@ class Reviews:
                 _check(resource, obj)
                 return await self._access(obj, user)
             case "selfsubjectrulesreviews":
-                return self._rules(obj, user)
+                return self._review_rules(obj, user)
             case _:
                 raise NotFound(f"{resource.qualified} is not a review resource")
 
-    async def _token(self, obj: Object) -> Object:
+    async def _review_token(self, obj: Object) -> Object:
         spec = obj.get("spec") or {}
         token = spec.get("token")
         if not token:
@@ -107,7 +107,7 @@ class Reviews:
             status["evaluationError"] = ", ".join(unread)
         return {**obj, "status": status}
 
-    def _rules(self, obj: Object, user: UserInfo) -> Object:
+    def _review_rules(self, obj: Object, user: UserInfo) -> Object:
         namespace = (obj.get("spec") or {}).get("namespace")
         if not namespace:
             raise BadRequest("no namespace on request")

@@ -34,15 +34,15 @@ class NoHomeError(OSError):
 def state_folder() -> Path:
     """$HANSE_HOME, else ~/.hanse. Raises NoHomeError."""
     given = os.environ.get("HANSE_HOME", "")
-    return _expanded(Path(given)).absolute() if given else home_folder() / ".hanse"
+    return _expand_user(Path(given)).absolute() if given else home_folder() / ".hanse"
 
 
 def home_folder() -> Path:
     """Return the home directory. Raises NoHomeError."""
-    return _expanded(Path("~"))
+    return _expand_user(Path("~"))
 
 
-def _expanded(path: Path) -> Path:
+def _expand_user(path: Path) -> Path:
     try:
         return path.expanduser()
     except RuntimeError:

@@ -44,7 +44,9 @@ async def served_resources(client: ApiClient) -> tuple[list[Resource], list[str]
         groups = orjson.loads(await client.request("GET", "/apis"))
     versions = [("", "v1")]
     versions += [
-        (group["name"], version["version"]) for group in groups.get("groups") or () for version in _ordered(group)
+        (group["name"], version["version"])
+        for group in groups.get("groups") or ()
+        for version in _versions_by_preference(group)
     ]
     responses = await asyncio.gather(*(_resources(client, *version) for version in versions), return_exceptions=True)
     found: list[Resource] = []
@@ -105,7 +107,7 @@ def _resources_of(version: Object, group: str) -> list[Resource]:
     ]
 
 
-def _ordered(group: Object) -> list[Object]:
+def _versions_by_preference(group: Object) -> list[Object]:
     preferred = (group.get("preferredVersion") or {}).get("version")
     return sorted(group.get("versions") or (), key=lambda version: version["version"] != preferred)
 

@@ -242,7 +242,7 @@ class Informer:
         ):
             received = True
             version = str((event.object.get("metadata") or {}).get("resourceVersion") or "")
-            if _goes_back(self.last_version, version):
+            if _is_older_version(self.last_version, version):
                 # The store was restored from a snapshot, or this server lags behind another: relist.
                 raise Gone(f"{self.resource.qualified}: the watch went back from {self.last_version} to {version}")
             if event.type in ("ADDED", "MODIFIED"):
@@ -312,5 +312,5 @@ class Informer:
             log.exception("%s: a handler failed on %s", self.resource.qualified, key_of(objects[-1]))
 
 
-def _goes_back(last: str, new: str) -> bool:
+def _is_older_version(last: str, new: str) -> bool:
     return last.isdigit() and new.isdigit() and int(new) < int(last)

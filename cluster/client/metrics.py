@@ -21,7 +21,7 @@ class Metric:
         self.name, self.text, self.labels = name, text, tuple(labels)
         _METRICS.append(self)
 
-    def _labelled(self, values: Sequence[str]) -> dict[str, str]:
+    def _label_dict(self, values: Sequence[str]) -> dict[str, str]:
         return dict(zip(self.labels, values, strict=True))
 
     def samples(self) -> list[str]:
@@ -43,7 +43,7 @@ class Counter(Metric):
 
     def samples(self) -> list[str]:
         return [
-            prometheus_text.sample(self.name, self._labelled(labels), value) for labels, value in self._values.items()
+            prometheus_text.sample(self.name, self._label_dict(labels), value) for labels, value in self._values.items()
         ]
 
 
@@ -101,7 +101,7 @@ class Histogram(Metric):
         lines: list[str] = []
         for labels, counts in self._counts.items():
             lines += prometheus_text.histogram(
-                self.name, self._labelled(labels), self._buckets, counts, self._sums[labels]
+                self.name, self._label_dict(labels), self._buckets, counts, self._sums[labels]
             )
         return lines
 

@@ -76,7 +76,7 @@ class ServedKinds:
                 await self._refresh_requested.wait()
                 self._refresh_requested.clear()
                 try:
-                    served = await self._served()
+                    served = await self._served_resources()
                 except ApiError as error:
                     log.warning("discovery of group %s failed, retrying: %s", self._group, error)
                     await asyncio.sleep(RETRY)
@@ -92,19 +92,19 @@ class ServedKinds:
                 self._changed(None)
             elif kind not in self._running and kind.plural in served:
                 informer = Informer(self._client, kind)
-                informer.add_handler(self._changed, self._updated, self._changed)
+                informer.add_handler(self._changed, self._on_update, self._changed)
                 watch = tasks.create_task(informer.run(), name=f"watch {kind.plural}")
                 self._running[kind] = (informer, watch)
                 tasks.create_task(self._notify_synced(informer), name=f"first list of {kind.plural}")
 
-    async def _served(self) -> frozenset[str]:
+    async def _served_resources(self) -> frozenset[str]:
         try:
             response = orjson.loads(await self._client.request("GET", self._root))
         except NotFound:
             return frozenset()
         return frozenset(one["name"] for one in response.get("resources") or ())
 
-    def _updated(self, old: Object, new: Object) -> None:
+    def _on_update(self, old: Object, new: Object) -> None:
         if self._statuses or _spec_version(old) != _spec_version(new):
             self._changed(new)
 

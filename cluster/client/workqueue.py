@@ -65,7 +65,7 @@ class WorkQueue(Generic[K]):
             if timer.when() <= due:
                 return
             timer.cancel()
-        self._timers[key] = loop.call_at(due, self._elapsed, key)
+        self._timers[key] = loop.call_at(due, self._on_delay_elapsed, key)
 
     def add_rate_limited(self, key: K) -> None:
         """Add after this key's backoff, which doubles until `forget`."""
@@ -81,7 +81,7 @@ class WorkQueue(Generic[K]):
 
     async def get(self) -> K:
         """Wait for the next key. Call `done` after processing it. Raises ShutDown."""
-        while (key := self._next()) is None:
+        while (key := self._pop_next()) is None:
             if self._closed:
                 raise ShutDown
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -99,7 +99,7 @@ class WorkQueue(Generic[K]):
         """Return the seconds that a key in progress waited in the queue."""
         return self._waits.get(key, 0.0)
 
-    def _next(self) -> K | None:
+    def _pop_next(self) -> K | None:
         """Remove and return the next waiting key."""
         if not self._waiting:
             return None
@@ -122,7 +122,7 @@ class WorkQueue(Generic[K]):
         while self._getters:
             self._wake()
 
-    def _elapsed(self, key: K) -> None:
+    def _on_delay_elapsed(self, key: K) -> None:
         del self._timers[key]
         self.add(key)
 

@@ -24,13 +24,13 @@ class OwnedPods:
         self._owners, self._queue, self._selector = owners, queue, selector
 
     def follow(self, pods: Informer) -> None:
-        pods.add_handler(self._added, self._updated, self._deleted)
+        pods.add_handler(self._on_add, self._on_update, self._on_delete)
 
-    def _added(self, pod: Object) -> None:
+    def _on_add(self, pod: Object) -> None:
         if not self._enqueue_controller(pod):
             self._enqueue_matching_owners(pod)
 
-    def _updated(self, old: Object, new: Object) -> None:
+    def _on_update(self, old: Object, new: Object) -> None:
         moved = _controller_uid(old) != _controller_uid(new)
         if moved:
             self._enqueue_controller(old)
@@ -39,7 +39,7 @@ class OwnedPods:
         if moved or old["metadata"].get("labels") != new["metadata"].get("labels"):
             self._enqueue_matching_owners(new)
 
-    def _deleted(self, pod: Object) -> None:
+    def _on_delete(self, pod: Object) -> None:
         self._enqueue_controller(pod)
 
     def _enqueue_controller(self, pod: Object) -> bool:

@@ -37,7 +37,7 @@ class Imports:
             field_selector=f"metadata.name={DEFINITION}",
         )
         self._definitions.add_handler(
-            self._defined, lambda _, new: self._defined(new), lambda _: self._is_deleted.set()
+            self._on_crd_change, lambda _, new: self._on_crd_change(new), lambda _: self._is_deleted.set()
         )
         slices.add_index(_INDEX, lambda obj: [str(import_of(obj))])
         slices.add_handler(self._slice_changed, self._slice_updated, self._slice_changed)
@@ -52,7 +52,7 @@ class Imports:
                 self._is_deleted.clear()
                 await self._follow()
 
-    def _defined(self, definition: Object) -> None:
+    def _on_crd_change(self, definition: Object) -> None:
         conditions = (definition.get("status") or {}).get("conditions") or ()
         if any(each.get("type") == "Established" and each.get("status") == "True" for each in conditions):
             self._is_defined.set()
@@ -60,7 +60,7 @@ class Imports:
     async def _follow(self) -> None:
         """Watch ServiceImports until their CRD is deleted."""
         imports = self._imports = Informer(self._client, SERVICE_IMPORTS)
-        imports.add_handler(self._changed, lambda _, new: self._changed(new), self._changed)
+        imports.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_change)
         running = asyncio.create_task(imports.run())
         try:
             await imports.wait_synced()
@@ -76,7 +76,7 @@ class Imports:
             self._imports = None
             self._zone.serve_clusterset(False)
 
-    def _changed(self, service_import: Object) -> None:
+    def _on_change(self, service_import: Object) -> None:
         self._refresh(key_of(service_import))
 
     def _slice_changed(self, each: Object) -> None:

@@ -39,7 +39,9 @@ class LiveSettings:
         self._informer = Informer(
             client, resources.CONFIG_MAPS, namespace=NAMESPACE, field_selector=f"metadata.name={NAME}"
         )
-        self._informer.add_handler(self._changed, lambda _, new: self._changed(new), lambda _: self._apply(base))
+        self._informer.add_handler(
+            self._on_config_map_change, lambda _, new: self._on_config_map_change(new), lambda _: self._apply(base)
+        )
         self._apply(base)
 
     async def run(self) -> None:
@@ -48,7 +50,7 @@ class LiveSettings:
             tasks.create_task(self._informer.run())
             tasks.create_task(self._locate())
 
-    def _changed(self, config_map: Object) -> None:
+    def _on_config_map_change(self, config_map: Object) -> None:
         try:
             settings = read_config_map(config_map.get("data") or {})
         except ConfigError as error:

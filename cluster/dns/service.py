@@ -67,10 +67,10 @@ class ZoneFeeder:
         self._services = services
         self._slices = slices
         slices.add_index("by-service", lambda obj: [str(service_of(obj))])
-        services.add_handler(self._changed, lambda _, new: self._changed(new), self._changed)
+        services.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_change)
         slices.add_handler(self._slice_changed, self._slice_updated, self._slice_changed)
 
-    def _changed(self, service: Object) -> None:
+    def _on_change(self, service: Object) -> None:
         self._refresh(key_of(service))
 
     def _slice_changed(self, each: Object) -> None:

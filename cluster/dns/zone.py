@@ -166,7 +166,7 @@ class Zone:
         """Return the records of a name by type, merged across owners. None if it has none; subdomains may exist."""
         held = self._names.at(name)
         if held is None:
-            return self._pod(name) or self._federated(name)
+            return self._pod(name) or self._resolve_federated(name)
         if len(held) == 1:
             return next(iter(held.values()))
         merged: dict[int, list[bytes]] = {}
@@ -185,7 +185,7 @@ class Zone:
         address = pod_address(labels[0]) if len(labels) == 2 else None
         return None if address is None else {type_of(address): [address]}
 
-    def _federated(self, name: bytes) -> dict[int, list[bytes]] | None:
+    def _resolve_federated(self, name: bytes) -> dict[int, list[bytes]] | None:
         """Resolve `service.namespace.federation.svc` locally if it has endpoints, else to the federation's domain."""
         if not self._federations or not is_below(name, self.apex):
             return None

@@ -68,7 +68,7 @@ class _StoppingError(Exception):
     """The local apiserver is shutting down gracefully and serves for a few more seconds."""
 
 
-async def _hold(wanted: VirtualAddress, client: ApiClient) -> None:
+async def _acquire_and_announce(wanted: VirtualAddress, client: ApiClient) -> None:
     """
     Acquire and announce the address. Never returns; the caller releases the address.
 
@@ -96,7 +96,7 @@ async def _compete(wanted: VirtualAddress, client: ApiClient, identity: str) -> 
     """Run one election and hold the address while holding the Lease. Usually ends with LeadershipLost."""
     elector = LeaderElector(client, namespace=LEASE_NAMESPACE, name=LEASE_NAME, identity=identity, settings=SETTINGS)
     try:
-        await elector.run(lambda: _hold(wanted, client))
+        await elector.run(lambda: _acquire_and_announce(wanted, client))
     except _StoppingError:
         await _hand_over(wanted, client, identity)
         raise LeadershipLost("the local apiserver is shutting down") from None

@@ -18,7 +18,7 @@ SCAN_LIMIT = 256 * 1024
 END = "unexpected end of JSON input"
 
 
-class _Stop(Exception):
+class _SyntaxError(Exception):
     """The scanner found a syntax error."""
 
 
@@ -29,7 +29,7 @@ def syntax_error(data: bytes) -> str:
     try:
         scanner = _Scanner(data)
         scanner.document()
-    except _Stop as stop:
+    except _SyntaxError as stop:
         return str(stop)
     return ""
 
@@ -90,20 +90,20 @@ class _Scanner:
 
     def _raw(self, *, peek: bool = False) -> int:
         if self._at >= len(self._data):
-            raise _Stop(END)
+            raise _SyntaxError(END)
         byte = self._data[self._at]
         if not peek:
             self._at += 1
         return byte
 
-    def _invalid(self, byte: int, context: str) -> _Stop:
+    def _invalid(self, byte: int, context: str) -> _SyntaxError:
         if byte == ord("'"):
             shown = r"'\''"
         elif byte == ord('"'):
             shown = "'\"'"
         else:
             shown = "'" + quoted(chr(byte))[1:-1] + "'"
-        return _Stop(f"invalid character {shown} {context}")
+        return _SyntaxError(f"invalid character {shown} {context}")
 
     def _key(self) -> None:
         byte = self._byte()

@@ -83,7 +83,7 @@ def decode_message(message: str, data: bytes, start: int = 0, end: int | None = 
     """A message of the table as a JSON object. Raises ProtobufError."""
     if depth > DEPTH_LIMIT:
         raise ProtobufError("exceeded max depth")
-    fields = _by_number(message)
+    fields = _fields_by_number(message)
     found: Object = {}
     for value in _values(data, start, len(data) if end is None else end):
         field = fields.get(value.number)
@@ -104,7 +104,7 @@ def decode_message(message: str, data: bytes, start: int = 0, end: int | None = 
 
 
 @functools.cache
-def _by_number(message: str) -> dict[int, MessageField]:
+def _fields_by_number(message: str) -> dict[int, MessageField]:
     return {field.number: field for field in messages.fields_of(message)}
 
 
@@ -119,7 +119,7 @@ def _items(kind: str, data: bytes, value: _Value, depth: int) -> Iterator[Any]:
         position, end = _range(value)
         while position < end:
             number, position = _varint(data, position, end)
-            yield bool(number) if kind == "bool" else _signed(number, kind)
+            yield bool(number) if kind == "bool" else _to_signed(number, kind)
         return
     decoded = _decode(kind, data, value, depth)
     yield None if decoded is _ABSENT else decoded
@@ -155,7 +155,7 @@ def _decode(kind: str, data: bytes, value: _Value, depth: int) -> Any:
         case "string":
             return _text(data, value)
         case "int32" | "int64":
-            return _signed(_integer(value), kind)
+            return _to_signed(_integer(value), kind)
         case "bool":
             return bool(_integer(value))
         case "bytes":
@@ -206,7 +206,7 @@ def _int_or_string(data: bytes, start: int, end: int) -> int | str:
         if inner.number == 1:
             is_text = _integer(inner)
         elif inner.number == 2:
-            number = _signed(_integer(inner), "int32")
+            number = _to_signed(_integer(inner), "int32")
         elif inner.number == 3:
             text = _text(data, inner)
     return text if is_text else number
@@ -218,9 +218,9 @@ def _time(data: bytes, start: int, end: int, *, micro: bool) -> Any:
     seconds = nanos = 0
     for inner in _values(data, start, end):
         if inner.number == 1:
-            seconds = _signed(_integer(inner), "int64")
+            seconds = _to_signed(_integer(inner), "int64")
         elif inner.number == 2:
-            nanos = _signed(_integer(inner), "int32")
+            nanos = _to_signed(_integer(inner), "int32")
     try:
         moment = timestamps.from_unix(seconds, nanos)
     except OverflowError:
@@ -229,7 +229,7 @@ def _time(data: bytes, start: int, end: int, *, micro: bool) -> Any:
 
 
 def _single_integer(data: bytes, start: int, end: int) -> int:
-    return next((_signed(_integer(inner), "int64") for inner in _values(data, start, end) if inner.number == 1), 0)
+    return next((_to_signed(_integer(inner), "int64") for inner in _values(data, start, end) if inner.number == 1), 0)
 
 
 def _duration(nanos: int) -> str:
@@ -294,7 +294,7 @@ def _varint(data: bytes, position: int, end: int) -> tuple[int, int]:
             raise ProtobufError("proto: integer overflow")
 
 
-def _signed(number: int, kind: str) -> int:
+def _to_signed(number: int, kind: str) -> int:
     """Negative numbers are sign-extended to 64 bits, whatever their type."""
     number &= 2**64 - 1
     if number >= 2**63:

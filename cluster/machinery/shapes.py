@@ -199,11 +199,11 @@ def _kind(schema: Mapping[str, Any]) -> str:
     return "any"
 
 
-def _nothing(reference: str) -> "Shape":
+def _unresolvable(reference: str) -> "Shape":
     raise KeyError(reference)
 
 
-ANY = Shape({}, _nothing)
+ANY = Shape({}, _unresolvable)
 
 
 def zero_object(shape: Shape) -> Object:

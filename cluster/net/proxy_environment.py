@@ -15,13 +15,13 @@ _PORTS = {"http": 80, "https": 443}
 def proxy_for(url: str, environment: Mapping[str, str]) -> str:
     """Return the proxy's URL, or an empty string for a direct connection."""
     parts = urlsplit(url)
-    chosen = _first(environment, f"{parts.scheme}_proxy")
+    chosen = _read_variable(environment, f"{parts.scheme}_proxy")
     if not chosen or _bypasses_proxy(parts.hostname or "", parts.port or _PORTS.get(parts.scheme, 0), environment):
         return ""
     return chosen if "://" in chosen else f"http://{chosen}"
 
 
-def _first(environment: Mapping[str, str], name: str) -> str:
+def _read_variable(environment: Mapping[str, str], name: str) -> str:
     return environment.get(name.upper()) or environment.get(name) or ""
 
 
@@ -29,7 +29,7 @@ def _bypasses_proxy(host: str, port: int, environment: Mapping[str, str]) -> boo
     address = _address(host)
     if host == "localhost" or (address is not None and address.is_loopback):
         return True
-    entries = [entry.strip().lower() for entry in _first(environment, "no_proxy").split(",")]
+    entries = [entry.strip().lower() for entry in _read_variable(environment, "no_proxy").split(",")]
     if "*" in entries:
         return True
     return any(_matches_entry(entry, _ascii(host.lower()), address, port) for entry in entries if entry)

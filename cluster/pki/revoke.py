@@ -17,7 +17,7 @@ from cluster.pki.validity import BACKDATE
 
 def revoked_serials(crl_pem: bytes) -> frozenset[int]:
     """Return the serial numbers in a CRL. Raises PkiError if the CRL is invalid."""
-    return frozenset(entry.serial_number for entry in _loaded(crl_pem))
+    return frozenset(entry.serial_number for entry in _load_crl(crl_pem))
 
 
 def make_revocations(authority: Authority, serials: Iterable[int], *, now: dt.datetime) -> bytes:
@@ -42,12 +42,12 @@ def is_signed_by(crl_pem: bytes, ca_pem: bytes) -> bool:
     """Return whether this CA signed the CRL. Raises PkiError if the CRL is invalid."""
     key = x509.load_pem_x509_certificate(ca_pem).public_key()
     try:
-        return _loaded(crl_pem).is_signature_valid(key)  # type: ignore[arg-type]  # CA keys are signing keys
+        return _load_crl(crl_pem).is_signature_valid(key)  # type: ignore[arg-type]  # CA keys are signing keys
     except (InvalidSignature, TypeError):
         return False
 
 
-def _loaded(crl_pem: bytes) -> x509.CertificateRevocationList:
+def _load_crl(crl_pem: bytes) -> x509.CertificateRevocationList:
     try:
         return x509.load_pem_x509_crl(crl_pem)
     except ValueError as error:

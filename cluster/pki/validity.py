@@ -40,7 +40,7 @@ class Validity:
     @property
     def lifetime(self) -> dt.timedelta:
         """The lifetime counted from the time of issue, without the backdating."""
-        return self.not_after - self._issued
+        return self.not_after - self._issue_time
 
     @property
     def renew_at(self) -> dt.datetime:
@@ -50,7 +50,7 @@ class Validity:
         The exact time is derived from the random serial number, so it is stable across restarts.
         """
         first, last = RENEW_BETWEEN
-        return self._issued + self.lifetime * (first + (last - first) * (self.serial % 1009) / 1009)
+        return self._issue_time + self.lifetime * (first + (last - first) * (self.serial % 1009) / 1009)
 
     @property
     def due_at(self) -> dt.datetime:
@@ -72,7 +72,7 @@ class Validity:
         return min((days for days in WARN_AT if self.not_after - now < dt.timedelta(days=days)), default=0)
 
     @property
-    def _issued(self) -> dt.datetime:
+    def _issue_time(self) -> dt.datetime:
         return min(self.not_before + BACKDATE, self.not_after)
 
 

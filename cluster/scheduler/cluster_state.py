@@ -66,7 +66,7 @@ class ClusterState:
         self.ready[name] = info
         if info.zone != zone:
             self._order.clear()
-        self._changed(info)
+        self._record_change(info)
 
     def remove_node(self, name: str) -> None:
         info = self.nodes.get(name)
@@ -78,7 +78,7 @@ class ClusterState:
         if not info.pods:
             del self.nodes[name]
         self._order.clear()
-        self._changed(info)
+        self._record_change(info)
 
     def _leave_totals(self, info: NodeInfo) -> None:
         if info.node is None:
@@ -106,7 +106,7 @@ class ClusterState:
         """Mark the Nodes of a small domain as changed, because the domain's size changed."""
         if len(domain) <= SMALL_DOMAIN:
             for name in domain:
-                self._changed(self.nodes[name])
+                self._record_change(self.nodes[name])
 
     def order(self) -> list[str]:
         """Return the Nodes interleaved by zone, so that any sample covers all zones."""
@@ -189,7 +189,7 @@ class ClusterState:
         del alike[uid]
         if not alike:
             del self.labelled[_labels_of(pod)]
-        self._changed(info, pod.mark, -1)
+        self._record_change(info, pod.mark, -1)
         return name
 
     def _add(self, pod: PodInfo, node_name: str) -> None:
@@ -201,7 +201,7 @@ class ClusterState:
             self._count_terms(pod, info, 1)
         if pod.shape.has_disks:
             self._use_claims(pod, 1)
-        self._changed(info, pod.mark, 1)
+        self._record_change(info, pod.mark, 1)
 
     def _use_claims(self, pod: PodInfo, sign: int) -> None:
         for volume in pod.pod["spec"]["volumes"]:
@@ -217,13 +217,13 @@ class ClusterState:
         for term in pod.shape.terms:
             value = info.labels.get(term.topology_key)
             if value is not None:
-                counts = self._known(term)
+                counts = self._cached_counts(term)
                 counts[value] += sign
                 if not counts[value]:
                     del counts[value]
                     self._drop_unused(term)
 
-    def _known(self, term: PodTerm) -> Counter[str]:
+    def _cached_counts(self, term: PodTerm) -> Counter[str]:
         counts = self.terms.get(term)
         if counts is None:
             counts = self.terms[term] = Counter()
@@ -253,9 +253,9 @@ class ClusterState:
         self.nominated[pod.uid] = (node_name, pod)
         self.nominated_on.setdefault(node_name, {})[pod.uid] = pod
         for term in pod.shape.terms:
-            self._known(term)
+            self._cached_counts(term)
             self._expected[term] += 1
-        self._changed_by_name(node_name)
+        self._record_change_by_name(node_name)
 
     def forget_nomination(self, uid: str) -> str:
         """Remove a Pod's nomination and return the nominated Node's name."""
@@ -268,7 +268,7 @@ class ClusterState:
         del self.nominated_on[name][uid]
         if not self.nominated_on[name]:
             del self.nominated_on[name]
-        self._changed_by_name(name)
+        self._record_change_by_name(name)
         return name
 
     def nominated_to(self, node_name: str, priority: int, but: str = "") -> list[PodInfo]:
@@ -285,12 +285,12 @@ class ClusterState:
             for pod in info.pods.values():
                 yield info, pod
 
-    def _changed_by_name(self, name: str) -> None:
+    def _record_change_by_name(self, name: str) -> None:
         info = self.nodes.get(name)
         if info is not None:
-            self._changed(info)
+            self._record_change(info)
 
-    def _changed(self, info: NodeInfo, mark: Mark | None = None, sign: int = 0) -> None:
+    def _record_change(self, info: NodeInfo, mark: Mark | None = None, sign: int = 0) -> None:
         self.generation += 1
         self.changes.append((info.name, mark, sign))
         if len(self.changes) > 2 * KEPT_CHANGES:

@@ -221,7 +221,7 @@ class EquivalenceClass:
             for name in [name for name in self._entries if name not in checked]:
                 checked.add(name)
                 node = self._state.ready[name]
-                if veto(node, ()) is None and self._refused_by_neighbours(node) is None:
+                if veto(node, ()) is None and self._inter_pod_rejection(node) is None:
                     location, (points, _, _) = self._entries[name]
                     feasible.append((location, node, 1, -points))
                     if len(feasible) >= enough:
@@ -246,7 +246,7 @@ class EquivalenceClass:
                 heapq.heappop(group.heap)
             points, _, name = group.heap[0]
             node = self._state.ready[name]
-            if self._refused_by_neighbours(node) is None:
+            if self._inter_pod_rejection(node) is None:
                 feasible.append((location, node, group.size, -points))
         return self._best_of(feasible)
 
@@ -258,7 +258,7 @@ class EquivalenceClass:
         equal = [node.name for (_, node, _, _), total in zip(feasible, totals, strict=True) if total == most]
         return equal[0] if len(equal) == 1 else self._rng.choice(equal)
 
-    def _refused_by_neighbours(self, node: NodeInfo) -> Rejection | None:
+    def _inter_pod_rejection(self, node: NodeInfo) -> Rejection | None:
         neighbours = self._neighbours
         if neighbours is None or not neighbours.filters:
             return None
@@ -329,7 +329,7 @@ class EquivalenceClass:
         if rejected is not None or node is None:
             return rejected
         rejected = veto(node, ()) if veto is not None else None
-        return rejected or self._refused_by_neighbours(node)
+        return rejected or self._inter_pod_rejection(node)
 
     def refusals(self, veto: Veto | None = None) -> Counter[Rejection]:
         """Return the number of Nodes per rejection, after `choose` found none."""
@@ -341,7 +341,7 @@ class EquivalenceClass:
             found.update(rejected for rejected in cached if rejected is not None)
             return +found
         for group in self._groups.values():
-            rejected = self._refused_by_neighbours(self._state.ready[group.heap[0][2]])
+            rejected = self._inter_pod_rejection(self._state.ready[group.heap[0][2]])
             if rejected is not None:
                 found[rejected] += group.size
         return +found

@@ -72,7 +72,7 @@ class EventHandlers:
         self._queue.announce(ClusterEvent(Change.NODE_ADDED, node["metadata"]["name"]))
 
     def _node_updated(self, old: Object, new: Object) -> None:
-        same = _for_filters(old) == _for_filters(new)
+        same = _fields_used_by_filters(old) == _fields_used_by_filters(new)
         if same and (old.get("status") or {}).get("images") == (new.get("status") or {}).get("images"):
             return  # a heartbeat
         self._state.set_node(new)
@@ -117,7 +117,7 @@ class EventHandlers:
         spec, metadata = pod["spec"], pod["metadata"]
         uid = metadata["uid"]
         if spec.get("nodeName"):
-            self._placed(PodInfo.of(pod))
+            self._on_pod_assigned(PodInfo.of(pod))
         elif metadata.get("deletionTimestamp"):
             self._binder.changed(uid)
             self._queue.remove(uid)
@@ -131,7 +131,7 @@ class EventHandlers:
                     self._state.nominate(info, nominated)
             self._queue.set(info)
 
-    def _placed(self, pod: PodInfo) -> None:
+    def _on_pod_assigned(self, pod: PodInfo) -> None:
         self._queue.remove(pod.uid)
         self._state.forget_nomination(pod.uid)
         assumed = self._state.is_assumed(pod.uid)
@@ -176,6 +176,6 @@ class EventHandlers:
         return self._watches.pods.get(key)
 
 
-def _for_filters(node: Object) -> object:
+def _fields_used_by_filters(node: Object) -> object:
     """Return the Node fields that filters use, which exclude heartbeats."""
     return node.get("spec"), node["metadata"].get("labels"), (node.get("status") or {}).get("allocatable")

@@ -200,7 +200,7 @@ def victims_on(
     rejected = node_then.refusal()
     if rejected is not None:
         return rejected.reasons
-    violating = _violating(lesser, budgets)
+    violating = _budget_violators(lesser, budgets)
     victims = set()
     # Reprieve Pods protected by a budget first, then by descending priority.
     for other in sorted(lesser, key=lambda p: p.uid not in violating):
@@ -215,7 +215,7 @@ def victims_on(
     return Preemption(node.name, leaving, violations, _harm(leaving, violations))
 
 
-def _violating(pods: Iterable[PodInfo], budgets: Sequence[Budget]) -> set[str]:
+def _budget_violators(pods: Iterable[PodInfo], budgets: Sequence[Budget]) -> set[str]:
     """Return the UIDs of Pods whose eviction, in this order, would violate a budget."""
     left = [budget.allowed for budget in budgets]
     found = set()
@@ -228,17 +228,17 @@ def _violating(pods: Iterable[PodInfo], budgets: Sequence[Budget]) -> set[str]:
     return found
 
 
-def _started(pod: PodInfo) -> float:
+def _start_time(pod: PodInfo) -> float:
     """Return the Pod's start time. A Pod that has not started sorts last."""
     started = (pod.pod.get("status") or {}).get("startTime")
     return parse_time(started).timestamp() if started else float("inf")
 
 
 def _importance(pod: PodInfo) -> tuple[int, float]:
-    return -pod.priority, _started(pod)
+    return -pod.priority, _start_time(pod)
 
 
 def _harm(victims: Sequence[PodInfo], violations: int) -> tuple[float, ...]:
     highest = victims[0].priority
-    earliest = min(_started(victim) for victim in victims if victim.priority == highest)
+    earliest = min(_start_time(victim) for victim in victims if victim.priority == highest)
     return (violations, highest, sum(v.priority + _SHIFT for v in victims), len(victims), -earliest)

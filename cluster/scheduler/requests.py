@@ -49,11 +49,11 @@ def _requests(pod: Object, defaults: Mapping[str, int]) -> Requests:
     resized = _allocated_by_container(status)
     total: Requests = {}
     for container in spec.get("containers") or ():
-        _add(total, _of_container(container, resized, defaults))
+        _add(total, _container_requests(container, resized, defaults))
     sidecars: Requests = {}
     peak: Requests = {}
     for container in spec.get("initContainers") or ():
-        needed = _of_container(container, resized, defaults)
+        needed = _container_requests(container, resized, defaults)
         if container.get("restartPolicy") == "Always":
             _add(total, needed)
             _add(sidecars, needed)
@@ -72,7 +72,7 @@ def _is_pod_level_resource(resource: str) -> bool:
     return resource in ("cpu", "memory") or resource.startswith("hugepages-")
 
 
-def _of_container(container: Object, resized: Mapping[str, Requests], defaults: Mapping[str, int]) -> Requests:
+def _container_requests(container: Object, resized: Mapping[str, Requests], defaults: Mapping[str, int]) -> Requests:
     found = amounts((container.get("resources") or {}).get("requests"))
     in_force = resized.get(container.get("name") or "")
     if in_force:

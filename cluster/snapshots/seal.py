@@ -78,7 +78,7 @@ def sealed(pieces: Iterable[bytes], public: bytes, label: SnapshotLabel) -> Iter
     metadata = json.dumps(with_version_header(SNAPSHOT_LABEL, asdict(label))).encode()
     held = _LENGTH.pack(len(metadata)) + metadata
     number = 0
-    for packed in _compressed(pieces):
+    for packed in _compress(pieces):
         held += packed
         while len(held) > PIECE:
             yield _seal(cipher, number, held[:PIECE], _MORE)
@@ -86,7 +86,7 @@ def sealed(pieces: Iterable[bytes], public: bytes, label: SnapshotLabel) -> Iter
     yield _seal(cipher, number, held, _LAST)
 
 
-def _compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:
+def _compress(pieces: Iterable[bytes]) -> Iterator[bytes]:
     packing = zlib.compressobj(_COMPRESSION_LEVEL)
     for piece in pieces:
         yield packing.compress(piece)
@@ -108,7 +108,7 @@ def opened(path: Path, private: bytes) -> Iterator[bytes]:
 
     Raises SealError or NewerFormatError.
     """
-    pieces = _pieces(path, private)
+    pieces = _decrypt_chunks(path, private)
     _, packed = _split_label(path, next(pieces))
     unpacking = zlib.decompressobj()
     for part in itertools.chain((packed,), pieces):
@@ -121,7 +121,7 @@ def opened(path: Path, private: bytes) -> Iterator[bytes]:
 
 def label_of(path: Path, private: bytes) -> SnapshotLabel:
     """Return a snapshot's label, reading only the first chunk. Raises SealError or NewerFormatError."""
-    label, _ = _split_label(path, next(_pieces(path, private)))
+    label, _ = _split_label(path, next(_decrypt_chunks(path, private)))
     return label
 
 
@@ -135,13 +135,13 @@ def _split_label(path: Path, first: bytes) -> tuple[SnapshotLabel, bytes]:
         raise SealError(f"{path.name} has no readable label ({error})") from error
 
 
-def _pieces(path: Path, private: bytes) -> Iterator[bytes]:
+def _decrypt_chunks(path: Path, private: bytes) -> Iterator[bytes]:
     with path.open("rb") as file:
         magic = file.read(len(MAGIC))
         if magic != MAGIC:
             raise _format_error(path.name, magic + file.readline(_LONGEST_VERSION))
         cipher, number = _decryption_cipher(path, file.read(_KEY), private), 0
-        data = _next(file.read(_LENGTH.size), file, path)
+        data = _read_chunk(file.read(_LENGTH.size), file, path)
         while True:
             header = file.read(_LENGTH.size)
             location = _MORE if header else _LAST
@@ -154,7 +154,7 @@ def _pieces(path: Path, private: bytes) -> Iterator[bytes]:
                 ) from error
             if not header:
                 return
-            data, number = _next(header, file, path), number + 1
+            data, number = _read_chunk(header, file, path), number + 1
 
 
 def _format_error(name: str, beginning: bytes) -> SealError | NewerFormatError:
@@ -178,7 +178,7 @@ def _decryption_cipher(path: Path, ephemeral: bytes, private: bytes) -> AESGCM:
     return _cipher(secret, ephemeral, own.public_key().public_bytes_raw())
 
 
-def _next(header: bytes, file: BinaryIO, path: Path) -> bytes:
+def _read_chunk(header: bytes, file: BinaryIO, path: Path) -> bytes:
     if len(header) != _LENGTH.size:
         raise SealError(f"{path.name} is truncated")
     (length,) = _LENGTH.unpack(header)

@@ -63,7 +63,7 @@ def take(plan: Plan, now: dt.datetime) -> Taken:
         OSError: a file operation failed.
     """
     plan.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with _lock(plan.folder), _unfinished(plan.folder) as unfinished:
+    with _lock(plan.folder), _scratch_directory(plan.folder) as unfinished:
         _prune(plan)
         _require_space(plan.folder, 2 * _database_bytes(plan.etcd))
         raw = unfinished / "raw.db"
@@ -75,7 +75,7 @@ def take(plan: Plan, now: dt.datetime) -> Taken:
         label = SnapshotLabel(plan.cluster, revision, objects, now.isoformat(timespec="seconds"))
         snapshot = Snapshot(plan.folder / file_name(plan.cluster, now, revision), plan.cluster, now, revision)
         partial = unfinished / snapshot.name
-        _write(partial, sealed(verified(_pieces(raw)), plan.public_key, label))
+        _write(partial, sealed(verified(_read_chunks(raw)), plan.public_key, label))
         partial.replace(snapshot.path)
         _sync_directory(plan.folder)
         _prune(plan, new=snapshot.name)
@@ -97,7 +97,7 @@ def _lock(folder: Path) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _unfinished(folder: Path) -> Iterator[Path]:
+def _scratch_directory(folder: Path) -> Iterator[Path]:
     """Provide an empty temporary directory and delete it afterwards."""
     path = folder / UNFINISHED
     shutil.rmtree(path, ignore_errors=not path.exists())
@@ -140,7 +140,7 @@ def _run(argv: Sequence[str], what: str) -> str:
     return done.stdout
 
 
-def _pieces(path: Path) -> Iterator[bytes]:
+def _read_chunks(path: Path) -> Iterator[bytes]:
     with path.open("rb") as file:
         while piece := file.read(PIECE):
             yield piece

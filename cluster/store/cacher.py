@@ -153,7 +153,7 @@ class Cacher:
             for callback in listeners:
                 callback(True)
             return
-        future = self._when_at(revision)
+        future = self._future_for_revision(revision)
         expiry = asyncio.get_running_loop().call_later(WAIT_TIMEOUT, future.cancel)
 
         def notify(done: asyncio.Future[None]) -> None:
@@ -169,11 +169,11 @@ class Cacher:
             return
         try:
             async with asyncio.timeout(seconds):
-                await self._when_at(revision)
+                await self._future_for_revision(revision)
         except TimeoutError:
             raise TooNewError(revision, self.revision) from None
 
-    def _when_at(self, revision: int) -> asyncio.Future[None]:
+    def _future_for_revision(self, revision: int) -> asyncio.Future[None]:
         """Return a future that completes when the cache reaches `revision`."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         heapq.heappush(self._waiting, (revision, next(self._order), future))
@@ -275,7 +275,7 @@ class Cacher:
         self._ready.set()
 
     async def _follow(self) -> None:
-        stream = self._client.watch(self._prefix, range_end(self._prefix), self.revision + 1, self._opened)
+        stream = self._client.watch(self._prefix, range_end(self._prefix), self.revision + 1, self._on_watch_opened)
         newest = self.revision
         loop = asyncio.get_running_loop()
         try:
@@ -298,7 +298,7 @@ class Cacher:
             self._control = None
             await stream.aclose()  # type: ignore[attr-defined]
 
-    def _opened(self, control: WatchControl) -> None:
+    def _on_watch_opened(self, control: WatchControl) -> None:
         self._control = control
 
     def _is_new(self, revision: int, key: bytes) -> bool:

@@ -51,7 +51,7 @@ def _kind_of(head: bytes) -> tuple[str, str]:
     return known
 
 
-def _shared(labels: dict[str, str]) -> dict[str, str]:
+def _intern_labels(labels: dict[str, str]) -> dict[str, str]:
     """Return a shared dictionary for these labels. The Pods of one controller have identical labels."""
     key = tuple(labels.items())
     known = _label_sets.get(key)
@@ -98,7 +98,7 @@ class Entry:
         self.name = metadata.name
         self.namespace = sys.intern(metadata.namespace)
         self.uid = metadata.uid
-        self.labels = _shared(metadata.labels) if metadata.labels else _NO_LABELS
+        self.labels = _intern_labels(metadata.labels) if metadata.labels else _NO_LABELS
 
     @classmethod
     def of(cls, obj: Object, value: bytes, revision: int) -> "Entry":

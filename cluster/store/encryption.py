@@ -189,10 +189,10 @@ class Chain:
                         errors.append(str(error))
             if not fitting:
                 errors.append(f"no matching key was found for the provided {provider.title} transformer")
-        raise UnreadableError(key.decode(errors="replace"), _reduced(errors) or "no matching prefix found")
+        raise UnreadableError(key.decode(errors="replace"), _aggregate_errors(errors) or "no matching prefix found")
 
 
-def _reduced(errors: Sequence[str]) -> str:
+def _aggregate_errors(errors: Sequence[str]) -> str:
     """Aggregate several errors as upstream does."""
     different = list(dict.fromkeys(errors))
     return different[0] if len(different) < 2 and different else f"[{', '.join(different)}]" if different else ""

@@ -218,7 +218,7 @@ class ObjectStore:
                     raise  # the rejected object was current
                 continue
             value = encode_stored(wanted)
-            if not (stale and reencrypt) and _same(value, current.value):
+            if not (stale and reencrypt) and _objects_equal(value, current.value):
                 if fresh:
                     return current, False
                 (stored, stale), fresh = await self._read(place, namespace, name), True
@@ -265,6 +265,6 @@ class ObjectStore:
         return Page(entries, revision or response.header.revision, response.count - len(entries))
 
 
-def _same(wanted: bytes, current: bytes) -> bool:
+def _objects_equal(wanted: bytes, current: bytes) -> bool:
     """Return whether two encoded objects are equal, ignoring key order. Comparing lengths avoids most decoding."""
     return len(wanted) == len(current) and (wanted == current or orjson.loads(wanted) == orjson.loads(current))

@@ -138,9 +138,9 @@ class Login:
         """Obtain new credentials, retrying indefinitely."""
         pause = FIRST_PAUSE
         while True:
-            ways: list[Callable[[], Awaitable[None]]] = [self._by_token]
+            ways: list[Callable[[], Awaitable[None]]] = [self._bootstrap_with_token]
             if lost is not None and lost.ends <= self.now() and self._is_pinned(lost):
-                ways.insert(0, functools.partial(self._by_expired_certificate, lost))
+                ways.insert(0, functools.partial(self._renew_expired_certificate, lost))
             for way in ways:
                 try:
                     await way()
@@ -152,7 +152,7 @@ class Login:
             await asyncio.sleep(pause * (1 + 0.2 * random.random()))  # noqa: S311 - jitter
             pause = min(2 * pause, LAST_PAUSE)
 
-    async def _by_expired_certificate(self, lost: Credentials) -> None:
+    async def _renew_expired_certificate(self, lost: Credentials) -> None:
         """Request a certificate by proving possession of an expired certificate's key."""
         proof = make_proof(lost.certificate, lost.key, self.now())
         config = ClientConfig(servers=lost.all_servers(self.invited.server), ca_data=lost.authority, token=proof)
@@ -162,7 +162,7 @@ class Login:
                 ClusterInfo(lost.authority, lost.servers), await self._request_certificate(client)
             )
 
-    async def _by_token(self) -> None:
+    async def _bootstrap_with_token(self) -> None:
         if self.invited.token_file is None:
             raise ValueError("there is no certificate and no --token-file; run `federate join --pull` again")
         token = read_token(await asyncio.to_thread(text_file.read, self.invited.token_file))

@@ -23,7 +23,9 @@ class PlacedSecrets(Informer):
         """The Placements that assign each Secret."""
         self._watches: dict[Key, asyncio.Task[None]] = {}
         self._changed = asyncio.Event()
-        placements.add_handler(self._placed, lambda _, new: self._placed(new), self._dropped)
+        placements.add_handler(
+            self._on_placement_change, lambda _, new: self._on_placement_change(new), self._on_placement_delete
+        )
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -55,19 +57,19 @@ class PlacedSecrets(Informer):
     def _lose_one(self, secret: Object) -> None:
         self._remove(key_of(secret), secret)
 
-    def _placed(self, placement: Object) -> None:
+    def _on_placement_change(self, placement: Object) -> None:
         template = placement["spec"]["template"]
         if (template["apiVersion"], template["kind"]) != ("v1", "Secret"):
             return
         part = cluster_assignment(placement, self._cluster)
         if part.assignment is None and not part.evicting:
-            self._dropped(placement)
+            self._on_placement_delete(placement)
             return
         key = Key(placement["metadata"].get("namespace") or "", template["name"])
         self._wanted.setdefault(key, set()).add(key_of(placement))
         self._changed.set()
 
-    def _dropped(self, placement: Object) -> None:
+    def _on_placement_delete(self, placement: Object) -> None:
         template = placement["spec"]["template"]
         key = Key(placement["metadata"].get("namespace") or "", template["name"])
         homes = self._wanted.get(key)

@@ -12,7 +12,7 @@ _NAME = re.compile(r"[a-z0-9]([a-z0-9.-]*[a-z0-9])?")
 _MAX_NAME = 253
 
 
-def _named(plural: str) -> Resource:
+def _resource_by_plural(plural: str) -> Resource:
     spec = next(one["spec"] for one in definitions() if one["spec"]["names"]["plural"] == plural)
     return Resource(
         group=spec["group"],
@@ -24,19 +24,19 @@ def _named(plural: str) -> Resource:
     )
 
 
-CLUSTERS = _named("clusters")
-SCALING_SCHEDULES = _named("scalingschedules")
-CLUSTER_REMEDIES = _named("clusterremedies")
-KIND_RULES = _named("kindrules")
-PLACEMENTS = _named("placements")
-CLUSTER_PLACEMENTS = _named("clusterplacements")
-PROPAGATION_POLICIES = _named("propagationpolicies")
-CLUSTER_PROPAGATION_POLICIES = _named("clusterpropagationpolicies")
-OVERRIDE_POLICIES = _named("overridepolicies")
-CLUSTER_OVERRIDE_POLICIES = _named("clusteroverridepolicies")
-DNS_POLICIES = _named("dnspolicies")
-CLUSTER_DNS_POLICIES = _named("clusterdnspolicies")
-DNS_RECORD_SETS = _named("dnsrecordsets")
+CLUSTERS = _resource_by_plural("clusters")
+SCALING_SCHEDULES = _resource_by_plural("scalingschedules")
+CLUSTER_REMEDIES = _resource_by_plural("clusterremedies")
+KIND_RULES = _resource_by_plural("kindrules")
+PLACEMENTS = _resource_by_plural("placements")
+CLUSTER_PLACEMENTS = _resource_by_plural("clusterplacements")
+PROPAGATION_POLICIES = _resource_by_plural("propagationpolicies")
+CLUSTER_PROPAGATION_POLICIES = _resource_by_plural("clusterpropagationpolicies")
+OVERRIDE_POLICIES = _resource_by_plural("overridepolicies")
+CLUSTER_OVERRIDE_POLICIES = _resource_by_plural("clusteroverridepolicies")
+DNS_POLICIES = _resource_by_plural("dnspolicies")
+CLUSTER_DNS_POLICIES = _resource_by_plural("clusterdnspolicies")
+DNS_RECORD_SETS = _resource_by_plural("dnsrecordsets")
 
 
 @functools.lru_cache(1024)  # called several times in a row for the same object

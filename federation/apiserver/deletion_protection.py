@@ -38,16 +38,16 @@ class DeletionProtection(Plugin):
             case "namespaces":
                 for kind in (*resources.ALL, *self._custom_kinds()):
                     if kind.namespaced:
-                        yield from self._protected(kind, request.name)
+                        yield from self._protected_objects(kind, request.name)
             case "customresourcedefinitions.apiextensions.k8s.io":
-                yield from self._protected(_defined_by(request.old or {}), "")
+                yield from self._protected_objects(_resource_of_crd(request.old or {}), "")
             case _:
                 pass
 
     def _custom_kinds(self) -> Iterator[Resource]:
-        yield from map(_defined_by, self.reader.list(_DEFINITIONS))
+        yield from map(_resource_of_crd, self.reader.list(_DEFINITIONS))
 
-    def _protected(self, kind: Resource, namespace: str) -> Iterator[Object]:
+    def _protected_objects(self, kind: Resource, namespace: str) -> Iterator[Object]:
         try:
             listed = self.reader.list(kind, namespace)
         except KeyError:
@@ -61,7 +61,7 @@ def is_protected(obj: Object) -> bool:
     return (obj["metadata"].get("labels") or {}).get(PROTECTED) == "true"
 
 
-def _defined_by(definition: Object) -> Resource:
+def _resource_of_crd(definition: Object) -> Resource:
     spec = definition["spec"]
     version = next(one["name"] for one in spec["versions"] if one.get("storage"))
     return Resource(

@@ -102,12 +102,12 @@ class MemberAuthorizer:
             return _deny("an agent may only read Secrets by name")
         placement = self._reader.get(PLACEMENTS, a.namespace, placement_name("", "Secret", name))
         secret = self._reader.get(resources.SECRETS, a.namespace, name)
-        if placement is None or secret is None or not _sends(placement, secret, name, cluster):
+        if placement is None or secret is None or not _is_placed_on_cluster(placement, secret, name, cluster):
             return _deny(f"no Placement sends this Secret to cluster {cluster}")
         return Decision(True)
 
 
-def _sends(placement: Object, secret: Object, name: str, cluster: str) -> bool:
+def _is_placed_on_cluster(placement: Object, secret: Object, name: str, cluster: str) -> bool:
     spec = placement["spec"]
     template = spec.get("template") or {}
     # A Secret recreated under the same name needs a new placement decision.

@@ -79,9 +79,9 @@ class MemberRestriction(Plugin):
         if request.subresource != "status" or request.old is None:
             raise refuse(request, f"cluster {cluster} may only write status")
         if request.resource.plural == "clusters":
-            _own_facts(request, cluster)
+            _check_cluster_update(request, cluster)
         else:
-            _own_entry(request, cluster)
+            _check_placement_update(request, cluster)
 
 
 def _lease(request: AdmissionRequest, cluster: str) -> None:
@@ -108,7 +108,7 @@ def _confirmation_used(request: AdmissionRequest, cluster: str) -> None:
         raise refuse(request, f"cluster {cluster} may only remove {CONFIRM} from its own Cluster")
 
 
-def _own_facts(request: AdmissionRequest, cluster: str) -> None:
+def _check_cluster_update(request: AdmissionRequest, cluster: str) -> None:
     if request.name != cluster:
         raise refuse(request, f"cluster {cluster} may only write its own status")
     old, new = _status(request.old), _status(request.obj)
@@ -117,7 +117,7 @@ def _own_facts(request: AdmissionRequest, cluster: str) -> None:
         raise refuse(request, f"only the federation may write status.{foreign[0]}")
 
 
-def _own_entry(request: AdmissionRequest, cluster: str) -> None:
+def _check_placement_update(request: AdmissionRequest, cluster: str) -> None:
     def rest(status: Object) -> Object:
         return {key: value for key, value in status.items() if key not in _COMPUTED_FIELDS}
 

@@ -22,7 +22,7 @@ from federation.host.home import FederationConfig, Home
 from federation.host.hosts import HostOptions
 from federation.host.provisioning import ProgressCallback
 from federation.host.services import context_name, url
-from federation.wording import counted
+from federation.wording import pluralize
 
 LOCAL_ONLY_OPTIONS = ("data_dir", "bind_address", "secure_port", "metrics_port", "dns_port")
 """Options that apply only to a control plane on the local host."""
@@ -287,12 +287,13 @@ def format_status(found: dict[str, Any], now: dt.datetime) -> Iterator[str]:
         yield "  ".join(str(cell).ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
     placed = found["placements"]
     yield (
-        f"Placements: {counted(placed['total'], 'object')}; {placed['applied']} applied, {placed['pending']} pending, "
+        f"Placements: {pluralize(placed['total'], 'object')}; {placed['applied']} applied, "
+        f"{placed['pending']} pending, "
         f"{placed['conflict']} in conflict, {placed['failed']} failed, {placed['deleting']} deleting"
     )
     dns = found["dns"]
     yield (
-        f"DNS: {counted(dns['records'], 'record')} of {counted(dns['recordSets'], 'Service')}; "
+        f"DNS: {pluralize(dns['records'], 'record')} of {pluralize(dns['recordSets'], 'Service')}; "
         f"{dns['stale']} stale, {dns['failing']} failed to publish"
     )
 

@@ -58,7 +58,7 @@ def print_json(value: Any) -> None:
     click.echo(json.dumps(value))
 
 
-def aligned(rows: Sequence[Sequence[str]]) -> Iterator[str]:
+def format_columns(rows: Sequence[Sequence[str]]) -> Iterator[str]:
     """Format rows as aligned columns, escaping non-printable characters."""
     shown = [["".join(c if c.isprintable() else f"\\x{ord(c):02x}" for c in cell) for cell in row] for row in rows]
     widths = [max(len(row[at]) for row in shown) for at in range(len(shown[0]))]

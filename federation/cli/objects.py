@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import click
 
-from federation.cli.frame import FEDERATION, JSON, aligned, print_json, report_errors
+from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, report_errors
 from federation.host import home as homes, migrations
 from federation.host.fleet import fleet
 from federation.host.objects import Query, QueryResult, get as across
@@ -37,7 +37,7 @@ def get(kind: str, name: str, clusters: tuple[str, ...], federation: str | None,
             return
         for warning in found.warnings:
             click.echo(f"Warning: {warning}", err=True)
-        for line in aligned([found.columns, *found.rows]) if found.rows else ("No resources found.",):
+        for line in format_columns([found.columns, *found.rows]) if found.rows else ("No resources found.",):
             click.echo(line)
 
 

@@ -7,7 +7,7 @@ import datetime as dt
 import click
 
 from cluster.machinery.timestamps import parse_time
-from federation.cli.frame import FEDERATION, JSON, age, aligned, print_json, report_errors
+from federation.cli.frame import FEDERATION, JSON, age, format_columns, print_json, report_errors
 from federation.host import home as homes, members, tokens
 
 
@@ -29,7 +29,7 @@ def list_tokens(federation: str | None, as_json: bool) -> None:
             return
         now = dt.datetime.now(dt.UTC)
         rows = [(one.id, one.cluster, one.state, *_times(one, now)) for one in found]
-        for line in aligned([("ID", "CLUSTER", "STATE", "EXPIRES", "USED"), *rows]) if rows else ("No tokens.",):
+        for line in format_columns([("ID", "CLUSTER", "STATE", "EXPIRES", "USED"), *rows]) if rows else ("No tokens.",):
             click.echo(line)
 
 

@@ -51,14 +51,14 @@ class ClusterAssignment:
 def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
     spec = placement["spec"]
     template = spec["template"]
-    given = _named(spec.get("clusters"), cluster)
+    given = _entry_for_cluster(spec.get("clusters"), cluster)
     return ClusterAssignment(
         home=key_of(placement),
         uid=template.get("uid") or "",
         generation=template.get("generation"),
         # Drop the explanation, so that a changed message does not trigger a sync.
         assignment=replace(assignment_of(given), why="") if given is not None else None,
-        evicting=_named(spec.get("evicting"), cluster) is not None,
+        evicting=_entry_for_cluster(spec.get("evicting"), cluster) is not None,
         tombstones=tombstones_of(placement, cluster),
         overwrite=spec.get("conflictResolution") == "Overwrite",
         suspended=bool(spec.get("suspended")) or cluster in (spec.get("suspendedIn") or ()),
@@ -85,13 +85,13 @@ def references_cluster(placement: Object, cluster: str) -> bool:
     """Return whether the cluster is in `clusters_of`, without building the set."""
     spec = placement["spec"]
     return (
-        _named(spec.get("clusters"), cluster) is not None
-        or _named(spec.get("evicting"), cluster) is not None
+        _entry_for_cluster(spec.get("clusters"), cluster) is not None
+        or _entry_for_cluster(spec.get("evicting"), cluster) is not None
         or any(one["cluster"] == cluster for one in spec.get("tombstones") or ())
     )
 
 
-def _named(items: Iterable[Object] | None, cluster: str) -> Object | None:
+def _entry_for_cluster(items: Iterable[Object] | None, cluster: str) -> Object | None:
     for one in items or ():
         if one["name"] == cluster:
             return one

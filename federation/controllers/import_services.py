@@ -70,9 +70,9 @@ class ServiceImportController:
         self._wake = asyncio.Event()
         self._controller = Controller("imports", self.reconcile, workers=4)
         for informer in (clusters, secrets):
-            informer.add_handler(self._woken, lambda _, new: self._woken(new), self._woken)
+            informer.add_handler(self._wake_up, lambda _, new: self._wake_up(new), self._wake_up)
 
-    def _woken(self, _: Object) -> None:
+    def _wake_up(self, _: Object) -> None:
         self._wake.set()
 
     async def run(self) -> None:

@@ -15,7 +15,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from federation.api.resources import CLUSTER_REMEDIES, CLUSTERS
-from federation.membership.remedies import in_force
+from federation.membership.remedies import active_remedies
 from federation.placement.affinity import affinity_of
 from federation.placement.members import member_of
 
@@ -72,7 +72,7 @@ class ClusterRemedyController:
             if self._isolated():
                 waits.append(RETRY)
                 continue
-            found = in_force(cluster, [one for one in remedies if _selects(one, cluster)], self._now())
+            found = active_remedies(cluster, [one for one in remedies if _selects(one, cluster)], self._now())
             if found.again is not None:
                 waits.append(found.again)
             if list(found.entries) != known and not await self._write(cluster, list(found.entries)):

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 
 from cluster.client.informer import Informer
 from cluster.machinery.objects import Object
-from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, in_force, kind_rule_of
+from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, effective_rules, kind_rule_of
 
 GroupKind = tuple[str, str]
 
@@ -63,7 +63,7 @@ class KindRuleIndex:
         self._recompute()
 
     def _recompute(self) -> None:
-        before, self._in_force = self._in_force, in_force(self._parsed.values())
+        before, self._in_force = self._in_force, effective_rules(self._parsed.values())
         for kind in before.keys() | self._in_force.keys():
             if before.get(kind) != self._in_force.get(kind):
                 for listener in self._listeners:

@@ -45,8 +45,8 @@ class PriorityQueue(WorkQueue[K]):
             self._shorter.clear()
             await self._shorter.wait()
 
-    def _next(self) -> K | None:
-        key = super()._next()
+    def _pop_next(self) -> K | None:
+        key = super()._pop_next()
         if key is None and self._slow:
             key = next(iter(self._slow))
             del self._slow[key]

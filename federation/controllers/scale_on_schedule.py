@@ -38,7 +38,7 @@ class ScalingScheduleController:
     ) -> None:
         self._client, self._templates, self._schedules, self._now = client, templates, schedules, now
         self._controller = Controller("scaling-schedules", self._reconcile, workers=2)
-        schedules.add_handler(self._changed, lambda _old, new: self._changed(new))
+        schedules.add_handler(self._on_change, lambda _old, new: self._on_change(new))
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -46,7 +46,7 @@ class ScalingScheduleController:
         await self._schedules.wait_synced()
         await self._controller.run()
 
-    def _changed(self, schedule: Object) -> None:
+    def _on_change(self, schedule: Object) -> None:
         self._controller.queue.add(key_of(schedule))
 
     async def _reconcile(self, key: Key) -> Requeue | None:

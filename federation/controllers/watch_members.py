@@ -185,11 +185,11 @@ class ClusterStatusController:
         except MemberError as error:
             why = str(error)
         if why:
-            self._missed(name, why)
+            self._record_missed_probe(name, why)
         else:
             self._set_health(name, health.after_answer(self._health.get(name, Health()), requested), "")
 
-    def _missed(self, name: str, why: str) -> None:
+    def _record_missed_probe(self, name: str, why: str) -> None:
         """Record a missed probe, taking other agents' probe results into account."""
         others = peer_votes(name, self.clusters.list(), self._health)
         message = f"{why}; {others}" if str(others) else why
@@ -206,7 +206,7 @@ class ClusterStatusController:
         why = "its agent has never sent a heartbeat" if lease is None else "its agent stopped sending heartbeats"
         if arriving or (lease is None and before.phase == health.PENDING):
             return  # registered, but the agent has not connected yet
-        self._missed(name, why)
+        self._record_missed_probe(name, why)
 
     def _set_health(self, name: str, after: Health, why: str) -> None:
         before = self._health.get(name, Health())

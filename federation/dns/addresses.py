@@ -81,13 +81,13 @@ def node_addresses(
     chosen = [one for one in usable if _NO_BALANCING not in (one["metadata"].get("labels") or {})] or usable
     chosen = sorted(chosen, key=lambda node: str(node["metadata"]["name"]))
     for kind in ("ExternalIP", "InternalIP"):
-        found = [own for node in chosen if (own := _of_type(node, kind, families))]
+        found = [own for node in chosen if (own := _node_addresses_of_type(node, kind, families))]
         if found:
             return tuple(dict.fromkeys(address for own in found[:MAX_NODES] for address in own))
     return ()
 
 
-def _of_type(node: Object, kind: str, families: Sequence[str]) -> list[str]:
+def _node_addresses_of_type(node: Object, kind: str, families: Sequence[str]) -> list[str]:
     listed = (node.get("status") or {}).get("addresses") or ()
     addresses = [one["address"] for one in listed if one.get("type") == kind and _is_address(one["address"])]
     return [one for one in addresses if not families or f"IPv{ip_address(one).version}" in families]

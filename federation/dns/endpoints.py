@@ -138,7 +138,7 @@ def decide(
         return memory
     serving = [member for member in placed if member.serves]
     healthy = {member.cluster: memory.healthy_since.get(member.cluster, now) for member in serving}
-    losses = _losses(memory, placed, healthy, now)
+    losses = _track_lost_members(memory, placed, healthy, now)
     if not serving:
         return _without_serving_members(placed, policy, memory, losses, now)
     due: list[float] = []
@@ -149,7 +149,7 @@ def decide(
     return DnsState(records, healthy, losses, None, chosen, min(due, default=None))
 
 
-def _losses(
+def _track_lost_members(
     memory: DnsState, placed: Sequence[MemberFacts], healthy: Mapping[str, float], now: float
 ) -> dict[str, tuple[float, ...]]:
     found = {}
@@ -214,7 +214,7 @@ def _choose(
     due: list[float],
 ) -> str:
     """Return the first cluster in failover order. A recovered cluster must stay healthy for a while to take over."""
-    names = [member.cluster for member in _next_in_order(serving, policy, "")]
+    names = [member.cluster for member in _fallback_members(serving, policy, "")]
     if memory.chosen not in names:
         return names[0]
     better = names[: names.index(memory.chosen)]
@@ -232,13 +232,13 @@ def _records(
     ttl: int,
 ) -> tuple[RecordSet, ...]:
     last = _global_targets(serving, policy, chosen)
-    standby = _next_in_order(serving, policy, chosen) if chosen else ()
+    standby = _fallback_members(serving, policy, chosen) if chosen else ()
     names = service.hosts or (service.global_name, *_hosts(policy, service.domain))
     found = [_records_for(name, last, policy, ttl, standby=standby) for name in names]
     if service.hosts:
         return tuple(record for records in found for record in records)
     for region in sorted({member.region for member in placed if member.region}):
-        near = _in_region(region, serving, policy)
+        near = _members_in_region(region, serving, policy)
         found.append(_records_for(service.region_name(region), near, policy, ttl, otherwise=service.global_name))
         zones = {zone for member in placed if member.region == region for zone in member.zones}
         for zone in sorted(zones):
@@ -257,13 +257,13 @@ def _global_targets(serving: Sequence[MemberFacts], policy: DnsPolicy, chosen: s
     return list(serving)
 
 
-def _next_in_order(serving: Sequence[MemberFacts], policy: DnsPolicy, chosen: str) -> list[MemberFacts]:
+def _fallback_members(serving: Sequence[MemberFacts], policy: DnsPolicy, chosen: str) -> list[MemberFacts]:
     rank = {cluster: index for index, cluster in enumerate(policy.order)}
     others = [member for member in serving if member.cluster != chosen]
     return sorted(others, key=lambda member: (rank.get(member.cluster, len(rank)), member.cluster))
 
 
-def _in_region(region: str, serving: Sequence[MemberFacts], policy: DnsPolicy) -> list[MemberFacts]:
+def _members_in_region(region: str, serving: Sequence[MemberFacts], policy: DnsPolicy) -> list[MemberFacts]:
     if policy.strategy == LOCALITY:
         return [member for member in serving if member.region == region]
     if policy.strategy == GEO:
@@ -288,7 +288,7 @@ def _records_for(
 ) -> list[RecordSet]:
     name = name.lower()
     hostnames = [(hostname, member) for member in members for hostname in member.hostnames]
-    targets, waiting = _by_type(members, policy), _by_type(standby, policy)
+    targets, waiting = _targets_by_type(members, policy), _targets_by_type(standby, policy)
     alone = len(hostnames) == 1 and not any(member.addresses for member in members)
     if targets and not alone:
         return [
@@ -302,7 +302,7 @@ def _records_for(
     return [RecordSet(name, "CNAME", ttl, (Target(otherwise.lower()),))] if otherwise else []
 
 
-def _by_type(members: Sequence[MemberFacts], policy: DnsPolicy) -> dict[str, tuple[Target, ...]]:
+def _targets_by_type(members: Sequence[MemberFacts], policy: DnsPolicy) -> dict[str, tuple[Target, ...]]:
     found: dict[str, list[Target]] = {}
     for member in members:
         for address in dict.fromkeys((*member.addresses, *member.resolved)):

@@ -88,14 +88,14 @@ def plan_changes(
             refused[name] = foreign_owner_message(name, existing.owner)
         else:
             changes.append(Change(name, wanted.group, wanted.obj))
-    held = _why_held(len(removals), owned, synced=synced, confirmed=confirmed)
+    held = _deletion_guard_reason(len(removals), owned, synced=synced, confirmed=confirmed)
     if held:
         return Plan(tuple(changes), refused, tuple(change.name for change in removals), held)
     # Removals come first, because a new host may replace the name in a CNAME chain.
     return Plan((*removals, *changes), refused)
 
 
-def _why_held(removals: int, owned: int, *, synced: bool, confirmed: bool) -> str:
+def _deletion_guard_reason(removals: int, owned: int, *, synced: bool, confirmed: bool) -> str:
     if not removals:
         return ""
     if not synced:

@@ -47,7 +47,7 @@ def read_policy(spec: Object) -> DnsPolicy:
         order=tuple(spec.get("order") or ()),
         failback_seconds=spec.get("failbackSeconds", 60),
         geo={
-            one["cluster"]: Geo(tuple(one.get("networks") or ()), tuple(one.get("regions") or ()), _places(one))
+            one["cluster"]: Geo(tuple(one.get("networks") or ()), tuple(one.get("regions") or ()), _geo_locations(one))
             for one in spec.get("geo") or ()
         },
         stale_seconds=spec.get("staleSeconds", 300),
@@ -56,7 +56,7 @@ def read_policy(spec: Object) -> DnsPolicy:
     )
 
 
-def _places(geo: Object) -> tuple[str, ...]:
+def _geo_locations(geo: Object) -> tuple[str, ...]:
     return (
         *(f"country/{one}" for one in geo.get("countries") or ()),
         *(f"continent/{one}" for one in geo.get("continents") or ()),

@@ -50,7 +50,7 @@ class Notifier:
         self._source = source
         self._key = key
         self._followers = [_Follower(secondary) for secondary in secondaries]
-        zone.on_serial(self._changed)
+        zone.on_serial(self._on_zone_change)
         BEHIND.set_function(lambda: float(sum(each.is_behind(zone.serial) for each in self._followers)))
 
     async def run(self) -> None:
@@ -67,7 +67,7 @@ class Notifier:
                 follower.serial = serial
                 follower.requested.set()
 
-    def _changed(self) -> None:
+    def _on_zone_change(self) -> None:
         for follower in self._followers:
             follower.changed.set()
 
@@ -140,13 +140,13 @@ class _Follower:
             async with asyncio.timeout(seconds):
                 while self.is_behind(serial):
                     self.requested.clear()
-                    await _first(self.requested, self.changed)
+                    await _wait_for_first(self.requested, self.changed)
                     if self.changed.is_set():
                         return False
         return self.is_behind(serial)
 
 
-async def _first(*events: asyncio.Event) -> None:
+async def _wait_for_first(*events: asyncio.Event) -> None:
     waits = [asyncio.ensure_future(event.wait()) for event in events]
     try:
         await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)

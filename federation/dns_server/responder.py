@@ -74,7 +74,7 @@ class FederationResponder:
                 if admission is Admission.OVER_TCP:
                     self._send_to_tcp(data, send)
                 return None
-        message = self._spliced(data, source, datagram)
+        message = self._precompiled_response(data, source, datagram)
         if message is not None:
             send(message)
             return None
@@ -90,7 +90,7 @@ class FederationResponder:
     async def close(self) -> None:
         """Do nothing. Responses are synchronous, so no work is pending."""
 
-    def _spliced(self, data: bytes, source: str, datagram: bool) -> bytes | None:
+    def _precompiled_response(self, data: bytes, source: str, datagram: bool) -> bytes | None:
         requested = read_ordinary(data)
         if requested is None:
             return None

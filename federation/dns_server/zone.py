@@ -207,14 +207,14 @@ class FederationZone:
 
     def _compile(self, name: bytes, qtype: int) -> Answer | DynamicAnswer:
         answers: list[Record] = []
-        current, values = name, self._at(name)
+        current, values = name, self._values_at(name)
         while values and qtype not in (Type.CNAME, Type.ANY) and Type.CNAME in values and len(answers) < MAX_CHAIN:
             target = values[Type.CNAME][0]
             answers.append(Record(current, Type.CNAME, target.ttl, target.rdata))
             current = target.rdata
             if not is_below(current, self.apex):
                 return Answer(name, Rcode.NOERROR, answers, recursive=False)
-            values = self._at(current)
+            values = self._values_at(current)
         if values is None:
             known = self._names.has_below(current)
             rcode = Rcode.NOERROR if known else Rcode.NXDOMAIN
@@ -236,11 +236,11 @@ class FederationZone:
         return [
             Record(server.rdata, rtype, value.ttl, value.rdata)
             for server in found
-            for rtype, values in (self._at(server.rdata) or {}).items()
+            for rtype, values in (self._values_at(server.rdata) or {}).items()
             for value in values
         ]
 
-    def _at(self, name: bytes) -> Values | None:
+    def _values_at(self, name: bytes) -> Values | None:
         held = self._names.at(name)
         return None if held is None else held[min(held)]
 
@@ -259,12 +259,12 @@ class FederationZone:
         return [
             Record(name, rtype, value.ttl, value.rdata)
             for name in names
-            for rtype, values in _one_kind(self._at(name) or {})
+            for rtype, values in _enforce_single_cname(self._values_at(name) or {})
             for value in _choosable(values)
         ]
 
 
-def _one_kind(values: Values) -> Iterable[tuple[int, Sequence[Value]]]:
+def _enforce_single_cname(values: Values) -> Iterable[tuple[int, Sequence[Value]]]:
     """Keep only the first CNAME if there is one. Secondaries reject a zone with other records at the same name."""
     return [(Type.CNAME, values[Type.CNAME][:1])] if Type.CNAME in values else sorted(values.items())
 

@@ -11,7 +11,7 @@ from federation.api.resources import CLUSTERS
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host.control_plane import client
 from federation.host.home import Home
-from federation.membership.taints import Change, as_text, changed, read_change
+from federation.membership.taints import Change, apply_taint_changes, as_text, read_change
 
 TRIES = 5
 
@@ -43,7 +43,7 @@ async def taint(home: Home, name: str, changes: Sequence[Change]) -> list[str]:
 
     def change(spec: Object) -> Object:
         before = spec.get("taints") or []
-        missing = [one for one in changes if one.away and changed(before, [one], "") == before]
+        missing = [one for one in changes if one.away and apply_taint_changes(before, [one], "") == before]
         if missing:
             keys = ", ".join(sorted({one.key for one in missing}))
             raise WrongInputError(
@@ -51,7 +51,7 @@ async def taint(home: Home, name: str, changes: Sequence[Change]) -> list[str]:
                 why=f"no taint has the key {keys}",
                 next_step="List the taints with `federate status --json`.",
             )
-        return {"taints": changed(before, changes, format_time(datetime.datetime.now(datetime.UTC)))}
+        return {"taints": apply_taint_changes(before, changes, format_time(datetime.datetime.now(datetime.UTC)))}
 
     _, after = await _patch(home, name, change)
     return [as_text(one) for one in after.get("taints") or ()]
@@ -62,7 +62,7 @@ async def _patch(home: Home, name: str, change: Callable[[Object], Object]) -> t
     home.require()
     async with client(home) as federation:
         try:
-            return await _patched(federation, name, change)
+            return await _patch_cluster(federation, name, change)
         except NotFound as error:
             raise WrongInputError(
                 f"cluster {name} not found",
@@ -79,7 +79,7 @@ async def _patch(home: Home, name: str, change: Callable[[Object], Object]) -> t
             ) from error
 
 
-async def _patched(federation: ApiClient, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
+async def _patch_cluster(federation: ApiClient, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
     for left in reversed(range(TRIES)):
         cluster = await federation.get(CLUSTERS, name)
         before: Object = cluster.get("spec") or {}

@@ -42,7 +42,7 @@ async def dns_plan(home: Home) -> list[Step]:
     async with control_plane.client(home) as api:
         try:
             async with asyncio.timeout(10):
-                uid, wanted = await _wanted(api)
+                uid, wanted = await _desired_records(api)
         except (ApiError, TimeoutError) as error:
             raise control_plane.unreachable_error(home, description, error) from error
     try:
@@ -71,7 +71,7 @@ def _steps(groups: Mapping[str, Group], observed: Mapping[str, Observed], wanted
         yield from explain(plan, dict.fromkeys(own, obj))
 
 
-async def _wanted(api: ApiClient) -> tuple[str, Wanted]:
+async def _desired_records(api: ApiClient) -> tuple[str, Wanted]:
     """Return the federation UID and all recorded names. Names of deleted Services have no records."""
     namespace, sets, services = await asyncio.gather(
         api.get(resources.NAMESPACES, "kube-system"), api.list(DNS_RECORD_SETS), api.list(resources.SERVICES)

@@ -38,10 +38,10 @@ class Fleet:
                 why=self.errors[name],
                 next_step="Check its health with `federate status`.",
             )
-        raise _no_member(name)
+        raise _member_not_found_error(name)
 
 
-def _no_member(name: str) -> WrongInputError:
+def _member_not_found_error(name: str) -> WrongInputError:
     return WrongInputError(
         f"cluster {name} not found",
         why="it is not a member of this federation",
@@ -62,7 +62,7 @@ async def fleet(home: Home, only: Collection[str] = ()) -> AsyncIterator[Fleet]:
             clusters = {one["metadata"]["name"]: one for one in listed}
             for name in only:
                 if name not in clusters:
-                    raise _no_member(name)
+                    raise _member_not_found_error(name)
             found, errors = {}, {}
             for name in sorted(only or clusters):
                 try:

@@ -67,7 +67,7 @@ class Processes:
             child = subprocess.Popen(
                 service.argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True, cwd="/"
             )
-        record = {"pid": child.pid, "started": _started(child.pid), "argv": service.argv}
+        record = {"pid": child.pid, "started": _start_time(child.pid), "argv": service.argv}
         write_atomically(self.folder / f"{service.name}.pid", json.dumps(record).encode())
         child.returncode = 0  # the child is detached and is never waited for
         return True
@@ -93,7 +93,7 @@ class Processes:
         return process is not None
 
 
-def _started(pid: int) -> float:
+def _start_time(pid: int) -> float:
     try:
         return float(psutil.Process(pid).create_time())
     except psutil.NoSuchProcess:

@@ -42,7 +42,7 @@ async def tokens(home: Home) -> list[Token]:
         except ApiError as error:
             raise _unreachable(home, error) from error
     present = {(one["metadata"]["name"], one["metadata"]["uid"]) for one in clusters}
-    shown = [_shown(secret, present, now) for secret in found.get("items") or ()]
+    shown = [_token_from_secret(secret, present, now) for secret in found.get("items") or ()]
     return sorted(shown, key=lambda one: (one.cluster, one.expires, one.id))
 
 
@@ -92,7 +92,7 @@ async def _delete(home: Home, federation: ApiClient, token_id: str) -> None:
         raise _unreachable(home, error) from error
 
 
-def _shown(secret: Object, present: set[tuple[str, str]], now: dt.datetime) -> Token:
+def _token_from_secret(secret: Object, present: set[tuple[str, str]], now: dt.datetime) -> Token:
     annotations = secret["metadata"].get("annotations") or {}
     cluster, uid = token_cluster(secret)
     state = "orphaned" if (cluster, uid) not in present else "expired" if is_expired(secret, now) else "valid"

@@ -53,19 +53,19 @@ def agent_objects(invitation: Invitation, image: str = "") -> list[tuple[Resourc
         "stringData": {"token": invitation.token.text, "ca-cert-hash": "\n".join(invitation.pins)},
     }
     found = [
-        _of("v1", resources.NAMESPACES, namespace),
-        _of("v1", resources.SERVICE_ACCOUNTS, {"metadata": {"name": AGENT, **inside}}),
-        _of(f"{_RBAC}/v1", resources.named(f"clusterroles.{_RBAC}"), role),
-        _of(f"{_RBAC}/v1", resources.named(f"clusterrolebindings.{_RBAC}"), binding),
-        _of("v1", resources.SECRETS, secret),
+        _manifest_entry("v1", resources.NAMESPACES, namespace),
+        _manifest_entry("v1", resources.SERVICE_ACCOUNTS, {"metadata": {"name": AGENT, **inside}}),
+        _manifest_entry(f"{_RBAC}/v1", resources.named(f"clusterroles.{_RBAC}"), role),
+        _manifest_entry(f"{_RBAC}/v1", resources.named(f"clusterrolebindings.{_RBAC}"), binding),
+        _manifest_entry("v1", resources.SECRETS, secret),
     ]
     if image:
         deployment: Object = {"metadata": {"name": AGENT, **inside}, "spec": _deployment(invitation, image)}
-        found.append(_of("apps/v1", resources.named("deployments.apps"), deployment))
+        found.append(_manifest_entry("apps/v1", resources.named("deployments.apps"), deployment))
     return found
 
 
-def _of(api_version: str, resource: Resource, obj: Object) -> tuple[Resource, Object]:
+def _manifest_entry(api_version: str, resource: Resource, obj: Object) -> tuple[Resource, Object]:
     return resource, {"apiVersion": api_version, "kind": resource.kind, **obj}
 
 

@@ -73,7 +73,7 @@ def with_block(corefile: str, names: MemberDnsSettings) -> str:
 
 def without_block(corefile: str, federation: str) -> str:
     """Return the Corefile without the federation's server block."""
-    begin, end = _marks(federation)
+    begin, end = _block_markers(federation)
     lines = corefile.splitlines()
     if begin not in lines or end not in lines[lines.index(begin) :]:
         return corefile
@@ -83,12 +83,12 @@ def without_block(corefile: str, federation: str) -> str:
 
 
 def block(names: MemberDnsSettings) -> list[str]:
-    begin, end = _marks(names.federation)
+    begin, end = _block_markers(names.federation)
     servers = " ".join(names.texts)
     return [begin, f"{names.zone}:53 {{", "    errors", f"    cache {CACHE}", f"    forward . {servers}", "}", end]
 
 
-def _marks(federation: str) -> tuple[str, str]:
+def _block_markers(federation: str) -> tuple[str, str]:
     return f"# federation {federation}: begin", f"# federation {federation}: end"
 
 

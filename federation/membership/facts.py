@@ -160,15 +160,15 @@ def _as_quantities(amounts: Amounts) -> dict[str, str]:
 
 def _milli(value: Any) -> int:
     """Parse millicores. An invalid quantity counts as 0."""
-    return _parsed(value).milli
+    return _parse_quantity(value).milli
 
 
 def _integer(value: Any) -> int:
     """Parse bytes or a Pod count. An invalid quantity counts as 0."""
-    return _parsed(value).value
+    return _parse_quantity(value).value
 
 
-def _parsed(value: Any) -> Quantity:
+def _parse_quantity(value: Any) -> Quantity:
     try:
         return Quantity.parse(value) if value is not None else _NOTHING
     except QuantityError:

@@ -6,7 +6,7 @@ from cluster.api.resources import Resource
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
-from federation.wording import counted
+from federation.wording import pluralize
 
 MANAGED = "federation.hanse.io/managed=true"
 MAX_COUNT = 500
@@ -26,7 +26,7 @@ async def left_behind(member: ApiClient) -> list[str]:
     message = []
     if existing:
         named = ", ".join(f"{count}{'+' if count == MAX_COUNT else ''} {kind}" for kind, count in existing)
-        total = counted(sum(count for _, count in existing), "object")
+        total = pluralize(sum(count for _, count in existing), "object")
         message.append(f"It keeps {total} that the federation placed there, labelled {MANAGED}: {named}.")
     if any(one.group == _MULTICLUSTER for one in found) and any(one.qualified == _DEFINITIONS for one in found):
         message.append(f"It keeps the {_MULTICLUSTER} CRDs; delete them if they are no longer needed.")

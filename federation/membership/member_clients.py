@@ -58,11 +58,11 @@ def member_config(cluster: Object, secret: Object | None) -> ClientConfig:
         raise MemberError(f"Secret federation-system/{wanted} of cluster {name} not found: join the cluster again")
     data = secret.get("data") or {}
     if KUBECONFIG in data:
-        return _from_kubeconfig(name, _decoded(name, data, KUBECONFIG))
+        return _from_kubeconfig(name, _decode_secret_value(name, data, KUBECONFIG))
     if TOKEN not in data:
         raise MemberError(f"Secret federation-system/{wanted} of cluster {name} has neither `kubeconfig` nor `token`")
-    authorities = _decoded(name, data, CA) if CA in data else _decoded(name, spec, "caBundle")
-    token = _decoded(name, data, TOKEN).decode("ascii", "replace").strip()
+    authorities = _decode_secret_value(name, data, CA) if CA in data else _decode_secret_value(name, spec, "caBundle")
+    token = _decode_secret_value(name, data, TOKEN).decode("ascii", "replace").strip()
     return ClientConfig(servers=servers_of(spec), ca_data=authorities, token=token)
 
 
@@ -85,7 +85,7 @@ def servers_of(spec: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(one if "://" in one else f"https://{one}" for one in found)
 
 
-def _decoded(name: str, data: Mapping[str, Any], key: str) -> bytes:
+def _decode_secret_value(name: str, data: Mapping[str, Any], key: str) -> bytes:
     try:
         return from_base64(str(data.get(key) or ""))
     except ValueError as error:

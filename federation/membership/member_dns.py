@@ -85,7 +85,7 @@ async def _change(member: ApiClient, names: MemberDnsSettings) -> tuple[str, Obj
         present = found or _empty(KUBE_DNS)
         managed = _managed_zones(present).get(names.federation)
         changed = {**present, "data": with_keys(present.get("data") or {}, names, managed)}
-        changed["metadata"] = _annotated(present, {**_managed_zones(present), names.federation: names.zone})
+        changed["metadata"] = _annotated_metadata(present, {**_managed_zones(present), names.federation: names.zone})
         return KUBE_DNS, found, changed
     if not imports_servers(corefile):
         if _RECONCILED in (coredns["metadata"].get("labels") or {}).items():
@@ -131,7 +131,7 @@ def _without(found: Object, federation: str) -> Object:
     data.pop(server_key(federation), None)
     if data == (found.get("data") or {}):
         return found
-    return {**found, "data": data, "metadata": _annotated(found, managed)}
+    return {**found, "data": data, "metadata": _annotated_metadata(found, managed)}
 
 
 def with_keys(data: Mapping[str, str], names: MemberDnsSettings, managed: str | None) -> dict[str, str]:
@@ -179,7 +179,7 @@ def _managed_zones(config_map: Object) -> dict[str, str]:
     return {str(key): str(value) for key, value in found.items()} if isinstance(found, dict) else {}
 
 
-def _annotated(config_map: Object, managed: Mapping[str, str]) -> Object:
+def _annotated_metadata(config_map: Object, managed: Mapping[str, str]) -> Object:
     metadata = config_map["metadata"]
     annotations = {key: text for key, text in (metadata.get("annotations") or {}).items() if key != MANAGED_ZONES}
     if managed:

@@ -19,7 +19,7 @@ class InForce:
     """Seconds until the result may change even without an event."""
 
 
-def in_force(cluster: Object, selecting: Iterable[Object], now: dt.datetime) -> InForce:
+def active_remedies(cluster: Object, selecting: Iterable[Object], now: dt.datetime) -> InForce:
     """Return the active entries. `selecting` has the ClusterRemedies that select this cluster."""
     status = cluster.get("status") or {}
     conditions = {one["type"]: one for one in status.get("conditions") or ()}

@@ -56,7 +56,7 @@ def is_proof(token: str) -> bool:
 def read_proof(token: str, authorities: Sequence[x509.Certificate], now: dt.datetime) -> tuple[str, tuple[str, ...]]:
     """Verify a proof against the agent CAs in `authorities` and return (user, groups). Raises ProofError."""
     certificate = _certificate(_header(token))
-    if not any(_signed(certificate, one) for one in authorities):
+    if not any(_is_signed_by(certificate, one) for one in authorities):
         raise ProofError("the certificate was not issued by the federation")
     info = describe(certificate)
     name, groups = info.content.common_name, info.content.organizations
@@ -109,7 +109,7 @@ def _certificate(header: dict[str, Any]) -> x509.Certificate:
         raise ProofError("the proof contains an invalid certificate") from error
 
 
-def _signed(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
+def _is_signed_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(authority)
     except (InvalidSignature, ValueError, TypeError):

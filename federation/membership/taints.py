@@ -40,7 +40,7 @@ def as_text(taint: Object) -> str:
     return f"{taint['key']}{value}:{taint['effect']}"
 
 
-def changed(taints: Sequence[Object], changes: Sequence[Change], now: str) -> list[Object]:
+def apply_taint_changes(taints: Sequence[Object], changes: Sequence[Change], now: str) -> list[Object]:
     """
     Return the taints after the changes, in order. A taint with the same key and effect is replaced.
 

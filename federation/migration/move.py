@@ -20,10 +20,10 @@ from federation.migration.pinned_policies import (
     MIGRATION,
     application_name,
     clusters_of,
-    derived,
+    derive_policy,
     is_pin,
     is_probe,
-    moved,
+    retarget_policy,
 )
 from federation.migration.progress import Placed, Unfinished, read_placement, until
 from federation.migration.promote import Refused
@@ -113,15 +113,15 @@ class Mover:
         if policy is not None and is_pin(policy):
             label = f"{MIGRATION}={policy['metadata']['labels'][MIGRATION]}"
             all_of_it = await self.federation.list(PROPAGATION_POLICIES, namespace=ref.namespace, label_selector=label)
-            return [self._moving(one) for one in all_of_it.get("items") or ()]
+            return [self._policy_change(one) for one in all_of_it.get("items") or ()]
         if placed.record.evicting:
             raise Refused(f"{ref} is already moving: wait until its Placement has no evictions")
         clusters = {one.cluster for one in placed.record.clusters}
         name = f"{application_name(ref)}-moved"
-        made = derived(policy, name, application, template, clusters)
+        made = derive_policy(policy, name, application, template, clusters)
         return [PolicyChange(None, made, (ref,), pod_template(template) is not None)]
 
-    def _moving(self, policy: Object) -> PolicyChange:
+    def _policy_change(self, policy: Object) -> PolicyChange:
         namespace = policy["metadata"]["namespace"]
         refs = tuple(
             ref_of({**one, "metadata": {"name": one["name"], "namespace": namespace}})
@@ -173,7 +173,7 @@ class Mover:
 
     async def _put(self, move: Move, policies: Sequence[PolicyChange], seconds: float, *, both: bool) -> None:
         for one in policies:
-            wanted = moved(one.pinned, move.source, move.target, both=both)
+            wanted = retarget_policy(one.pinned, move.source, move.target, both=both)
             spec = wanted["spec"]
             failover = spec.get("failover") or {}
             # Keep the old copy for the entire wait, plus time for a rollback.

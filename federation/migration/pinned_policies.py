@@ -83,7 +83,7 @@ def priority_over(templates: Iterable[Object], policies: Sequence[Object]) -> in
     return max((one.priority + 1 for one in deciding if one is not DEFAULT_POLICY), default=0)
 
 
-def moved(policy: Object, source: str, target: str, *, both: bool) -> Object:
+def retarget_policy(policy: Object, source: str, target: str, *, both: bool) -> Object:
     """
     Return the policy with the target replacing the source, or with `both` during the transition.
 
@@ -101,7 +101,9 @@ def moved(policy: Object, source: str, target: str, *, both: bool) -> Object:
     return wanted
 
 
-def derived(policy: Object | None, name: str, application: str, template: Object, clusters: Collection[str]) -> Object:
+def derive_policy(
+    policy: Object | None, name: str, application: str, template: Object, clusters: Collection[str]
+) -> Object:
     """Build a policy for one object that copies its current policy except for the clusters."""
     namespace = template["metadata"]["namespace"]
     given = copy_object(policy["spec"]) if policy is not None else {}

@@ -18,7 +18,7 @@ from cluster.machinery.status_errors import AlreadyExists, ApiError, Invalid, No
 from federation.api.refs import Ref, ref_of
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PROPAGATION_POLICIES
 from federation.controllers.member_sync.member_api import MemberApi
-from federation.controllers.member_sync.rendering import change_between, marked
+from federation.controllers.member_sync.rendering import change_between, with_tracking_annotations
 from federation.migration.pinned_policies import (
     MIGRATION,
     application_name,
@@ -34,7 +34,7 @@ from federation.migration.pinned_policies import (
     title_of,
 )
 from federation.migration.progress import Placed, Unfinished, until
-from federation.migration.templates import FEDERATED, selects, template_of, why_not
+from federation.migration.templates import FEDERATED, promotion_obstacle, selects, template_of
 from federation.placement.dependencies import apply_order, dependencies_of
 from federation.placement.plans import Assignment
 from federation.placement.rendering.render import render, with_hash
@@ -112,7 +112,7 @@ class Promoter:
         found: dict[Ref, Promoted] = {}
         refusals = []
         for (resource, _), live in zip(wanted, read, strict=True):
-            if why := why_not(resource, live):
+            if why := promotion_obstacle(resource, live):
                 refusals.append(f"{resource.kind} {ref_of(live).name} of {self.cluster} cannot be promoted: {why}")
             else:
                 found[ref_of(live)] = Promoted(resource, live, template_of(live))
@@ -148,7 +148,7 @@ class Promoter:
             with contextlib.suppress(NotFound):  # the reference may be optional
                 live = await self.member.get(resource, needed.name, namespace=needed.namespace)
                 live = {"apiVersion": "v1", "kind": needed.kind, **live}
-                if not why_not(resource, live):
+                if not promotion_obstacle(resource, live):
                     found[ref] = Promoted(resource, live, template_of(live))
                     await self._add_dependencies(found[ref], found)
 
@@ -160,7 +160,11 @@ class Promoter:
             listed = await self.member.list(resources.SERVICES, namespace=namespace)
             for live in listed.get("items") or ():
                 live = {"apiVersion": "v1", "kind": "Service", **live}
-                if selects(live, workloads) and ref_of(live) not in found and not why_not(resources.SERVICES, live):
+                if (
+                    selects(live, workloads)
+                    and ref_of(live) not in found
+                    and not promotion_obstacle(resources.SERVICES, live)
+                ):
                     found[ref_of(live)] = Promoted(resources.SERVICES, live, template_of(live))
 
     async def _policies(
@@ -222,7 +226,7 @@ class Promoter:
         rendered = render({**one.template}, Assignment(self.cluster, replicas))
         rendered["metadata"].setdefault("annotations", {})
         sealed, _ = with_hash(rendered)
-        wanted = marked(sealed, generation=None, adopted=True, uid=one.live["metadata"]["uid"])
+        wanted = with_tracking_annotations(sealed, generation=None, adopted=True, uid=one.live["metadata"]["uid"])
         try:
             result = await MemberApi(self.cluster, self.member).apply(one.resource, wanted, dry_run=True)
         except Invalid as error:
@@ -246,14 +250,14 @@ class Promoter:
                 await self._create(one)
                 made.append(one)
             refs = [one.ref for one in promotion.objects]
-            await until(self.federation, refs, self._adopted, seconds)
+            await until(self.federation, refs, self._adoption_status, seconds)
         except (Unfinished, ApiError, TimeoutError) as error:
             left = await self._roll_back(promotion, made)
             raise Refused(f"{str(error) or 'timed out'}; {left}") from error
         for one in promotion.objects:
             await self._report_adopted(one)
 
-    def _adopted(self, placed: Placed) -> str:
+    def _adoption_status(self, placed: Placed) -> str:
         lacking = placed.lacks(self.cluster)
         # Readiness is not required, because the object runs as it did before.
         report = placed.reports.get(self.cluster)

@@ -10,7 +10,7 @@ from federation.api.refs import Ref
 from federation.controllers.placement.effective_policy import REBALANCE
 from federation.migration.progress import Placed, read_placement, until
 from federation.placement.record import Record, where
-from federation.wording import counted
+from federation.wording import pluralize
 
 _MAX_REASONS = 3
 """Maximum number of clusters for which a reason is printed."""
@@ -62,7 +62,7 @@ def describe(one: Rebalanced) -> str:
     if one.before == one.after:
         moved = f"rescheduled with no change: {one.after or 'nowhere'}"
     reasons = [f"not in {cluster}: {why}" for cluster, why in sorted(one.without.items())]
-    more = [f"nor in {counted(len(reasons) - _MAX_REASONS, 'other cluster')}"] if len(reasons) > _MAX_REASONS else []
+    more = [f"nor in {pluralize(len(reasons) - _MAX_REASONS, 'other cluster')}"] if len(reasons) > _MAX_REASONS else []
     return "; ".join([moved, *reasons[:_MAX_REASONS], *more])
 
 

@@ -12,7 +12,7 @@ from federation.placement.workloads import pod_template
 FEDERATED = "it is already federated"
 
 
-def why_not(resource: Resource, live: Object) -> str:
+def promotion_obstacle(resource: Resource, live: Object) -> str:
     """Return why the object cannot be promoted, or an empty string if it can."""
     metadata = live["metadata"]
     if not is_propagated_kind(resource) or not is_propagated(live):

@@ -64,12 +64,12 @@ class MulticlusterMember:
         self._is_exporting = asyncio.Event()
         self._wants_nodes = asyncio.Event()
         self.slices.add_index("import", lambda obj: [str(_imported_as(obj))])
-        self._endpoints.add_index("service", lambda obj: [str(_labelled(obj, SERVICE_NAME))])
+        self._endpoints.add_index("service", lambda obj: [str(_key_from_label(obj, SERVICE_NAME))])
 
     async def run(self) -> None:
         """Run until cancelled."""
         await self._install_crds()
-        self._listen()
+        self._add_handlers()
         async with asyncio.TaskGroup() as tasks:
             first = (self._namespaces, self._exports, self.imports, self.derived, self.slices)
             for informer in first:
@@ -123,7 +123,7 @@ class MulticlusterMember:
         for informer in (self._services, self._endpoints):
             await informer.wait_synced()
 
-    def _listen(self) -> None:
+    def _add_handlers(self) -> None:
         def exported(obj: Object) -> None:
             self._is_exporting.set()
             self._changed(key_of(obj))
@@ -142,7 +142,7 @@ class MulticlusterMember:
         self._namespaces.add_handler(opened)
         watch(self._exports, exported)
         watch(self._services, lambda obj: served(key_of(obj)))
-        watch(self._endpoints, lambda obj: served(_labelled(obj, SERVICE_NAME)))
+        watch(self._endpoints, lambda obj: served(_key_from_label(obj, SERVICE_NAME)))
         for made in (self.imports, self.derived, self.slices):
             watch(made, lambda obj: self._changed(_imported_as(obj)))
 
@@ -171,10 +171,10 @@ class MulticlusterMember:
         return self.synced.is_set() and (not len(self._exports) or self._services.has_synced)
 
 
-def _labelled(obj: Object, label: str) -> Key:
+def _key_from_label(obj: Object, label: str) -> Key:
     metadata = obj["metadata"]
     return Key(metadata.get("namespace") or "", (metadata.get("labels") or {}).get(label) or "")
 
 
 def _imported_as(obj: Object) -> Key:
-    return _labelled(obj, IMPORTED)
+    return _key_from_label(obj, IMPORTED)

@@ -128,7 +128,7 @@ def _ports(services: Iterable[Object]) -> tuple[list[Object], list[str]]:
                 )
                 if value
             }
-            rival = next((each for each in ports if _excludes(each, port)), None)
+            rival = next((each for each in ports if _ports_conflict(each, port)), None)
             if rival is None:
                 ports.append(port)
             elif rival != port:
@@ -136,6 +136,6 @@ def _ports(services: Iterable[Object]) -> tuple[list[Object], list[str]]:
     return ports, list(dict.fromkeys(clashes))
 
 
-def _excludes(one: Object, other: Object) -> bool:
+def _ports_conflict(one: Object, other: Object) -> bool:
     same_name = one.get("name") == other.get("name")
     return same_name or (one["protocol"], one["port"]) == (other["protocol"], other["port"])

@@ -69,12 +69,12 @@ async def _put(
     member: MulticlusterMember, resource: Resource, wanted: Object, present: Object | None, *, exact: str = ""
 ) -> Object:
     """Apply the object if it differs and return the result. The field `exact` must have no extra keys."""
-    if present is not None and contains(present, wanted) and (not exact or _same(present[exact], wanted[exact])):
+    if present is not None and contains(present, wanted) and (not exact or _same_keys(present[exact], wanted[exact])):
         return present
     return await member.client.apply(resource, wanted, field_manager=MANAGER)
 
 
-def _same(one: Object, other: Object) -> bool:
+def _same_keys(one: Object, other: Object) -> bool:
     return one.keys() == other.keys()
 
 

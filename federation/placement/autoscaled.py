@@ -14,7 +14,7 @@ from federation.placement.plans import Assignment, PlanInput
 from federation.placement.policies import DIVIDED, PropagationPolicy
 from federation.placement.select import Selection
 from federation.placement.shares import weights_of
-from federation.placement.split_replicas import in_proportion
+from federation.placement.split_replicas import divide_proportionally
 
 
 def initial_replicas(
@@ -40,9 +40,9 @@ def initial_replicas(
     if policy.division.mode == DIVIDED:
         weights, _ = weights_of(selection, policy)
         left = max(0, total - sum(one.scaled or one.initial or 0 for one in known.values()))
-        counts = in_proportion(left, {name: weights.get(name, 0) for name in new}, key=key)
+        counts = divide_proportionally(left, {name: weights.get(name, 0) for name in new}, key=key)
         if not new and not any(one.scaled for one in known.values()):
-            more = in_proportion(left, dict.fromkeys((one.cluster for one in given), 1), key=key)
+            more = divide_proportionally(left, dict.fromkeys((one.cluster for one in given), 1), key=key)
     else:
         counts = dict.fromkeys(new, total)
         more = {one.cluster: max(0, total - (one.initial or 0)) for one in known.values() if not one.scaled}

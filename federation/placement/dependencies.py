@@ -62,7 +62,7 @@ def dependencies_of(template: Object) -> tuple[Reference, ...]:
     namespace = (template.get("metadata") or {}).get("namespace") or ""
     named = {
         (kind, name)
-        for kind, name in _named(template)
+        for kind, name in _referenced_names(template)
         if isinstance(name, str) and name and (kind, name) not in _MADE_BY_MEMBERS
     }
     return tuple(Reference("v1", kind, namespace, name) for kind, name in sorted(named))
@@ -81,7 +81,7 @@ def rank(obj: Object) -> int:
     return _ORDER.get(kind, _LAST.get(kind, _WORKLOADS))
 
 
-def _named(template: Object) -> Iterator[tuple[str, object]]:
+def _referenced_names(template: Object) -> Iterator[tuple[str, object]]:
     spec = template.get("spec") or {}
     if template.get("kind") == "Ingress":
         for entry in spec.get("tls") or ():
@@ -98,13 +98,13 @@ def _named(template: Object) -> Iterator[tuple[str, object]]:
         yield "Secret", entry.get("name")
     for field in ("initContainers", "containers", "ephemeralContainers"):
         for container in pod_spec.get(field) or ():
-            yield from _of_environment(container)
+            yield from _environment_references(container)
     # A StatefulSet's own claims come from its volumeClaimTemplates and are not dependencies.
     for volume in pod_spec.get("volumes") or ():
-        yield from _of_volume(volume)
+        yield from _volume_references(volume)
 
 
-def _of_environment(container: Object) -> Iterator[tuple[str, object]]:
+def _environment_references(container: Object) -> Iterator[tuple[str, object]]:
     for source in container.get("envFrom") or ():
         yield "ConfigMap", (source.get("configMapRef") or {}).get("name")
         yield "Secret", (source.get("secretRef") or {}).get("name")
@@ -114,7 +114,7 @@ def _of_environment(container: Object) -> Iterator[tuple[str, object]]:
         yield "Secret", (source.get("secretKeyRef") or {}).get("name")
 
 
-def _of_volume(volume: Object) -> Iterator[tuple[str, object]]:
+def _volume_references(volume: Object) -> Iterator[tuple[str, object]]:
     yield "ConfigMap", (volume.get("configMap") or {}).get("name")
     yield "Secret", (volume.get("secret") or {}).get("secretName")
     yield "PersistentVolumeClaim", (volume.get("persistentVolumeClaim") or {}).get("claimName")

@@ -81,7 +81,7 @@ def kind_rule_of(obj: Object) -> KindRule:
             raise RuleError(f"{text_of(path)} cannot be used in a rule: it is reserved for identity and status")
     for field, expression in (("dependencies", rule.dependencies), ("health", rule.health), ("status", rule.status)):
         if expression:
-            _compiled(field, expression)
+            _compile_expression(field, expression)
     return rule
 
 
@@ -98,7 +98,7 @@ def text_of(path: Path) -> str:
     return "".join("[*]" if name == "*" else f".{name}" for name in path)
 
 
-def in_force(rules: Iterable[KindRule]) -> dict[tuple[str, str], KindRule]:
+def effective_rules(rules: Iterable[KindRule]) -> dict[tuple[str, str], KindRule]:
     """Return the oldest rule for each group and kind."""
     found: dict[tuple[str, str], KindRule] = {}
     for rule in sorted(rules, key=lambda one: (one.created, one.name)):
@@ -179,7 +179,7 @@ def _drop(value: Any, path: Path) -> None:
 # Expressions.
 
 
-def dependencies_by(rule: KindRule, template: Object) -> tuple[Reference, ...]:
+def evaluate_dependencies(rule: KindRule, template: Object) -> tuple[Reference, ...]:
     """Evaluate the object's dependencies, which are in its own namespace. Raises RuleError."""
     if not rule.dependencies:
         return ()
@@ -205,7 +205,7 @@ def is_healthy(rule: KindRule, status: Object | None, replicas: int | None) -> b
     return found
 
 
-def status_by(rule: KindRule, template: Object, clusters: Sequence[Mapping[str, Any]]) -> Object:
+def evaluate_status(rule: KindRule, template: Object, clusters: Sequence[Mapping[str, Any]]) -> Object:
     """Evaluate the complete status. Each of `clusters` has name, status and current. Raises RuleError."""
     found = _evaluate("status", rule.status, {"object": template, "clusters": [dict(one) for one in clusters]})
     if not isinstance(found, dict):
@@ -227,7 +227,7 @@ _VARIABLES = {
 }
 
 
-def _compiled(field: str, expression: str) -> Any:
+def _compile_expression(field: str, expression: str) -> Any:
     from cluster.api.cel.environment import dynamic  # imported late; needs 10 MB
     from cluster.api.cel.values import CompileError
 
@@ -241,7 +241,9 @@ def _evaluate(field: str, expression: str, variables: dict[str, Any]) -> Any:
     from cluster.api.cel.values import CelError
 
     try:
-        value, _ = _compiled(field, expression).evaluate(variables, deadline=time.thread_time() + EVALUATION_TIMEOUT)
+        value, _ = _compile_expression(field, expression).evaluate(
+            variables, deadline=time.thread_time() + EVALUATION_TIMEOUT
+        )
     except CelError as error:
         raise RuleError(f"{field}: {error}") from None
     return value

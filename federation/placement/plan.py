@@ -22,7 +22,7 @@ from federation.placement.select import (
     NOT_SELECTED,
     Selection,
     SelectionRequest,
-    groups_in_turn,
+    groups_in_order,
     select,
     with_nodes,
 )
@@ -58,7 +58,7 @@ def _best(template: Object, members: Iterable[Member], policy: PropagationPolicy
     """Return the best plan among the policy's affinity groups."""
     policy = with_annotations(policy, template)
     if policy.fault:
-        return _unchanged(plan_input, policy, policy.fault)
+        return _keep_current_plan(plan_input, policy, policy.fault)
     if plan_input.fresh:
         moving = replace(policy.division, rebalance=True)
         policy = replace(policy, division=moving, failover=replace(policy.failover, failback=True))
@@ -70,16 +70,18 @@ def _best(template: Object, members: Iterable[Member], policy: PropagationPolicy
     if divided and policy.overflow and len(policy.affinities) > 1 and workloads.group_kind(template) != workloads.JOB:
         return _plan_with_overflow(template, known, policy, plan_input, request, demand)
     best: Plan | None = None
-    for group in groups_in_turn(policy, known, request.held):
+    for group in groups_in_order(policy, known, request.held):
         selection = select(request, known, policy, group)
         if not selection.members and best is not None:
             continue
-        candidate = _planned(template, selection, policy, plan_input, divided=divided, demand=demand, key=request.key)
+        candidate = _build_plan(
+            template, selection, policy, plan_input, divided=divided, demand=demand, key=request.key
+        )
         if selection.members and not candidate.fault and not candidate.unplaced:
             return _with_group_prefix(candidate, group)
         if best is None or (best.fault and not candidate.fault) or (not best.assignments and candidate.assignments):
             best = _with_group_prefix(candidate, group)
-    return best or _unchanged(plan_input, policy, "the policy has no group of clusters")
+    return best or _keep_current_plan(plan_input, policy, "the policy has no group of clusters")
 
 
 def _selection_request(
@@ -118,7 +120,7 @@ def _selection_request(
     )
 
 
-def _planned(
+def _build_plan(
     template: Object,
     selection: Selection,
     policy: PropagationPolicy,
@@ -130,7 +132,7 @@ def _planned(
     spills: bool = False,
 ) -> Plan:
     if selection.fault:
-        return replace(_unchanged(plan_input, policy, selection.fault), passed_over=selection.passed_over)
+        return replace(_keep_current_plan(plan_input, policy, selection.fault), passed_over=selection.passed_over)
     scales = plan_input.autoscaled or workloads.group_kind(template) == workloads.AUTOSCALER
     if divided or (scales and policy.division.mode == DIVIDED):
         selection = with_nodes(selection, {one.cluster for one in plan_input.held})
@@ -151,7 +153,7 @@ def _planned(
     return Plan(
         assignments=assigned.assignments,
         evictions=tuple(evictions),
-        displaced=_displaced(selection, plan_input, policy) if divided else (),
+        displaced=_displaced_assignments(selection, plan_input, policy) if divided else (),
         passed_over={**selection.passed_over, **assigned.passed_over},
         unplaced=assigned.unplaced,
         policy=policy.key,
@@ -199,7 +201,7 @@ def _plan_with_overflow(
             displaced=tuple(d for d in plan_input.displaced if homes.get(d.cluster) == index),
         )
         spills = index < last
-        one = _planned(
+        one = _build_plan(
             part, selection, policy, group_input, divided=True, demand=demand, key=request.key, spills=spills
         )
         if one.fault:
@@ -207,7 +209,7 @@ def _plan_with_overflow(
         left -= sum(share.replicas or 0 for share in one.assignments)
         found.append(_with_group_prefix(one, group))
     if errors and not any(one.assignments for one in found if not one.fault):
-        return _unchanged(plan_input, policy, errors[0])
+        return _keep_current_plan(plan_input, policy, errors[0])
     return Plan(
         assignments=tuple(sorted((share for one in found for share in one.assignments), key=lambda one: one.cluster)),
         evictions=tuple(sorted((gone for one in found for gone in one.evictions), key=lambda one: one.cluster)),
@@ -240,7 +242,9 @@ def _with_replicas(template: Object, replicas: int, before: int) -> Object:
     return {**template, "spec": spec}
 
 
-def _displaced(selection: Selection, plan_input: PlanInput, policy: PropagationPolicy) -> tuple[Displaced, ...]:
+def _displaced_assignments(
+    selection: Selection, plan_input: PlanInput, policy: PropagationPolicy
+) -> tuple[Displaced, ...]:
     """Return the latest assignment of each lost member, dropping those that can now take it back."""
     if not policy.failover.failback:
         return ()
@@ -252,7 +256,7 @@ def _displaced(selection: Selection, plan_input: PlanInput, policy: PropagationP
     return tuple(known[name] for name in sorted(known))
 
 
-def _unchanged(plan_input: PlanInput, policy: PropagationPolicy, fault: str) -> Plan:
+def _keep_current_plan(plan_input: PlanInput, policy: PropagationPolicy, fault: str) -> Plan:
     return Plan(plan_input.held, displaced=plan_input.displaced, fault=fault, policy=policy.key)
 
 

@@ -231,7 +231,7 @@ def spec_of(ref: Ref, record: Record) -> Object:
         "deletionPolicy": "Delete" if record.delete_with_policy else "",
         "overridesHash": record.overrides_hash,
         "where": where(record.clusters),
-        "clusters": _all(
+        "clusters": _without_empty_fields(
             {
                 "name": one.cluster,
                 "replicas": one.replicas,
@@ -247,7 +247,7 @@ def spec_of(ref: Ref, record: Record) -> Object:
             }
             for one in record.clusters
         ),
-        "evicting": _all(
+        "evicting": _without_empty_fields(
             {
                 "name": one.cluster,
                 "replicas": one.replicas,
@@ -258,7 +258,7 @@ def spec_of(ref: Ref, record: Record) -> Object:
             }
             for one in record.evicting
         ),
-        "tombstones": _all(
+        "tombstones": _without_empty_fields(
             {
                 "cluster": one.cluster,
                 "uid": one.uid,
@@ -268,7 +268,7 @@ def spec_of(ref: Ref, record: Record) -> Object:
             }
             for one in record.tombstones
         ),
-        "displaced": _all(
+        "displaced": _without_empty_fields(
             {"cluster": one.cluster, "replicas": one.replicas, "ordinalStart": one.ordinal_start}
             for one in record.displaced
         ),
@@ -280,7 +280,7 @@ def spec_of(ref: Ref, record: Record) -> Object:
         "lazyPolicy": record.lazy_policy,
         "rebalanced": record.rebalanced,
         "keptReplicas": asdict(record.kept_replicas) if record.kept_replicas is not None else None,
-        "leftVolumes": _all(
+        "leftVolumes": _without_empty_fields(
             {
                 "cluster": one.cluster,
                 "ordinalStart": one.start,
@@ -324,7 +324,7 @@ def where(clusters: Sequence[Assignment]) -> str:
     return ", ".join([*named, f"{more} more"] if more else named)
 
 
-def _all(items: Iterable[Mapping[str, Any]]) -> list[Object]:
+def _without_empty_fields(items: Iterable[Mapping[str, Any]]) -> list[Object]:
     return [_without_empty(item) for item in items]
 
 

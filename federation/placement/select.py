@@ -72,7 +72,7 @@ def select(
         if gone:
             evict[member.name], passed_over[member.name] = gone
             continue
-        why = _why_not(request, member, policy, group)
+        why = _exclusion_reason(request, member, policy, group)
         if why and not holds:
             passed_over[member.name] = why
             continue
@@ -80,7 +80,7 @@ def select(
             (no_more if member.phase == READY else frozen).add(member.name)
         fitting.append(member)
     # Without spread constraints all eligible clusters are used, so no ranking is needed.
-    chosen = choose(_ranked(request, fitting, policy) if policy.spread else fitting, policy.spread)
+    chosen = choose(_rank_clusters(request, fitting, policy) if policy.spread else fitting, policy.spread)
     if not chosen.fault:
         evict.update({name: NOT_SELECTED for name in chosen.passed_over if name in request.held})
     return Selection(
@@ -107,7 +107,9 @@ def with_nodes(selection: Selection, held: Collection[str]) -> Selection:
     return replace(selection, members=members, passed_over={**selection.passed_over, **dict.fromkeys(idle, NO_NODES)})
 
 
-def groups_in_turn(policy: PropagationPolicy, members: Iterable[Member], held: Collection[str]) -> tuple[Affinity, ...]:
+def groups_in_order(
+    policy: PropagationPolicy, members: Iterable[Member], held: Collection[str]
+) -> tuple[Affinity, ...]:
     """Return the policy's groups in the order to try. Without failback, the group in use comes first."""
     if policy.failover.failback or len(policy.affinities) == 1:
         return policy.affinities
@@ -122,7 +124,7 @@ def _eviction_reason(
     """Return the eviction reason and message if a cluster must give up the object."""
     taint = first_untolerated(policy.tolerations, member.taints, ["NoExecute"])
     if taint:
-        return TAINTED, f"its taint {_named(taint)} is not tolerated"
+        return TAINTED, f"its taint {_format_taint(taint)} is not tolerated"
     if member.name in request.lost:
         # The controllers time an expiring toleration and then pass the member as lost.
         ended = (TAINTED, "its taint is no longer tolerated")
@@ -135,7 +137,9 @@ def _eviction_reason(
     return (NOT_SELECTED, why) if why else None
 
 
-def _why_not(request: SelectionRequest, member: Member, policy: PropagationPolicy, group: Affinity) -> str | None:
+def _exclusion_reason(
+    request: SelectionRequest, member: Member, policy: PropagationPolicy, group: Affinity
+) -> str | None:
     """Return the first reason why the cluster gets nothing new, in the order that a user would check."""
     outside = group.why_not(member)
     if outside:
@@ -144,7 +148,7 @@ def _why_not(request: SelectionRequest, member: Member, policy: PropagationPolic
         return f"it does not serve {request.kind} of {request.api_version}"
     taint = first_untolerated(policy.tolerations, member.taints, ["NoSchedule", "NoExecute"])
     if taint:
-        return f"its taint {_named(taint)} is not tolerated"
+        return f"its taint {_format_taint(taint)} is not tolerated"
     if member.unschedulable:
         return "it is cordoned"
     if member.name in request.lost:
@@ -158,12 +162,12 @@ def _why_not(request: SelectionRequest, member: Member, policy: PropagationPolic
     return None if member.phase == READY else f"it is not ready but {member.phase}"
 
 
-def _named(taint: Object) -> str:
+def _format_taint(taint: Object) -> str:
     value = taint.get("value")
     return f"{taint['key']}{'=' + value if value else ''}:{taint['effect']}"
 
 
-def _ranked(request: SelectionRequest, members: Iterable[Member], policy: PropagationPolicy) -> list[Member]:
+def _rank_clusters(request: SelectionRequest, members: Iterable[Member], policy: PropagationPolicy) -> list[Member]:
     """Rank clusters: current holders, then no PreferNoSchedule taint, then more free capacity, then by hash."""
 
     def rank(member: Member) -> tuple[bool, bool, int, bytes]:

@@ -11,7 +11,7 @@ from federation.placement.plans import Assignment, PlanInput
 from federation.placement.policies import AGGREGATED, CAPACITY, NEVER, WEIGHTED, PropagationPolicy, Weight
 from federation.placement.select import LEAVING, NO_NODES, NOT_SELECTED, Selection
 from federation.placement.split_replicas import Share, Split
-from federation.wording import counted
+from federation.wording import pluralize
 
 _EVEN = Weight(EVERYWHERE, 1)
 _NO_TAKER = "no other cluster can take its part of the Job"
@@ -63,7 +63,7 @@ def divide(
     if workloads.group_kind(template) == workloads.JOB and (
         any(one.cluster for one in plan_input.held) or workloads.is_indivisible(template)
     ):
-        return _settled_job(template, selection, policy, plan_input, demand, key)
+        return _assign_started_job(template, selection, policy, plan_input, demand, key)
     total = workloads.replicas_of(template)
     claims, without = _claims(selection, policy, plan_input, demand)
     if not policy.division.rebalance:
@@ -101,13 +101,13 @@ def divide(
 
 def weights_of(selection: Selection, policy: PropagationPolicy) -> tuple[dict[str, int], dict[str, str]]:
     """Return the weight of each cluster in name order, and a reason for each cluster without a weight."""
-    weighed = _weighed(selection, policy)
+    weighed = _members_with_weights(selection, policy)
     weights = {member.name: weight.weight for member, weight in weighed if weight is not None}
     without = {member.name: "the policy gives it no weight" for member, weight in weighed if weight is None}
     return {name: weights[name] for name in sorted(weights)}, without
 
 
-def _weighed(selection: Selection, policy: PropagationPolicy) -> list[tuple[Member, Weight | None]]:
+def _members_with_weights(selection: Selection, policy: PropagationPolicy) -> list[tuple[Member, Weight | None]]:
     weights = policy.division.weights
     weighed = [(member, _weight(member, weights)) for member in selection.members]
     if weights and not any(weight and weight.weight + weight.minimum for _, weight in weighed):
@@ -120,7 +120,7 @@ def _claims(
 ) -> tuple[list[Share], dict[str, str]]:
     held = {one.cluster: one.replicas or 0 for one in plan_input.held}
     division = policy.division
-    weighed = _weighed(selection, policy)
+    weighed = _members_with_weights(selection, policy)
     everywhere = 1 if any(one.minimum > 1 for one in policy.spread) else 0
     # A full cluster is only penalized if another is known to have capacity.
     any_capacity = any(member.capacity.free_replicas(demand) for member in selection.members)
@@ -224,10 +224,10 @@ def _completions(template: Object, counts: Mapping[str, int], key: str) -> dict[
     completions = (template.get("spec") or {}).get("completions")
     if workloads.group_kind(template) != workloads.JOB or not isinstance(completions, int) or not sum(counts.values()):
         return {}
-    return split_replicas.in_proportion(completions, counts, key=key)
+    return split_replicas.divide_proportionally(completions, counts, key=key)
 
 
-def _settled_job(
+def _assign_started_job(
     template: Object, selection: Selection, policy: PropagationPolicy, plan_input: PlanInput, demand: Demand, key: str
 ) -> Assigned:
     """
@@ -246,7 +246,9 @@ def _settled_job(
     kept = [one for one in plan_input.held if one.cluster in able]
     kept += [replace(one, why=_FINISHES_IN_PLACE) for one in plan_input.held if one.cluster in staying - able]
     moving = [one for one in plan_input.held if one.cluster in selection.evict and one.cluster not in able | staying]
-    unassigned = [] if workloads.is_finished(template) else [*moving, *_missing(template, [*kept, *moving])]
+    unassigned = (
+        [] if workloads.is_finished(template) else [*moving, *_unassigned_completions(template, [*kept, *moving])]
+    )
     taken = {one.cluster for one in plan_input.held} | selection.no_more | selection.frozen
     free = [member.name for member in selection.members if member.name not in taken]
     full = {member.name for member in selection.members if member.capacity.free_replicas(demand) == 0}
@@ -279,7 +281,7 @@ def _taker(part: Assignment, free: Sequence[str], plan_input: PlanInput, *, keep
     return next(iter([*fitting, *empty, *([] if keeps else free)]), None)
 
 
-def _missing(template: Object, parts: Sequence[Assignment]) -> list[Assignment]:
+def _unassigned_completions(template: Object, parts: Sequence[Assignment]) -> list[Assignment]:
     """Return the unassigned part of a Job: all of it, or the completions of members that left or were lost."""
     total, completions = workloads.replicas_of(template), (template.get("spec") or {}).get("completions")
     if not parts:
@@ -295,4 +297,4 @@ def _missing(template: Object, parts: Sequence[Assignment]) -> list[Assignment]:
 def _reason(count: int, total: int, overflow: int, weight: int, policy: PropagationPolicy) -> str:
     by = f"by weight {weight}" if policy.division.preference == WEIGHTED else f"by {policy.division.preference.lower()}"
     waiting = f", {overflow} of them beyond what it can run" if overflow else ""
-    return f"{count} of {counted(total, 'replica')} {by}{waiting}"
+    return f"{count} of {pluralize(total, 'replica')} {by}{waiting}"

@@ -48,8 +48,8 @@ def divide_by_weight(total: int, shares: Iterable[Share], *, key: str, rebalance
     Running replicas move only for `rebalance`, another cluster's minimum, a maximum or a limit. On a scale-down, no
     cluster gains. `key` identifies the object and breaks ties for odd replicas.
     """
-    parties = _ordered(shares, key)
-    given = _by_weight(total, parties, rebalance=rebalance)
+    parties = _sort_shares(shares, key)
+    given = _divide_among_parties(total, parties, rebalance=rebalance)
     left = total - sum(given.values())
     if not left:
         return Split(given)
@@ -65,13 +65,13 @@ def divide_by_capacity(total: int, shares: Iterable[Share], *, key: str, rebalan
     claims = list(shares)
     known = max((one.limit for one in claims if one.limit is not None), default=1)
     weighed = [_with_weight(one, known if one.limit is None else one.limit) if one.weight else one for one in claims]
-    given = _by_weight(total, _ordered(weighed, key), rebalance=rebalance)
+    given = _divide_among_parties(total, _sort_shares(weighed, key), rebalance=rebalance)
     return Split(given, unplaced=total - sum(given.values()))
 
 
 def aggregate_in_few(total: int, shares: Iterable[Share], *, key: str, rebalance: bool = False) -> Split:
     """Use as few clusters as possible: current holders first (unless `rebalance`), then those with most capacity."""
-    parties = _ordered(shares, key)
+    parties = _sort_shares(shares, key)
     parties.sort(key=lambda one: (not one.held or rebalance, -one.most(total), -one.held))
     given = _minimums(total, parties, rebalance=rebalance)
     left = total - sum(given.values())
@@ -84,10 +84,10 @@ def aggregate_in_few(total: int, shares: Iterable[Share], *, key: str, rebalance
     return Split(given, unplaced=left)
 
 
-def in_proportion(total: int, parts: Mapping[str, int], *, key: str) -> dict[str, int]:
+def divide_proportionally(total: int, parts: Mapping[str, int], *, key: str) -> dict[str, int]:
     """Divide `total` in proportion to `parts`, with no limits or current state, as for a Job's completions."""
-    parties = _ordered((Share(cluster, weight) for cluster, weight in parts.items()), key)
-    return _by_weight(total, parties, rebalance=True)
+    parties = _sort_shares((Share(cluster, weight) for cluster, weight in parts.items()), key)
+    return _divide_among_parties(total, parties, rebalance=True)
 
 
 def tie_breaker(cluster: str, key: str) -> bytes:
@@ -99,11 +99,11 @@ def _with_weight(share: Share, weight: int) -> Share:
     return Share(share.cluster, weight, share.minimum, share.maximum, share.limit, share.held)
 
 
-def _ordered(shares: Iterable[Share], key: str) -> list[Share]:
+def _sort_shares(shares: Iterable[Share], key: str) -> list[Share]:
     return sorted(shares, key=lambda one: (-one.weight, tie_breaker(one.cluster, key)))
 
 
-def _by_weight(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict[str, int]:
+def _divide_among_parties(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict[str, int]:
     given = _minimums(total, parties, rebalance=rebalance)
     left = total - sum(given.values())
     ceilings = [one.most(total) - given[one.cluster] for one in parties]

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from federation.placement.members import Member
 from federation.placement.policies import Spread
-from federation.wording import are, counted
+from federation.wording import are, pluralize
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ def choose(ranked: Sequence[Member], constraints: Sequence[Spread]) -> Chosen:
     members = list(ranked)
     passed_over: dict[str, str] = {}
     most = min((one.maximum for one in constraints if one.by == "cluster" and one.maximum is not None), default=None)
-    grouping: Callable[[Member], tuple[str, ...]] = _nothing
+    grouping: Callable[[Member], tuple[str, ...]] = _no_groups
     for constraint in constraints:
         if constraint.by == "cluster":
             continue
@@ -36,8 +36,8 @@ def choose(ranked: Sequence[Member], constraints: Sequence[Spread]) -> Chosen:
             listed = f" ({', '.join(groups)})" if groups else ""
             limit = ""
             if most is not None and most < len(groups):
-                limit = f", and no more than {counted(most, 'cluster')} may be used"
-            required = f"{counted(constraint.minimum, title)} {are(constraint.minimum)} required"
+                limit = f", and no more than {pluralize(most, 'cluster')} may be used"
+            required = f"{pluralize(constraint.minimum, title)} {are(constraint.minimum)} required"
             error = f"{required}; eligible clusters are in {len(groups)}{listed}{limit}"
             return Chosen((), passed_over, error)
         for member in members:
@@ -47,40 +47,40 @@ def choose(ranked: Sequence[Member], constraints: Sequence[Spread]) -> Chosen:
                 passed_over[member.name] = f"{where} for the spread constraint"
         members = [member for member in members if member.name not in passed_over]
     if most is not None and len(members) > most:
-        kept = _one_of_each_first(members, grouping)[:most]
+        kept = _round_robin_order(members, grouping)[:most]
         for member in members:
             if member not in kept:
-                better = f"{counted(most, 'better cluster')} {are(most)} enough"
+                better = f"{pluralize(most, 'better cluster')} {are(most)} enough"
                 passed_over[member.name] = f"{better} for the spread constraint"
         members = [member for member in members if member in kept]
     least = max((one.minimum for one in constraints if one.by == "cluster"), default=0)
     if len(members) < least:
-        required = f"{counted(least, 'cluster')} {are(least)} required"
+        required = f"{pluralize(least, 'cluster')} {are(least)} required"
         return Chosen((), passed_over, f"{required}; eligible: {len(members)}")
     return Chosen(tuple(members), passed_over)
 
 
-def _nothing(_member: Member) -> tuple[str, ...]:
+def _no_groups(_member: Member) -> tuple[str, ...]:
     return ()
 
 
 def _grouping(constraint: Spread) -> tuple[str, Callable[[Member], tuple[str, ...]]]:
     if constraint.label:
-        return f"label {constraint.label} value", lambda member: _known(member.labels.get(constraint.label))
+        return f"label {constraint.label} value", lambda member: _as_tuple(member.labels.get(constraint.label))
     match constraint.by:
         case "zone":
             return "zone", lambda member: member.zones
         case "region":
-            return "region", lambda member: _known(member.region)
+            return "region", lambda member: _as_tuple(member.region)
         case _:
-            return "provider", lambda member: _known(member.provider)
+            return "provider", lambda member: _as_tuple(member.provider)
 
 
-def _known(value: str | None) -> tuple[str, ...]:
+def _as_tuple(value: str | None) -> tuple[str, ...]:
     return (value,) if value else ()
 
 
-def _one_of_each_first(members: Sequence[Member], grouping: Callable[[Member], tuple[str, ...]]) -> list[Member]:
+def _round_robin_order(members: Sequence[Member], grouping: Callable[[Member], tuple[str, ...]]) -> list[Member]:
     """Order clusters round-robin: the best of every group, then the second best, and so on."""
     rounds: list[tuple[int, Member]] = []
     seen: dict[tuple[str, ...], int] = {}

@@ -32,23 +32,23 @@ def with_annotations(policy: PropagationPolicy, template: Object) -> Propagation
     preferences = PREFERENCES.get(template.get("kind") or "")
     if preferences in annotations:
         try:
-            policy = replace(policy, division=_division(_parsed(annotations[preferences])))
+            policy = replace(policy, division=_division(_parse_json(annotations[preferences])))
         except ValueError as error:
             return replace(policy, fault=f"annotation {preferences} cannot be used: {error}")
     if CLUSTER_SELECTOR in annotations:
         try:
-            selector = _selector(_parsed(annotations[CLUSTER_SELECTOR]))
+            selector = _selector(_parse_json(annotations[CLUSTER_SELECTOR]))
         except (ValueError, BadRequest) as error:
             return replace(policy, fault=f"annotation {CLUSTER_SELECTOR} cannot be used: {error}")
-        policy = replace(policy, affinities=tuple(_narrowed(group, selector) for group in policy.affinities))
+        policy = replace(policy, affinities=tuple(_narrow_affinity(group, selector) for group in policy.affinities))
     return policy
 
 
-def _narrowed(group: Affinity, selector: Selector) -> Affinity:
+def _narrow_affinity(group: Affinity, selector: Selector) -> Affinity:
     return replace(group, labels=Selector((*group.labels.requirements, *selector.requirements)))
 
 
-def _parsed(text: Any) -> Any:
+def _parse_json(text: Any) -> Any:
     try:
         return json.loads(text)
     except (TypeError, ValueError, RecursionError) as error:

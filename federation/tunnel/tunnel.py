@@ -75,7 +75,7 @@ class Tunnel:
     def _take(self, frame: Frame) -> None:
         stream = self._streams.get(frame.stream)
         if frame.kind == OPEN:
-            self._opened(frame.stream)
+            self._on_stream_opened(frame.stream)
         elif frame.kind == RESET:
             if (task := self._tasks.get(frame.stream)) is not None:
                 task.cancel()
@@ -85,7 +85,7 @@ class Tunnel:
             raise FrameError(f"stream {frame.stream} was never opened")
         # Otherwise the frame was in flight when the stream closed locally.
 
-    def _opened(self, number: int) -> None:
+    def _on_stream_opened(self, number: int) -> None:
         if self._accept is None or number <= self._last:
             raise FrameError(f"stream {number} cannot be opened")
         if len(self._streams) >= STREAMS:

@@ -69,7 +69,7 @@ def local_cluster(
         network=network,
         control_plane=ControlPlaneSettings(virtual_address=_last_address(subnets[0])),
     )
-    return _checked(topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members))
+    return _validated_spec(topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members))
 
 
 def local_federation(name: str, machines: int, subnet: str, key: str, settings: FederationSettings) -> ClusterSpec:
@@ -84,7 +84,7 @@ def local_federation(name: str, machines: int, subnet: str, key: str, settings: 
         control_plane=ControlPlaneSettings(virtual_address=address),
         federation=settings,
     )
-    return _checked(topology.with_federation_roles(spec))
+    return _validated_spec(topology.with_federation_roles(spec))
 
 
 def ipv6_subnet(subnet: str) -> str:
@@ -119,7 +119,7 @@ def _last_address(subnet: str) -> str:
     return str(network[-2] if network.version == 4 else network[0x254])
 
 
-def _checked(spec: ClusterSpec) -> ClusterSpec:
+def _validated_spec(spec: ClusterSpec) -> ClusterSpec:
     if errors := validate(spec):
         raise InvalidInventoryError("command line", errors)
     return spec

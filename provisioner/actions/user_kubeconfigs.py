@@ -20,7 +20,7 @@ def merge_login(home: ClusterHome) -> None:
     if path == home.kubeconfig.absolute():
         return
     kubeconfig.merge_into_file(path, kubeconfig.read(home.kubeconfig))
-    known = _remembered(home)
+    known = _recorded_files(home)
     if path not in known:
         write_stored(_record(home), stored_formats.USER_KUBECONFIGS, {"files": [str(one) for one in (*known, path)]})
 
@@ -43,11 +43,11 @@ def remove_login(home: ClusterHome, progress: Progress) -> None:
 def _all_files(home: ClusterHome) -> list[Path]:
     """Return the recorded files and the current one, because clusters from older releases recorded none."""
     own = home.kubeconfig.absolute()
-    files = dict.fromkeys([*_remembered(home), kubeconfig.user_file().absolute()])
+    files = dict.fromkeys([*_recorded_files(home), kubeconfig.user_file().absolute()])
     return [path for path in files if path != own]
 
 
-def _remembered(home: ClusterHome) -> tuple[Path, ...]:
+def _recorded_files(home: ClusterHome) -> tuple[Path, ...]:
     found = read_stored(
         _record(home),
         stored_formats.USER_KUBECONFIGS,

@@ -115,7 +115,7 @@ class Batcher:
         """Wait until the work is done for the host. Raises this host's error, or an error that affects all hosts."""
         self._waiting.append(host)
         if self._next is None:
-            self._next = asyncio.create_task(self._go())
+            self._next = asyncio.create_task(self._run_batch())
         try:
             await self._next
         except ProvisionError as error:
@@ -123,7 +123,7 @@ class Batcher:
                 if failure.host in ("", host.name):
                     raise failure from None
 
-    async def _go(self) -> None:
+    async def _run_batch(self) -> None:
         async with self._turn:
             hosts, self._waiting, self._next = self._waiting, [], None
             await self._do(hosts)

@@ -21,21 +21,26 @@ def typed_command() -> str:
         if parameter.name not in _PER_RUN_PARAMETERS
         and context.get_parameter_source(parameter.name or "") is ParameterSource.COMMANDLINE
     ]
-    arguments = [str(one) for parameter, value in given if isinstance(parameter, click.Argument) for one in _all(value)]
+    arguments = [
+        str(one) for parameter, value in given if isinstance(parameter, click.Argument) for one in _as_tuple(value)
+    ]
     options = [
-        word for parameter, value in given if isinstance(parameter, click.Option) for word in _typed(parameter, value)
+        word
+        for parameter, value in given
+        if isinstance(parameter, click.Option)
+        for word in _format_option(parameter, value)
     ]
     return " ".join([context.command_path, *map(shlex.quote, [*arguments, *options])])
 
 
-def _all(value: object) -> tuple[object, ...]:
+def _as_tuple(value: object) -> tuple[object, ...]:
     return value if isinstance(value, tuple) else (value,)
 
 
-def _typed(option: click.Option, value: object) -> Iterator[str]:
+def _format_option(option: click.Option, value: object) -> Iterator[str]:
     if option.is_flag:
         names = option.opts if value else option.secondary_opts
         yield from names[-1:]
         return
-    for one in _all(value):
+    for one in _as_tuple(value):
         yield f"{option.opts[-1]}={one}"

@@ -85,7 +85,7 @@ async def drain(client: ApiClient, node: str, max_wait: float) -> None:
             if not pod["metadata"].get("deletionTimestamp") and (why := await _evict(client, pod)):
                 rejected[str(key_of(pod))] = why
         if time.monotonic() > end:
-            raise _not_empty(node, left, rejected, max_wait)
+            raise _drain_timeout_error(node, left, rejected, max_wait)
         await asyncio.sleep(_POLL_INTERVAL)
 
 
@@ -102,7 +102,9 @@ async def _evict(client: ApiClient, pod: Object) -> str:
     return ""
 
 
-def _not_empty(node: str, left: Sequence[Object], rejected: dict[str, str], max_wait: float) -> ProvisionError:
+def _drain_timeout_error(
+    node: str, left: Sequence[Object], rejected: dict[str, str], max_wait: float
+) -> ProvisionError:
     names = [str(key_of(pod)) for pod in left]
     reported = "; ".join(f"{name}: {rejected.get(name, 'still terminating')}" for name in names[:5])
     more = f" and {len(names) - 5} more" if len(names) > 5 else ""

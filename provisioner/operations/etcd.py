@@ -128,7 +128,7 @@ async def save_snapshot(transport: Transport, path: str, *, endpoint: str = OWN_
     await run_checked(transport, ["install", "-d", "-m", "0700", folder], "create the snapshot directory")
     result = await transport.run(EtcdPrograms(endpoint=endpoint).save(path))
     if result.exit_code != 0:
-        raise _failed(transport, "take a snapshot", result)
+        raise _etcd_error(transport, "take a snapshot", result)
     return await snapshot_facts(transport, path)
 
 
@@ -137,7 +137,7 @@ async def count_objects(transport: Transport, revision: int = 0, *, endpoint: st
     result = await transport.run(EtcdPrograms(endpoint=endpoint).count(revision))
     found = counted(result.stdout)
     if result.exit_code != 0 or found is None:
-        raise _failed(transport, "count objects", result)
+        raise _etcd_error(transport, "count objects", result)
     return found
 
 
@@ -159,7 +159,7 @@ async def snapshot_facts(transport: Transport, path: str) -> SnapshotFacts:
     """Return a snapshot's status. Raises ProvisionError if the file is corrupt."""
     result = await transport.run(EtcdPrograms().check(path))
     if result.exit_code != 0:
-        raise _failed(transport, "read the snapshot", result)
+        raise _etcd_error(transport, "read the snapshot", result)
     # etcdutl reports the database size, which excludes the digest at the end of the file.
     size = int(await run_checked(transport, ["stat", "--format=%s", path], "read the snapshot's size"))
     return SnapshotFacts(*checked(result.stdout), size)
@@ -169,21 +169,21 @@ async def defragment(transport: Transport) -> None:
     """Defragment the member, which is unavailable meanwhile. Raises ProvisionError."""
     result = await etcdctl(transport, "--command-timeout=120s", "defrag")
     if result.exit_code != 0:
-        raise _failed(transport, "defragment", result)
+        raise _etcd_error(transport, "defragment", result)
 
 
 async def compact(transport: Transport, revision: int) -> None:
     """Compact the history before a revision; watchers of older revisions must relist. Raises ProvisionError."""
     result = await etcdctl(transport, "--command-timeout=60s", "compact", "--physical", str(revision))
     if result.exit_code != 0 and "has been compacted" not in result.stderr + result.stdout:
-        raise _failed(transport, "compact", result)
+        raise _etcd_error(transport, "compact", result)
 
 
 async def disarm(transport: Transport) -> None:
     """Disarm the alarms, so that a member that ran out of space accepts writes again. Raises ProvisionError."""
     result = await etcdctl(transport, "alarm", "disarm")
     if result.exit_code != 0:
-        raise _failed(transport, "disarm alarms", result)
+        raise _etcd_error(transport, "disarm alarms", result)
 
 
 async def has_data(transport: Transport) -> bool:
@@ -203,11 +203,11 @@ async def run_checked(transport: Transport, argv: Sequence[str], what: str, *, o
     """Run a command and return its output. `once` is as in `Transport.run`. Raises ProvisionError if it fails."""
     result = await transport.run(argv, once=once)
     if result.exit_code != 0:
-        raise _failed(transport, what, result)
+        raise _etcd_error(transport, what, result)
     return result.stdout
 
 
-def _failed(transport: Transport, what: str, result: CommandResult) -> ProvisionError:
+def _etcd_error(transport: Transport, what: str, result: CommandResult) -> ProvisionError:
     return ProvisionError(
         f"etcd could not {what}" if not what.startswith("create") else f"could not {what}",
         why=(result.stderr or result.stdout).strip()[-300:] or f"exit code {result.exit_code}",

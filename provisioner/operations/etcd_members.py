@@ -164,7 +164,7 @@ async def move_leader(transport: Transport, quorum: Quorum, to: str) -> None:
     argv = [f"--endpoints={quorum.urls[quorum.leader]}", "move-leader", quorum.ids[to]]
     result = await etcd.etcdctl(transport, *argv)
     if result.exit_code != 0:
-        raise _failed(transport, f"transfer leadership to {to}", result)
+        raise _etcd_error(transport, f"transfer leadership to {to}", result)
 
 
 async def _etcdctl_with_retry(
@@ -179,11 +179,11 @@ async def _etcdctl_with_retry(
         if result.exit_code == 0 or (done in message and not not_yet):
             return
         if not not_yet or asyncio.get_running_loop().time() > deadline:
-            raise _failed(transport, what, result)
+            raise _etcd_error(transport, what, result)
         await asyncio.sleep(_POLL_INTERVAL)
 
 
-def _failed(transport: Transport, what: str, result: CommandResult) -> ProvisionError:
+def _etcd_error(transport: Transport, what: str, result: CommandResult) -> ProvisionError:
     message = [
         line for line in (result.stderr + result.stdout).splitlines() if line.strip() and not line.startswith("{")
     ]

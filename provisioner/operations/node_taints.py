@@ -67,7 +67,7 @@ async def _has_taint(client: ApiClient, node: str, *, wanted: bool) -> bool:
         found = await client.get(resources.NODES, node)
     except NotFound:
         return True
-    _, has = _others(found)
+    _, has = _other_taints(found)
     return has == wanted
 
 
@@ -76,7 +76,7 @@ async def _set_taint(client: ApiClient, node: str, *, wanted: bool) -> None:
     while True:
         try:
             found = await client.get(resources.NODES, node)
-            others, has = _others(found)
+            others, has = _other_taints(found)
             if has != wanted:
                 then = [*others, {"key": key, "effect": effect}] if wanted else others
                 # Taints are patched as one list, so the resourceVersion protects concurrent changes.
@@ -89,7 +89,7 @@ async def _set_taint(client: ApiClient, node: str, *, wanted: bool) -> None:
         return
 
 
-def _others(node: Object) -> tuple[list[Object], bool]:
+def _other_taints(node: Object) -> tuple[list[Object], bool]:
     """Return the Node's other taints, and whether it has the control-plane taint."""
     key, _, effect = CONTROL_PLANE_TAINT.partition(":")
     taints = (node.get("spec") or {}).get("taints") or []

@@ -46,8 +46,8 @@ def _federation_addons() -> list[tuple[Resource, Mapping[str, Any]]]:
         },
     ]
     return [
-        *_granted("hanse:federation-dns", "federation-dns", records),
-        *_granted("hanse:api-address", "hanse:api-address", turns),
+        *_role_and_binding("hanse:federation-dns", "federation-dns", records),
+        *_role_and_binding("hanse:api-address", "hanse:api-address", turns),
     ]
 
 
@@ -75,10 +75,12 @@ def _cluster_addons(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]
     return [
         (resources.SERVICES, _dns_service(spec)),
         (resources.CONFIG_MAPS, _address_pool(spec)),
-        *_granted("hanse:pod-network", "system:kube-proxy", proxy_rules),
-        *_granted("hanse:renewal-kube-proxy", "system:kube-proxy", query),
-        *_granted("hanse:renewal-cluster-dns", "system:cluster-dns", query),
-        *_granted("hanse:renewal-approval", "system:serviceaccount:kube-system:certificate-controller", approve),
+        *_role_and_binding("hanse:pod-network", "system:kube-proxy", proxy_rules),
+        *_role_and_binding("hanse:renewal-kube-proxy", "system:kube-proxy", query),
+        *_role_and_binding("hanse:renewal-cluster-dns", "system:cluster-dns", query),
+        *_role_and_binding(
+            "hanse:renewal-approval", "system:serviceaccount:kube-system:certificate-controller", approve
+        ),
         *(_monitoring() if spec.monitoring else ()),
     ]
 
@@ -91,11 +93,11 @@ def _monitoring() -> list[tuple[Resource, Mapping[str, Any]]]:
     """
     pages = ["/metrics/nodes", "/metrics/objects", "/metrics/pods", "/prometheus/metrics"]
     own = [{"nonResourceURLs": pages, "verbs": ["get"]}]
-    view, _ = _granted(_MONITORING_VIEW, "", QUERY_RULES)
-    return [*_granted(_MONITORING, "hanse:prometheus", own), view]
+    view, _ = _role_and_binding(_MONITORING_VIEW, "", QUERY_RULES)
+    return [*_role_and_binding(_MONITORING, "hanse:prometheus", own), view]
 
 
-def _unwanted(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]]]:
+def _disabled_objects(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]]]:
     """Return the objects of disabled features, which are deleted."""
     return [] if spec.monitoring or spec.federation else _monitoring()
 
@@ -131,7 +133,7 @@ def _address_pool(spec: ClusterSpec) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
 
 
-def _granted(name: str, user: str, rules: list[dict[str, Any]]) -> list[tuple[Resource, Mapping[str, Any]]]:
+def _role_and_binding(name: str, user: str, rules: list[dict[str, Any]]) -> list[tuple[Resource, Mapping[str, Any]]]:
     group = "rbac.authorization.k8s.io"
     role = {"apiVersion": f"{group}/v1", "kind": "ClusterRole", "metadata": {"name": name}, "rules": rules}
     binding = {
@@ -177,7 +179,7 @@ async def _differences(client: ApiClient, spec: ClusterSpec) -> list[tuple[str, 
             continue
         if not contains(have, wanted):
             found.append(("update", resource, wanted))
-    for resource, unwanted in _unwanted(spec):
+    for resource, unwanted in _disabled_objects(spec):
         with contextlib.suppress(NotFound):
             await client.get(resource, unwanted["metadata"]["name"])
             found.append(("delete", resource, unwanted))

@@ -34,7 +34,7 @@ async def connect_hosts(run: Run, hosts: Sequence[HostSpec], *, booting: bool, f
     """
 
     async def one(host: HostSpec) -> None:
-        first = await (_when_booted(run, host) if booting else connect(host, run.access))
+        first = await (_connect_when_booted(run, host) if booting else connect(host, run.access))
         transport = ReconnectingTransport(
             first, lambda: connect(host, run.access), lambda text: run.progress.line(text, host.name)
         )
@@ -58,7 +58,7 @@ async def try_connect_hosts(run: Run, hosts: Sequence[HostSpec]) -> list[Provisi
     return []
 
 
-async def _when_booted(run: Run, host: HostSpec) -> SshTransport:
+async def _connect_when_booted(run: Run, host: HostSpec) -> SshTransport:
     last: HostUnreachableError | None = None
     refused_since: float | None = None
     try:

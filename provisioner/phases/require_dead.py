@@ -42,7 +42,7 @@ async def require_dead(
     message = await login_responses(run, hosts)
     unresponsive = [name for name in message if not message[name]]
     message |= dict.fromkeys(
-        await _reporting(run, unresponsive), "it does not respond to SSH, but its kubelet reports to the API"
+        await _reporting_nodes(run, unresponsive), "it does not respond to SSH, but its kubelet reports to the API"
     )
     if alive := [name for name in message if message[name]]:
         raise InventoryError(
@@ -64,7 +64,7 @@ async def login_responses(run: Run, hosts: Sequence[HostSpec]) -> dict[str, str]
     return dict(await for_each(hosts, lambda host: _login_response(run, host)))
 
 
-async def _reporting(run: Run, names: Sequence[str]) -> set[str]:
+async def _reporting_nodes(run: Run, names: Sequence[str]) -> set[str]:
     """Return the named Nodes that still report to the API; empty if there is no API."""
     path = run.home.path / "admin.conf"
     if not names or not path.exists():

@@ -34,12 +34,12 @@ def revocations_pending(pki: Path) -> bool:
 def ensure_revocations(pki: Path, now: dt.datetime) -> None:
     """Write the list if needed, keeping all earlier revocations."""
     if revocations_pending(pki):
-        _write(pki, _revoked(pki), now)
+        _write(pki, _read_revoked_serials(pki), now)
 
 
 def revoke_host(pki: Path, host: str, now: dt.datetime) -> int:
     """Revoke all of the host's stored certificates from the etcd CA, and return how many were newly revoked."""
-    known = _revoked(pki)
+    known = _read_revoked_serials(pki)
     found = _serials(pki / "hosts" / host, (pki / f"{_AUTHORITY.path}.crt").read_bytes())
     if found - known or revocations_pending(pki):
         _write(pki, known | found, now)
@@ -48,10 +48,10 @@ def revoke_host(pki: Path, host: str, now: dt.datetime) -> int:
 
 def is_revoked(pki: Path, host: str) -> bool:
     """Return whether all of the host's etcd certificates are revoked."""
-    return _serials(pki / "hosts" / host, (pki / f"{_AUTHORITY.path}.crt").read_bytes()) <= _revoked(pki)
+    return _serials(pki / "hosts" / host, (pki / f"{_AUTHORITY.path}.crt").read_bytes()) <= _read_revoked_serials(pki)
 
 
-def _revoked(pki: Path) -> frozenset[int]:
+def _read_revoked_serials(pki: Path) -> frozenset[int]:
     path = pki / LIST
     return revoked_serials(path.read_bytes()) if path.exists() else frozenset()
 

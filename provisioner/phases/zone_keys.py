@@ -32,7 +32,7 @@ def pending_zone_keys(given: Mapping[str, bytes] | None, pki: Path) -> list[str]
     """Describe each file that `keep_zone_keys` would write or remove. None means no changes."""
     if given is None:
         return []
-    changed = [f"store {name}" for name, content in given.items() if _kept(pki / name) != content]
+    changed = [f"store {name}" for name, content in given.items() if _read_stored_key(pki / name) != content]
     return changed + [f"remove {name}" for name in ZONE_KEYS if name not in given and (pki / name).exists()]
 
 
@@ -42,7 +42,7 @@ def keep_zone_keys(given: Mapping[str, bytes] | None, pki: Path) -> None:
     for name in ZONE_KEYS:
         if name not in given:
             (pki / name).unlink(missing_ok=True)
-        elif _kept(pki / name) != given[name]:
+        elif _read_stored_key(pki / name) != given[name]:
             write_atomically(pki / name, given[name], mode=0o600)
 
 
@@ -51,5 +51,5 @@ def kept_zone_keys(pki: Path) -> dict[str, Path]:
     return {name: pki / name for name in ZONE_KEYS if (pki / name).exists()}
 
 
-def _kept(path: Path) -> bytes | None:
+def _read_stored_key(path: Path) -> bytes | None:
     return path.read_bytes() if path.exists() else None

@@ -71,7 +71,7 @@ def _unusable_fsync(subject: Subject) -> Iterator[str]:
         yield f"fsync in /var/lib/etcd takes {seconds:.1f} s; etcd would keep losing its leader"
 
 
-def _not_written(subject: Subject) -> Iterator[str]:
+def _check_disk_writable(subject: Subject) -> Iterator[str]:
     if subject.host.has(Role.ETCD) and _fsync(subject) is None:
         yield "cannot write to /var/lib/etcd"
 
@@ -147,7 +147,7 @@ CHECKS: tuple[Check, ...] = (
         "disk.fsync", "etcd's disk is fast", "Put /var/lib/etcd on a faster disk.", Severity.WARNING, host=_slow_fsync
     ),
     Check("disk.fsync-hopeless", "etcd's disk is usable", "Put /var/lib/etcd on a faster disk.", host=_unusable_fsync),
-    Check("disk.etcd-written", "etcd's disk is writable", "Check the disk (`dmesg`, `df`).", host=_not_written),
+    Check("disk.etcd-written", "etcd's disk is writable", "Check the disk (`dmesg`, `df`).", host=_check_disk_writable),
     Check(
         "disk.containerd-filesystem",
         "containerd's filesystem supports overlayfs",

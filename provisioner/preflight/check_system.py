@@ -118,7 +118,7 @@ def _conntrack(subject: Subject) -> Iterator[str]:
         yield "the kernel has no connection tracking"
 
 
-def _at_least(setting: str, minimum: int, consequence: str) -> Check:
+def _minimum_sysctl_check(setting: str, minimum: int, consequence: str) -> Check:
     key = setting.replace("/", ".")
 
     def check(subject: Subject) -> Iterator[str]:
@@ -158,7 +158,7 @@ def _cpuset(subject: Subject) -> Iterator[str]:
         yield "the cpuset cgroup controller is missing"
 
 
-def _synchronized(subject: Subject) -> Iterator[str]:
+def _check_time_sync(subject: Subject) -> Iterator[str]:
     has_daemon = _TIME_DAEMONS.intersection(subject.examined["units"])
     if subject.examined["virtual"] not in CONTAINER_TYPES and not (
         subject.examined["clock_synchronized"] or has_daemon
@@ -262,7 +262,7 @@ CHECKS: tuple[Check, ...] = (
             f"the clock differs from this machine's by {s.facts.clock_skew:+.1f} s",
         ),
     ),
-    Check("clock.synchronised", "the clock is synchronized", _SYNCHRONIZE, Severity.WARNING, host=_synchronized),
+    Check("clock.synchronised", "the clock is synchronized", _SYNCHRONIZE, Severity.WARNING, host=_check_time_sync),
     Check("kernel.version", "the kernel is recent enough", "Use Linux 5.4 or later.", host=_kernel),
     Check(
         "kernel.overlay",
@@ -316,14 +316,14 @@ CHECKS: tuple[Check, ...] = (
         Severity.WARNING,
         host=_local_ports,
     ),
-    _at_least("kernel/pid_max", 32768, "which is low for a host that runs Pods"),
-    _at_least("kernel/threads-max", 10000, "which is low for a host that runs Pods"),
-    _at_least("fs/file-max", 100_000, "which is low for a host that runs Pods"),
-    _at_least("fs/inotify/max_user_instances", 128, "which the kubelet and log readers can exhaust"),
-    _at_least("fs/inotify/max_user_watches", 8192, "which log readers can exhaust"),
-    _at_least("net/netfilter/nf_conntrack_max", 32768, "and further connections are dropped"),
-    _at_least("net/core/somaxconn", 128, "which is low for the API server's listen backlog"),
-    _at_least("kernel/random/entropy_avail", 128, "which is low for generating keys"),
+    _minimum_sysctl_check("kernel/pid_max", 32768, "which is low for a host that runs Pods"),
+    _minimum_sysctl_check("kernel/threads-max", 10000, "which is low for a host that runs Pods"),
+    _minimum_sysctl_check("fs/file-max", 100_000, "which is low for a host that runs Pods"),
+    _minimum_sysctl_check("fs/inotify/max_user_instances", 128, "which the kubelet and log readers can exhaust"),
+    _minimum_sysctl_check("fs/inotify/max_user_watches", 8192, "which log readers can exhaust"),
+    _minimum_sysctl_check("net/netfilter/nf_conntrack_max", 32768, "and further connections are dropped"),
+    _minimum_sysctl_check("net/core/somaxconn", 128, "which is low for the API server's listen backlog"),
+    _minimum_sysctl_check("kernel/random/entropy_avail", 128, "which is low for generating keys"),
     Check(
         "cgroup.controllers",
         "the cpu, memory and pids cgroup controllers are enabled",

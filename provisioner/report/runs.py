@@ -59,7 +59,7 @@ class RecordedRun:
 def runs_in(entries: Iterable[Entry]) -> list[RecordedRun]:
     """Return the runs in start order. Entries with an invalid timestamp are skipped."""
     found: dict[str, RecordedRun] = {}
-    for entry, at in _timed(entries):
+    for entry, at in _with_timestamps(entries):
         run = found.get(entry.run)
         if run is None:
             run = found[entry.run] = RecordedRun(entry.run, entry.verb, "", "", at, at)
@@ -71,7 +71,7 @@ def runs_in(entries: Iterable[Entry]) -> list[RecordedRun]:
         elif entry.event == "begun":
             run.steps.append(Step(entry.action, entry.host, entry.what, at, at))
         else:
-            _end(run, entry, at)
+            _finish_step(run, entry, at)
     for run in found.values():
         for step in run.steps:
             step.ended = run.ended if step.outcome == "cut off" else step.ended
@@ -95,7 +95,7 @@ def open_runs(runs: Iterable[RecordedRun]) -> dict[str, RecordedRun]:
     return found
 
 
-def _end(run: RecordedRun, entry: Entry, at: dt.datetime) -> None:
+def _finish_step(run: RecordedRun, entry: Entry, at: dt.datetime) -> None:
     open_steps = (s for s in reversed(run.steps) if s.action == entry.action and s.outcome == "cut off")
     step = next(open_steps, None)
     if step is None:
@@ -104,7 +104,7 @@ def _end(run: RecordedRun, entry: Entry, at: dt.datetime) -> None:
     step.ended, step.outcome, step.why = at, _ENDS.get(entry.event, "cut off"), entry.why
 
 
-def _timed(entries: Iterable[Entry]) -> Iterator[tuple[Entry, dt.datetime]]:
+def _with_timestamps(entries: Iterable[Entry]) -> Iterator[tuple[Entry, dt.datetime]]:
     for entry in entries:
         try:
             at = dt.datetime.fromisoformat(entry.at)

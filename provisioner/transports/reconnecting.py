@@ -73,7 +73,7 @@ class ReconnectingTransport:
 
     async def _do(self, call: Callable[[SshTransport], Awaitable[_ResultT]], what: str, times: int) -> _ResultT:
         while True:
-            now = await self._reached(what)
+            now = await self._get_connection(what)
             try:
                 return await call(now)
             except ConnectionLostError as error:
@@ -82,7 +82,7 @@ class ReconnectingTransport:
                     error.why = f"{error.why.rstrip('.')}, during `{what}`"
                     raise
 
-    async def _reached(self, what: str) -> SshTransport:
+    async def _get_connection(self, what: str) -> SshTransport:
         """Return the connection, reconnecting if necessary. Raises HostUnreachableError or LockedError."""
         async with self._reconnecting:
             if self._connection.lost and not self._closed:

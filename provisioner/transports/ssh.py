@@ -99,7 +99,7 @@ class SshTransport:
             out, err = channel.makefile("rb").read(), channel.makefile_stderr("rb").read()
             return CommandResult(_exit_code(channel), out.decode(errors="replace"), err.decode(errors="replace"))
         except (OSError, EOFError, paramiko.SSHException) as error:
-            raise self._lost(str(error) or type(error).__name__) from error
+            raise self._connection_lost_error(str(error) or type(error).__name__) from error
 
     async def stream_out(self, argv: Sequence[str], take: Callable[[bytes], None]) -> CommandResult:
         stopped = threading.Event()
@@ -119,7 +119,7 @@ class SshTransport:
             err = channel.makefile_stderr("rb").read()
             return CommandResult(_exit_code(channel), "", err.decode(errors="replace"))
         except (OSError, EOFError, paramiko.SSHException) as error:
-            raise self._lost(str(error) or type(error).__name__) from error
+            raise self._connection_lost_error(str(error) or type(error).__name__) from error
 
     async def lock(self, path: str) -> None:
         """Acquire a lock on the host until `unlock`. Raises LockedError."""
@@ -222,7 +222,7 @@ class SshTransport:
 
     async def _request(self, request: dict[str, Any]) -> dict[str, Any]:
         if self._ended:
-            raise self._lost(self._ended)
+            raise self._connection_lost_error(self._ended)
         self._number += 1
         number = self._number
         future: asyncio.Future[dict[str, Any]] = self._loop.create_future()
@@ -247,7 +247,7 @@ class SshTransport:
                 for start in range(0, len(frame), CHUNK_SIZE):
                     self._channel.sendall(frame[start : start + CHUNK_SIZE])
         except OSError as error:
-            raise self._lost(str(error)) from error
+            raise self._connection_lost_error(str(error)) from error
 
     def _read(self) -> None:
         """Deliver responses to their callers until the connection closes. Runs in its own thread."""
@@ -303,9 +303,9 @@ class SshTransport:
         self._ended = self._ended or reason
         for future in self._waiting.values():
             if not future.done():
-                future.set_exception(self._lost(reason))
+                future.set_exception(self._connection_lost_error(reason))
 
-    def _lost(self, reason: str) -> ConnectionLostError:
+    def _connection_lost_error(self, reason: str) -> ConnectionLostError:
         return ConnectionLostError(
             "the connection was lost", why=reason, next_step="Run again; it resumes where it stopped.", host=self.host
         )

@@ -12,7 +12,7 @@ from cluster.api.custom_resource import CustomResource
 from cluster.apiserver.custom_resources.definitions import served
 from federation.api.kinds import GROUP, definitions
 from federation.dns.policies import policy_for as dns_policy_for, read_policy
-from federation.membership.remedies import in_force
+from federation.membership.remedies import active_remedies
 from federation.placement.members import Capacity, Member
 from federation.placement.plan import Assignment, PlanInput, plan
 from federation.placement.policies import override_policy_of, policy_for, propagation_policy_of
@@ -112,10 +112,10 @@ def test_cluster_without_dns_is_excluded_until_it_recovers() -> None:
     now = dt.datetime(2026, 1, 5, 0, 2, tzinfo=dt.UTC)
     condition = {"type": "NamesResolve", "status": "False", "lastTransitionTime": "2026-01-05T00:00:00Z"}
     cluster = {"metadata": {"name": "east"}, "status": {"conditions": [condition]}}
-    [entry] = in_force(cluster, EXAMPLES["remedy.yaml"], now).entries
+    [entry] = active_remedies(cluster, EXAMPLES["remedy.yaml"], now).entries
     assert (entry["traffic"], entry["taints"][0]["effect"]) == ("Stop", "NoSchedule")
     well = {"conditions": [{**condition, "status": "True"}], "remedies": [entry]}
-    assert in_force({**cluster, "status": well}, EXAMPLES["remedy.yaml"], now).entries == ()
+    assert active_remedies({**cluster, "status": well}, EXAMPLES["remedy.yaml"], now).entries == ()
 
 
 def test_images_come_from_the_regional_registry() -> None:

@@ -104,7 +104,7 @@ def _resource(check: Any, resource: str) -> Check:
     return Check(check.known, replace(check.question, resource=resource))
 
 
-def _narrowed(key: str) -> Callable[[Any, str], Check]:
+def _narrowing_function(key: str) -> Callable[[Any, str], Check]:
     def narrow(check: Any, value: str) -> Check:
         if not isinstance(check, Check) or not isinstance(value, str):
             raise no_overload()
@@ -128,11 +128,11 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "group": _group,
     "serviceAccount": _service_account,
     "resource": _resource,
-    "subresource": _narrowed("subresource"),
-    "namespace": _narrowed("namespace"),
-    "name": _narrowed("name"),
-    "labelSelector": _narrowed("label_selector"),
-    "fieldSelector": _narrowed("field_selector"),
+    "subresource": _narrowing_function("subresource"),
+    "namespace": _narrowing_function("namespace"),
+    "name": _narrowing_function("name"),
+    "labelSelector": _narrowing_function("label_selector"),
+    "fieldSelector": _narrowing_function("field_selector"),
     "check": _check,
     "allowed": lambda decision: decision.answer.allowed,
     "reason": lambda decision: decision.answer.reason,

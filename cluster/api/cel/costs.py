@@ -29,37 +29,37 @@ class Cost:
     """The additional cost computed from the result."""
 
 
-def _traversed(count: float) -> int:
+def _traversal_cost(count: float) -> int:
     return math.ceil(count * PER_CHARACTER)
 
 
-def _first(times: float = 1) -> Cost:
-    return Cost(lambda args: _traversed(size(args[0]) * times))
+def _first_argument_cost(times: float = 1) -> Cost:
+    return Cost(lambda args: _traversal_cost(size(args[0]) * times))
 
 
 def _list_traversal(args: Sequence[Any]) -> int:
     items = args[0]
     if not isinstance(items, list):
-        return _traversed(size(items))
-    return len(items) + _traversed(sum(len(item) for item in items if isinstance(item, (str, bytes))))
+        return _traversal_cost(size(items))
+    return len(items) + _traversal_cost(sum(len(item) for item in items if isinstance(item, (str, bytes))))
 
 
 def _pattern(args: Sequence[Any]) -> int:
-    return _traversed(1 + size(args[0])) * math.ceil(size(args[1]) * PER_PATTERN_CHARACTER)
+    return _traversal_cost(1 + size(args[0])) * math.ceil(size(args[1]) * PER_PATTERN_CHARACTER)
 
 
 def _both(args: Sequence[Any]) -> int:
-    return _traversed(size(args[0])) * _traversed(size(args[1]))
+    return _traversal_cost(size(args[0])) * _traversal_cost(size(args[1]))
 
 
 def _smaller(args: Sequence[Any]) -> int:
-    return _traversed(min(weight(args[0]), weight(args[1])))
+    return _traversal_cost(min(weight(args[0]), weight(args[1])))
 
 
 def _sum(args: Sequence[Any]) -> int:
     left, right = args[0], args[1]
     if isinstance(left, (str, bytes)) and isinstance(right, (str, bytes)):
-        return _traversed(size(left) + size(right))
+        return _traversal_cost(size(left) + size(right))
     # Upstream concatenates lists without copying and charges 1. Macro accumulators grow in place here as well.
     return 1 + (len(left) + len(right)) // 10 if type(left) is list and isinstance(right, list) else 1
 
@@ -85,7 +85,7 @@ def weight(value: Any) -> int:
 
 
 def _format_arguments(args: Sequence[Any]) -> int:
-    return _traversed(size(args[0]) + weight(args[1]))
+    return _traversal_cost(size(args[0]) + weight(args[1]))
 
 
 _ONE = Cost(lambda _args: 1)
@@ -94,20 +94,20 @@ _COSTS: dict[str, Cost] = {
     **dict.fromkeys(("isSorted", "sum", "max", "min", "indexOf", "lastIndexOf"), Cost(_list_traversal)),
     **dict.fromkeys(("url", "isURL", "lowerAscii", "upperAscii", "substring", "trim", "cidr", "isIP", "isCIDR", "ip",
                      "quantity", "isQuantity", "semver", "isSemver", "charAt", "strings.quote", "timestamp", "duration",
-                     "bytes", "string", "jsonpatch.escapeKey"), _first()),
-    **dict.fromkeys(("split", "ip.isCanonical"), _first(2)),
-    "replace": Cost(lambda args: _traversed(size(args[0])), lambda result: _traversed(size(result))),
-    "join": Cost(lambda args: _membership((None, args[0])), lambda result: _traversed(size(result) * 2)),
+                     "bytes", "string", "jsonpatch.escapeKey"), _first_argument_cost()),
+    **dict.fromkeys(("split", "ip.isCanonical"), _first_argument_cost(2)),
+    "replace": Cost(lambda args: _traversal_cost(size(args[0])), lambda result: _traversal_cost(size(result))),
+    "join": Cost(lambda args: _membership((None, args[0])), lambda result: _traversal_cost(size(result) * 2)),
     **dict.fromkeys(("find", "findAll", "matches"), Cost(_pattern)),
     "contains": Cost(_both),
-    **dict.fromkeys(("startsWith", "endsWith"), Cost(lambda args: _traversed(size(args[1])))),
-    "format": Cost(_format_arguments, lambda result: _traversed(size(result))),
-    "validate": Cost(lambda args: _traversed(size(args[1]))),
+    **dict.fromkeys(("startsWith", "endsWith"), Cost(lambda args: _traversal_cost(size(args[1])))),
+    "format": Cost(_format_arguments, lambda result: _traversal_cost(size(result))),
+    "validate": Cost(lambda args: _traversal_cost(size(args[1]))),
     **dict.fromkeys(("_==_", "_!=_", "_<_", "_<=_", "_>_", "_>=_"), Cost(_smaller)),
     "_+_": Cost(_sum),
     "@in": Cost(_membership),
     **dict.fromkeys(("sets.contains", "sets.equivalent", "sets.intersects"), Cost(_product)),
-    **dict.fromkeys(("containsIP", "containsCIDR"), Cost(lambda args: 4 + _traversed(size(args[1])))),
+    **dict.fromkeys(("containsIP", "containsCIDR"), Cost(lambda args: 4 + _traversal_cost(size(args[1])))),
 }  # fmt: skip
 
 

@@ -129,9 +129,9 @@ def _call(node: Call, scope: dict[str, Sized]) -> _Estimate:
         case "_?_:_":
             return _Estimate(total(costs[0], max(costs[1:])), _largest(values[1:]))
         case "_[_]" | "_[?_]":
-            return _Estimate(total(1, *costs), _chosen(values[0], nodes[1]))
+            return _Estimate(total(1, *costs), _indexed_size(values[0], nodes[1]))
         case "_?._":
-            return _Estimate(total(1, *costs), _chosen(values[0], nodes[1]))
+            return _Estimate(total(1, *costs), _indexed_size(values[0], nodes[1]))
         case "value" | "orValue" | "or" | "optional.of" | "optional.ofNonZeroValue" | "dyn":
             return _Estimate(total(1, *costs), _largest(values))
         case _:
@@ -139,13 +139,13 @@ def _call(node: Call, scope: dict[str, Sized]) -> _Estimate:
             return _Estimate(total(own, *costs), value)
 
 
-def _chosen(container: Sized, key: Node) -> Sized:
+def _indexed_size(container: Sized, key: Node) -> Sized:
     if isinstance(key, Const) and isinstance(key.value, str):
         return container.field(unescaped(key.value))
     return container.item()
 
 
-def _characters(size: int, factor: float = PER_CHARACTER) -> int:
+def _string_cost(size: int, factor: float = PER_CHARACTER) -> int:
     return UNBOUNDED if size >= UNBOUNDED else math.ceil(size * factor)
 
 
@@ -154,51 +154,51 @@ def _function(name: str, values: list[Sized]) -> tuple[int, Sized]:
     first = values[0] if values else Sized()
     second = values[1] if len(values) > 1 else Sized()
     if name in _COMPARISONS:
-        return max(_characters(min(first.size, second.size)), 1), Sized()
+        return max(_string_cost(min(first.size, second.size)), 1), Sized()
     if name in _TRAVERSALS:
-        return _characters(first.size), Sized(first.size, textual=True) if name in _TEXT_RESULTS else Sized()
+        return _string_cost(first.size), Sized(first.size, textual=True) if name in _TEXT_RESULTS else Sized()
     if name in _LIST_WALKS and not first.textual:
         inner = first.item()
-        each = total(1, _characters(inner.size) if inner.textual else 0)
+        each = total(1, _string_cost(inner.size) if inner.textual else 0)
         return product(first.size, each), inner if name in ("min", "max", "sum") else Sized()
     match name:
         case "_+_":
-            return max(_characters(total(first.size, second.size)), 1), _joined(first, second)
+            return max(_string_cost(total(first.size, second.size)), 1), _concatenated_size(first, second)
         case "@in":
             return second.size if second.keys is None else 1, Sized()
         case "startsWith" | "endsWith":
-            return _characters(second.size), Sized()
+            return _string_cost(second.size), Sized()
         case "contains":
-            return product(_characters(first.size), _characters(second.size)), Sized()
+            return product(_string_cost(first.size), _string_cost(second.size)), Sized()
         case "matches" | "find" | "findAll":
-            cost = product(_characters(total(first.size, 1)), _characters(second.size, PER_PATTERN_CHARACTER))
+            cost = product(_string_cost(total(first.size, 1)), _string_cost(second.size, PER_PATTERN_CHARACTER))
             return cost, _pattern_result(name, first)
         case "indexOf" | "lastIndexOf":
-            return _characters(first.size), Sized()
+            return _string_cost(first.size), Sized()
         case "replace":
             grown = product(total(first.size, 1), max(values[2].size if len(values) > 2 else 1, 1))
-            return _characters(first.size, 2 * PER_CHARACTER), Sized(total(grown, first.size), textual=True)
+            return _string_cost(first.size, 2 * PER_CHARACTER), Sized(total(grown, first.size), textual=True)
         case "split":
-            cost = _characters(first.size, 2 * PER_CHARACTER)
+            cost = _string_cost(first.size, 2 * PER_CHARACTER)
             return cost, Sized(first.size, element=Sized(first.size, textual=True))
         case "join":
             size = product(first.size, total(first.item().size, second.size))
-            return _characters(size), Sized(size, textual=True)
+            return _string_cost(size), Sized(size, textual=True)
         case "sets.contains" | "sets.equivalent" | "sets.intersects":
             return total(product(first.size, second.size), 1), Sized()
         case "format" | "strings.quote":
-            return _characters(first.size), Sized(UNBOUNDED, textual=True)
+            return _string_cost(first.size), Sized(UNBOUNDED, textual=True)
         case "check":
             return AUTHORIZATION_CHECK, Sized()
         case "string" | "charAt":
             return 1, Sized(UNBOUNDED, textual=True)  # upstream has no bound here, even for a number
         case "bytes":
-            return _characters(first.size), Sized(product(first.size, 4), textual=True)
+            return _string_cost(first.size), Sized(product(first.size, 4), textual=True)
         case _:
             return 1, Sized()
 
 
-def _joined(first: Sized, second: Sized) -> Sized:
+def _concatenated_size(first: Sized, second: Sized) -> Sized:
     size = total(first.size, second.size)
     if first.textual or second.textual:
         return Sized(size, textual=True)

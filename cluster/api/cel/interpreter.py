@@ -169,13 +169,13 @@ class Interpreter:
                 return _not_strictly_false(steps[0])
             case "_[_]" | "_?._" | "_[?_]":
                 read = {"_[_]": _index, "_?._": _optional_field, "_[?_]": _optional_field}[node.function]
-                return _reading(read, *steps)
+                return _field_access_step(read, *steps)
             case "or" | "orValue" if node.target is not None:
                 return _alternative(node.function, *steps)
         run = self._functions.get(node.function)
         if run is None:
             raise CelError(f"undeclared reference to '{node.function}' (in container '')")
-        return _calling(run, costs.of(node.function), steps)
+        return _call_step(run, costs.of(node.function), steps)
 
     def _list(self, node: ListNode) -> Step:
         steps = [(self.build(element), index in node.optional) for index, element in enumerate(node.elements)]
@@ -234,7 +234,7 @@ class Interpreter:
         def run(frame: Frame, meter: Meter) -> Any:
             source = items(frame, meter)
             inner = dict(frame)
-            inner[accu] = _growing(init(frame, meter))
+            inner[accu] = _to_accumulator(init(frame, meter))
             for key, value in _pairs(source, both=bool(second)):
                 inner[first] = key
                 if second:
@@ -245,7 +245,7 @@ class Interpreter:
                 inner[accu] = step(inner, meter)
             inner.pop(first, None)
             found = result(inner, meter)
-            return _settled(found)
+            return _from_accumulator(found)
 
         return run
 
@@ -259,13 +259,13 @@ def _pairs(source: Any, *, both: bool) -> Iterator[tuple[Any, Any]]:
         raise no_overload()
 
 
-def _growing(value: Any) -> Any:
+def _to_accumulator(value: Any) -> Any:
     if isinstance(value, list) and not value:
         return _GrowingList()
     return _GrowingMap() if isinstance(value, dict) and not value else value
 
 
-def _settled(value: Any) -> Any:
+def _from_accumulator(value: Any) -> Any:
     if isinstance(value, _GrowingList):
         return list(value)
     return dict(value) if isinstance(value, _GrowingMap) else value
@@ -289,7 +289,7 @@ def inserted(target: dict[Any, Any], *entry: Any) -> dict[Any, Any]:
     return into
 
 
-def _calling(run: Function, cost: costs.Cost, steps: Sequence[Step]) -> Step:
+def _call_step(run: Function, cost: costs.Cost, steps: Sequence[Step]) -> Step:
     def call(frame: Frame, meter: Meter) -> Any:
         args = [step(frame, meter) for step in steps]
         meter.spend(cost.before(args))
@@ -348,7 +348,7 @@ def _not_strictly_false(step: Step) -> Step:
     return run
 
 
-def _reading(read: Callable[[Any, Any], Any], operand: Step, key: Step) -> Step:
+def _field_access_step(read: Callable[[Any, Any], Any], operand: Step, key: Step) -> Step:
     def run(frame: Frame, meter: Meter) -> Any:
         value = operand(frame, meter)
         at = key(frame, meter)

@@ -60,12 +60,12 @@ def _last_index_of(items: Any, wanted: Any, *rest: Any) -> int:
     return next((at for at in reversed(range(len(_list(items)))) if equal(items[at], wanted)), -1)
 
 
-def _holds(items: list[Any], wanted: Any) -> bool:
+def _contains_item(items: list[Any], wanted: Any) -> bool:
     return any(equal(item, wanted) for item in items)
 
 
 def _contains(items: list[Any], others: list[Any]) -> bool:
-    return all(_holds(_list(items), other) for other in _list(others))
+    return all(_contains_item(_list(items), other) for other in _list(others))
 
 
 FUNCTIONS: dict[str, Callable[..., Any]] = {
@@ -77,7 +77,7 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "lastIndexOf": _last_index_of,
     "sets.contains": _contains,
     "sets.equivalent": lambda items, others: _contains(items, others) and _contains(others, items),
-    "sets.intersects": lambda items, others: any(_holds(_list(items), other) for other in _list(others)),
+    "sets.intersects": lambda items, others: any(_contains_item(_list(items), other) for other in _list(others)),
 }
 _ORDERED = ("int", "uint", "double", "bool", "duration", "timestamp", "string", "bytes")
 _SUMMED = ("int", "uint", "double", "duration")

@@ -51,7 +51,7 @@ def read_quantity(text: Any) -> QuantityValue:
 def read_semver(text: Any, normalize: bool = False) -> Semver:
     if not isinstance(text, str):
         raise no_overload()
-    found = _VERSION.fullmatch(_normalized(text) if normalize else text)
+    found = _VERSION.fullmatch(_normalize_version(text) if normalize else text)
     if found is None or any(part.isdigit() and part != "0" and part[0] == "0" for part in (found[4] or "").split(".")):
         raise EvaluationError(
             "No Major.Minor.Patch elements found"
@@ -61,7 +61,7 @@ def read_semver(text: Any, normalize: bool = False) -> Semver:
     return Semver((int(found[1]), int(found[2]), int(found[3])), tuple(found[4].split(".")) if found[4] else ())
 
 
-def _normalized(text: str) -> str:
+def _normalize_version(text: str) -> str:
     """Normalize a version: strip `v` and leading zeros, and pad to three numbers."""
     core, mark, rest = text.removeprefix("v"), "", ""
     if found := re.search(r"[-+]", core):

@@ -61,7 +61,7 @@ def _uuid(text: str) -> list[str]:
     )
 
 
-def _bytes(text: str) -> list[str]:
+def _base64_errors(text: str) -> list[str]:
     try:
         base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
@@ -80,13 +80,13 @@ _FORMATS: dict[str, _Check] = {
     "labelValue": names.label_value,
     "uri": _uri,
     "uuid": _uuid,
-    "byte": _bytes,
+    "byte": _base64_errors,
     "date": _date,
     "datetime": _date_time,
 }
 
 
-def _named(name: Any) -> Maybe:
+def _format_by_name(name: Any) -> Maybe:
     return Maybe(NamedFormat(name), True) if name in _FORMATS else NONE
 
 
@@ -97,14 +97,14 @@ def _validate(form: NamedFormat, text: Any) -> Maybe:
     return Maybe(errors, True) if errors else NONE
 
 
-def _always(name: str) -> Callable[[], NamedFormat]:
+def _constant_format(name: str) -> Callable[[], NamedFormat]:
     return lambda: NamedFormat(name)
 
 
 FUNCTIONS: dict[str, Callable[..., Any]] = {
-    "format.named": _named,
+    "format.named": _format_by_name,
     "validate": _validate,
-    **{f"format.{name}": _always(name) for name in _FORMATS},
+    **{f"format.{name}": _constant_format(name) for name in _FORMATS},
 }
 DECLARED = "\n".join(
     [

@@ -153,7 +153,7 @@ def _is(parse: Callable[[Any], object]) -> Callable[[Any], bool]:
     return check
 
 
-def _of_ip(read: Callable[[_Address], bool]) -> Callable[[Ip], bool]:
+def _ip_predicate(read: Callable[[_Address], bool]) -> Callable[[Ip], bool]:
     return lambda ip: read(ip.address)
 
 
@@ -186,11 +186,11 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "isIP": _is(_ip_text),
     "ip.isCanonical": lambda text: _ip_text(_text(text)).text == text,
     "family": lambda ip: ip.address.version,
-    "isUnspecified": _of_ip(lambda address: address.is_unspecified),
-    "isLoopback": _of_ip(lambda address: address.is_loopback),
-    "isLinkLocalMulticast": _of_ip(_is_local_group),
-    "isLinkLocalUnicast": _of_ip(lambda address: address.is_link_local),
-    "isGlobalUnicast": _of_ip(_is_global),
+    "isUnspecified": _ip_predicate(lambda address: address.is_unspecified),
+    "isLoopback": _ip_predicate(lambda address: address.is_loopback),
+    "isLinkLocalMulticast": _ip_predicate(_is_local_group),
+    "isLinkLocalUnicast": _ip_predicate(lambda address: address.is_link_local),
+    "isGlobalUnicast": _ip_predicate(_is_global),
     "cidr": _cidr,
     "isCIDR": _is(_cidr),
     "containsIP": _contains_ip,

@@ -137,7 +137,7 @@ def _size(value: Any) -> int:
     return len(value)
 
 
-def _converted(value: Any, target: str) -> EvaluationError:
+def _conversion_error(value: Any, target: str) -> EvaluationError:
     return EvaluationError(f"type conversion error from '{type_name(value)}' to '{target}'")
 
 
@@ -187,7 +187,7 @@ def to_bool(value: Any) -> bool:
     if value in ("false", "False", "FALSE", "f", "0"):
         return False
     raise (
-        _converted(value, "bool")
+        _conversion_error(value, "bool")
         if not isinstance(value, str)
         else EvaluationError(f'strconv.ParseBool: parsing "{value}": invalid syntax')
     )
@@ -265,7 +265,7 @@ def _value(optional: Any) -> Any:
     return optional.value
 
 
-def _of_non_zero(value: Any) -> Maybe:
+def _optional_of_non_zero(value: Any) -> Maybe:
     zero = value is None or value is False or (isinstance(value, (int, float, str, bytes, list, dict)) and not value)
     return NONE if zero else Maybe(value, True)
 
@@ -305,7 +305,7 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "startsWith": _string_predicate(str.startswith),
     "endsWith": _string_predicate(str.endswith),
     "optional.of": lambda value: Maybe(value, True),
-    "optional.ofNonZeroValue": _of_non_zero,
+    "optional.ofNonZeroValue": _optional_of_non_zero,
     "optional.none": lambda: NONE,
     "hasValue": lambda optional: optional.present,
     "value": _value,

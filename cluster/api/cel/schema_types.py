@@ -64,7 +64,7 @@ class SchemaTypes:
         `root` marks the root of a custom resource, which always has apiVersion, kind and some metadata fields.
         """
         if (reference := schema.get("$ref")) is not None:
-            return self._referred(str(reference))
+            return self._referenced_type(str(reference))
         if root or schema.get("x-kubernetes-embedded-resource"):
             standard = {"apiVersion": {"type": "string"}, "kind": {"type": "string"}, "metadata": _META}
             schema = {**schema, "type": "object", "properties": {**(schema.get("properties") or {}), **standard}}
@@ -92,9 +92,9 @@ class SchemaTypes:
 
     def typed(self, variables: Mapping[str, str], structs: Mapping[str, str] | None = None) -> Environment:
         """Return the environment. `structs` maps internal message names to display names."""
-        return Environment(tuple(sorted(variables.items())), self._finished(), structs or {})
+        return Environment(tuple(sorted(variables.items())), self._finalize_pool(), structs or {})
 
-    def _finished(self) -> Any:
+    def _finalize_pool(self) -> Any:
         if self._file.message_type and self._file.name:
             self._pool.Add(self._file)
             self._file = self._pb.FileDescriptorProto()
@@ -106,7 +106,7 @@ class SchemaTypes:
         for index, (key, kind) in enumerate(fields.items()):
             self._field(made, key, index + 1, kind)
 
-    def _referred(self, name: str) -> str:
+    def _referenced_type(self, name: str) -> str:
         if self._resolve is None:
             return "dyn"
         found = self._named.get(name)

@@ -110,7 +110,7 @@ def _format(template: str, arguments: list[Any]) -> str:
             continue
         if used >= len(arguments):
             raise EvaluationError(f"index {used} out of range")
-        parts.append(_formatted(clause, arguments[used]))
+        parts.append(_format_clause(clause, arguments[used]))
         used += 1
     return "".join([*parts, template[at:]])
 
@@ -129,11 +129,11 @@ def _clause(template: str, at: int) -> tuple[str, int]:
     return template[start : at + 1], at + 1
 
 
-def _formatted(clause: str, value: Any) -> str:
+def _format_clause(clause: str, value: Any) -> str:
     verb, precision = clause[-1], int(clause[1:-1] or 6) if clause.startswith(".") else 6
     match verb:
         case "s":
-            return _shown(value)
+            return _format_string_clause(value)
         case "d":
             if isinstance(value, bool) or not isinstance(value, int):
                 raise _misfit("decimal clause can only be used on integers", value)
@@ -167,13 +167,13 @@ def _misfit(why: str, value: Any) -> EvaluationError:
     return EvaluationError(f"error during formatting: {why}, was given {type_name(value)}")
 
 
-def _shown(value: Any) -> str:
+def _format_string_clause(value: Any) -> str:
     if value is None:
         return "null"
     if isinstance(value, list):
-        return "[" + ", ".join(_shown(item) for item in value) + "]"
+        return "[" + ", ".join(_format_string_clause(item) for item in value) + "]"
     if isinstance(value, dict):
-        pairs = sorted((_shown(key), _shown(item)) for key, item in value.items())
+        pairs = sorted((_format_string_clause(key), _format_string_clause(item)) for key, item in value.items())
         return "{" + ", ".join(f"{key}: {item}" for key, item in pairs) + "}"
     if isinstance(value, CelType):
         return value.name
@@ -186,7 +186,7 @@ def _shown(value: Any) -> str:
     if isinstance(value, (str, bool, int, bytes, Uint)):
         return to_string(value)
     if isinstance(value, Maybe):
-        return f"optional({_shown(value.value)})" if value.present else "optional.none()"
+        return f"optional({_format_string_clause(value.value)})" if value.present else "optional.none()"
     kinds = "strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps"
     raise _misfit(f"string clause can only be used on {kinds}", value)
 

@@ -163,7 +163,7 @@ class _Reader:
         optional: set[int] = set()
         for number, value in fields:
             if number == 2:
-                optional |= {value} if isinstance(value, int) else set(_packed(value))
+                optional |= {value} if isinstance(value, int) else set(_packed_varints(value))
         return ListNode(at, tuple(self.node(value) for key, value in fields if key == 1), frozenset(optional))
 
     def _struct(self, at: int, data: bytes) -> StructNode:
@@ -222,7 +222,7 @@ def _fields(data: bytes) -> Iterator[tuple[int, Any]]:
         yield key >> 3, value
 
 
-def _packed(data: bytes) -> Iterator[int]:
+def _packed_varints(data: bytes) -> Iterator[int]:
     at = 0
     while at < len(data):
         value, at = _varint(data, at)

@@ -14,7 +14,7 @@ GENERATED = Path(__file__).parent / "generated" / "descriptions.json"
 
 
 @functools.cache
-def _all() -> Mapping[str, str]:
+def _load_descriptions() -> Mapping[str, str]:
     if not GENERATED.exists():
         return {}
     texts: dict[str, str] = json.loads(GENERATED.read_text())
@@ -23,4 +23,4 @@ def _all() -> Mapping[str, str]:
 
 def description(field: str) -> str:
     """Return the description of a field such as `PodStatus.podIP`."""
-    return _all().get(field, "")
+    return _load_descriptions().get(field, "")

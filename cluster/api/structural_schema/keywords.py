@@ -129,12 +129,12 @@ def _check_map_type(schema: Schema, path: str) -> Iterator[FieldError]:
     if found is None:
         return
     if schema.get("type") != "object":
-        yield _other_type(schema, path, "must be object if x-kubernetes-map-type is specified")
+        yield _wrong_type_error(schema, path, "must be object if x-kubernetes-map-type is specified")
     if found not in ("atomic", "granular"):
         yield field_errors.not_supported(f"{path}.{_MAP_TYPE}", found, ("atomic", "granular"))
 
 
-def _other_type(schema: Schema, path: str, detail: str) -> FieldError:
+def _wrong_type_error(schema: Schema, path: str, detail: str) -> FieldError:
     kind = schema.get("type")
     location = f"{path}.type"
     return field_errors.invalid(location, kind, detail) if kind else field_errors.required(location, detail)
@@ -145,7 +145,7 @@ def _check_list_type(schema: Schema, path: str) -> Iterator[FieldError]:
     if found is None:
         return
     if schema.get("type") != "array":
-        yield _other_type(schema, path, "must be array if x-kubernetes-list-type is specified")
+        yield _wrong_type_error(schema, path, "must be array if x-kubernetes-list-type is specified")
     elif found == "set" and items is not None:
         detail = "must be atomic as item of a list with x-kubernetes-list-type=set"
         if items.get("type") == "array" and items.get(_LIST_TYPE) not in (None, "atomic"):

@@ -15,18 +15,18 @@ class BadPatternError(ValueError):
 
 def searcher(pattern: str) -> Callable[[str], bool]:
     """Return a predicate that is true if a string contains a match. Raises BadPatternError."""
-    compiled = _compiled(pattern)
+    compiled = _compile_pattern(pattern)
     return lambda text: compiled.search(text) is not None
 
 
 def finder(pattern: str) -> Callable[[str], list[str]]:
     """Return a function that finds all matches in a string. Raises BadPatternError."""
-    compiled = _compiled(pattern)
+    compiled = _compile_pattern(pattern)
     return lambda text: [found.group() for found in compiled.finditer(text)]
 
 
 @functools.lru_cache(maxsize=2048)
-def _compiled(pattern: str) -> Any:
+def _compile_pattern(pattern: str) -> Any:
     import re2
 
     options = re2.Options()

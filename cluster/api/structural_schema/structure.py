@@ -47,13 +47,15 @@ def validate_schema(schema: Schema, path: str, *, status: bool = False) -> list[
     if schema.get("nullable"):
         errors.append(field_errors.forbidden(f"{path}.nullable", "nullable cannot be true at the root"))
     keyword_errors = check_keywords(schema, path, leads_to_field)
-    readable = not any(_unreadable(part) for part in _all_parts(schema))
-    structure = _sorted(_check_structure(schema, path, "root") + _check_complete(schema, path)) if readable else []
+    readable = not any(_unreadable(part) for part in _all_subschemas(schema))
+    structure = _sort_errors(_check_structure(schema, path, "root") + _check_complete(schema, path)) if readable else []
     if readable and not structure:
         # Defaults are validated only against a structural schema.
-        structure = [error for where, part in _parts(schema, path) for error in _check_default(part, where)]
+        structure = [
+            error for where, part in _structural_subschemas(schema, path) for error in _check_default(part, where)
+        ]
     errors += structure + keyword_errors
-    if readable and not structure and any(RULES in part for _, part in _parts(schema, path)):
+    if readable and not structure and any(RULES in part for _, part in _structural_subschemas(schema, path)):
         from cluster.api.structural_schema.cel_rules import validate_rules  # few definitions have rules
 
         errors += validate_rules(schema, path, [error.field for error in keyword_errors])
@@ -62,7 +64,7 @@ def validate_schema(schema: Schema, path: str, *, status: bool = False) -> list[
     return errors
 
 
-def _sorted(errors: list[FieldError]) -> list[FieldError]:
+def _sort_errors(errors: list[FieldError]) -> list[FieldError]:
     return sorted(errors, key=str)
 
 
@@ -74,29 +76,29 @@ def _unreadable(part: Schema) -> bool:
     )
 
 
-def _all_parts(schema: Any) -> Iterator[Schema]:
+def _all_subschemas(schema: Any) -> Iterator[Schema]:
     """Yield the schema and all subschemas, including those in allOf, anyOf, oneOf and not."""
     if not isinstance(schema, dict):
         return
     yield schema
     for part in (schema.get("properties") or {}).values():
-        yield from _all_parts(part)
+        yield from _all_subschemas(part)
     for key in ("items", "additionalProperties", "not"):
-        yield from _all_parts(schema.get(key))
+        yield from _all_subschemas(schema.get(key))
     for key in COMBINERS:
         for part in schema.get(key) or ():
-            yield from _all_parts(part)
+            yield from _all_subschemas(part)
 
 
-def _parts(schema: Schema, path: str) -> Iterator[tuple[str, Schema]]:
+def _structural_subschemas(schema: Schema, path: str) -> Iterator[tuple[str, Schema]]:
     """Yield the schema and the schemas of its fields, items and map values, with their paths."""
     yield path, schema
     for name, part in (schema.get("properties") or {}).items():
         if isinstance(part, dict):
-            yield from _parts(part, f"{path}.properties[{name}]")
+            yield from _structural_subschemas(part, f"{path}.properties[{name}]")
     for key in ("items", "additionalProperties"):
         if isinstance(part := schema.get(key), dict):
-            yield from _parts(part, f"{path}.{key}")
+            yield from _structural_subschemas(part, f"{path}.{key}")
 
 
 def _check_structure(schema: Schema, path: str, level: str) -> list[FieldError]:
@@ -256,10 +258,10 @@ def _check_default(schema: Schema, path: str) -> list[FieldError]:
         return [field_errors.invalid(location, value, "must not have unknown fields")]
     apply_defaults(schema, holder["value"])
     errors = validate(schema, holder["value"], "") + validate_lists(schema, holder["value"], "")
-    return [_moved(error, location) for error in errors]
+    return [_with_path_prefix(error, location) for error in errors]
 
 
-def _moved(error: FieldError, location: str) -> FieldError:
+def _with_path_prefix(error: FieldError, location: str) -> FieldError:
     inner = "" if error.field == "<nil>" else error.field
     separator = "" if not inner or inner.startswith("[") else "."
     return FieldError(error.reason, f"{location}{separator}{inner}", error.message)

@@ -96,14 +96,14 @@ def _check_subject(path: str, subject: Object, *, namespace_optional: bool) -> E
 
 
 def validate_role_binding_update(new: Object, old: Object) -> Errors:
-    return validate_role_binding(new) + _same_role(new, old)
+    return validate_role_binding(new) + _check_role_ref_unchanged(new, old)
 
 
 def validate_cluster_role_binding_update(new: Object, old: Object) -> Errors:
-    return validate_cluster_role_binding(new) + _same_role(new, old)
+    return validate_cluster_role_binding(new) + _check_role_ref_unchanged(new, old)
 
 
-def _same_role(new: Object, old: Object) -> Errors:
+def _check_role_ref_unchanged(new: Object, old: Object) -> Errors:
     """Require an unchanged roleRef, because the permission to create a binding depends on its role."""
     if mapping(new, "roleRef") == mapping(old, "roleRef"):
         return []

@@ -63,12 +63,12 @@ def _template(path: str, holder: Object) -> list[str]:
     return of_pods(f"{path}.", template.get("metadata") or {}, template.get("spec") or {})
 
 
-def _changed(new: Object, old: Object | None) -> bool:
+def _generation_changed(new: Object, old: Object | None) -> bool:
     return old is None or new["metadata"].get("generation") != old["metadata"].get("generation")
 
 
 def _workload(new: Object, old: Object | None) -> list[str]:
-    return _template("spec.template", new.get("spec") or {}) if _changed(new, old) else []
+    return _template("spec.template", new.get("spec") or {}) if _generation_changed(new, old) else []
 
 
 def _deployment(new: Object, old: Object | None) -> list[str]:
@@ -77,7 +77,7 @@ def _deployment(new: Object, old: Object | None) -> list[str]:
 
 
 def _pod_template(new: Object, old: Object | None) -> list[str]:
-    return _template("template", new) if _changed(new, old) else []
+    return _template("template", new) if _generation_changed(new, old) else []
 
 
 def _stateful_set(new: Object, old: Object | None) -> list[str]:
@@ -105,13 +105,13 @@ def _job_spec(path: str, spec: Object) -> list[str]:
 
 def _job(new: Object, old: Object | None) -> list[str]:
     found = _hostname(new["metadata"], "Pod names and hostnames") if old is None else []
-    return found + (_job_spec("spec", new.get("spec") or {}) if _changed(new, old) else [])
+    return found + (_job_spec("spec", new.get("spec") or {}) if _generation_changed(new, old) else [])
 
 
 def _cron_job(new: Object, old: Object | None) -> list[str]:
     spec = new.get("spec") or {}
     found = _hostname(new["metadata"], "Pod names and hostnames") if old is None else []
-    if _changed(new, old):
+    if _generation_changed(new, old):
         found += _job_spec("spec.jobTemplate.spec", (spec.get("jobTemplate") or {}).get("spec") or {})
     if old is not None and "TZ" in (spec.get("schedule") or ""):
         found.append(
@@ -199,7 +199,7 @@ def _service_account(new: Object, old: Object | None) -> list[str]:
     return [f"metadata.annotations[{_MOUNTABLE}]: {text}"]
 
 
-def _endpoints(new: Object, old: Object | None) -> list[str]:
+def _endpoints_warnings(new: Object, old: Object | None) -> list[str]:
     found: list[str] = []
     if (new["metadata"].get("labels") or {}).get(_MANAGER_LABEL) == "endpoint-controller":
         return found
@@ -237,7 +237,7 @@ KINDS: Mapping[tuple[str, str], Callable[[Object, Object | None], list[str]]] = 
     ("", "Node"): _node,
     ("", "ResourceQuota"): _quota,
     ("", "ServiceAccount"): _service_account,
-    ("", "Endpoints"): _endpoints,
+    ("", "Endpoints"): _endpoints_warnings,
     ("", "PersistentVolume"): _volume,
     ("", "PersistentVolumeClaim"): _claim,
     ("apps", "Deployment"): _deployment,

@@ -24,7 +24,7 @@ class LimitRanger(Plugin):
         if request.resource.plural != "pods" or not _applies_to(request) or request.obj is None:
             return
         notes: list[str] = []
-        for limit_range in self._ranges(request.namespace):
+        for limit_range in self._limit_ranges(request.namespace):
             defaults: Object = next(
                 (i for i in spec_of(limit_range).get("limits") or () if i.get("type") == "Container"), {}
             )
@@ -39,7 +39,7 @@ class LimitRanger(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if not _applies_to(request) or request.obj is None:
             return
-        for limit_range in self._ranges(request.namespace):
+        for limit_range in self._limit_ranges(request.namespace):
             errors: list[str] = []
             for item in spec_of(limit_range).get("limits") or ():
                 if request.resource.plural == "pods":
@@ -49,7 +49,7 @@ class LimitRanger(Plugin):
             if errors:
                 raise refuse(request, aggregate(errors))
 
-    def _ranges(self, namespace: str) -> list[Object]:
+    def _limit_ranges(self, namespace: str) -> list[Object]:
         return sorted(self.reader.list(LIMIT_RANGES, namespace), key=lambda r: str(r["metadata"]["name"]))
 
 
@@ -132,7 +132,7 @@ def _ratio(kind: str, name: str, maximum: Quantity, requests: Amounts, limits: A
 def _claim_errors(claim: Object, item: Object) -> Iterator[str]:
     if item.get("type") != "PersistentVolumeClaim":
         return
-    requests = _parsed((spec_of(claim).get("resources") or {}).get("requests"))
+    requests = _parse_quantities((spec_of(claim).get("resources") or {}).get("requests"))
     for name, text in (item.get("min") or {}).items():
         yield from _minimum("PersistentVolumeClaim", name, Quantity.parse(text), requests, {})
     for name, text in (item.get("max") or {}).items():
@@ -146,10 +146,10 @@ def _claim_errors(claim: Object, item: Object) -> Iterator[str]:
 
 def _amounts_of(container: Object) -> tuple[Amounts, Amounts]:
     given = container.get("resources") or {}
-    return _parsed(given.get("requests")), _parsed(given.get("limits"))
+    return _parse_quantities(given.get("requests")), _parse_quantities(given.get("limits"))
 
 
-def _parsed(amounts: Mapping[str, str | int] | None) -> dict[str, Quantity]:
+def _parse_quantities(amounts: Mapping[str, str | int] | None) -> dict[str, Quantity]:
     return {name: Quantity.parse(text) for name, text in (amounts or {}).items()}
 
 
@@ -157,10 +157,10 @@ def _pod_amounts(spec: Object, kind: str) -> dict[str, Quantity]:
     """Return the sum over all containers, or the amount of the largest init container if that is higher."""
     total: dict[str, Quantity] = {}
     for container in spec.get("containers") or ():
-        for name, amount in _parsed((container.get("resources") or {}).get(kind)).items():
+        for name, amount in _parse_quantities((container.get("resources") or {}).get(kind)).items():
             total[name] = total[name] + amount if name in total else amount
     for container in spec.get("initContainers") or ():
-        for name, amount in _parsed((container.get("resources") or {}).get(kind)).items():
+        for name, amount in _parse_quantities((container.get("resources") or {}).get(kind)).items():
             if name not in total or total[name] < amount:
                 total[name] = amount
     return total

@@ -66,7 +66,7 @@ class NodeRestriction(Plugin):
             case "persistentvolumeclaims":
                 _claim(request, node)
             case "serviceaccounts":
-                await self._token(request, node)
+                await self._check_token_request(request, node)
             case "leases":
                 if request.namespace != NODE_LEASE_NAMESPACE:
                     raise refuse(request, f'can only access leases in the "{NODE_LEASE_NAMESPACE}" system namespace')
@@ -163,10 +163,10 @@ class NodeRestriction(Plugin):
         uid = existing["metadata"]["uid"]
         if owner.get("uid") != uid:
             raise refuse(request, f"node {node} UID mismatch: expected {owner.get('uid')} got {uid}")
-        if what := _references(spec):
+        if what := _forbidden_reference(spec):
             raise refuse(request, f"node {quoted_node} can not create pods that reference {what}")
 
-    async def _token(self, request: AdmissionRequest, node: str) -> None:
+    async def _check_token_request(self, request: AdmissionRequest, node: str) -> None:
         """Allow a kubelet to request tokens only for Pods on its node."""
         if request.operation != CREATE or request.subresource != "token":
             return
@@ -190,7 +190,7 @@ def _name(request: AdmissionRequest) -> str:
     return request.name or metadata_of(request).get("name") or ""
 
 
-def _references(spec: Object) -> str:
+def _forbidden_reference(spec: Object) -> str:
     """Return the kind of object that a mirror Pod references but must not, or an empty string."""
     if spec.get("serviceAccountName"):
         return "a service account"

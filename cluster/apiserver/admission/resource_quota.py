@@ -68,7 +68,7 @@ class ResourceQuota(Plugin):
         for _ in range(ATTEMPTS):
             if current is None:
                 return
-            charged = _charged(request, current)
+            charged = _with_usage_added(request, current)
             if charged is None or request.dry_run:
                 return
             try:
@@ -112,7 +112,7 @@ def _applies_to(request: AdmissionRequest) -> bool:
     return not request.subresource
 
 
-def _charged(request: AdmissionRequest, existing: Object) -> Object | None:
+def _with_usage_added(request: AdmissionRequest, existing: Object) -> Object | None:
     """Return the quota with the object's usage added to `status.used`, or None if the object uses none of it."""
     if request.obj is None:
         return None

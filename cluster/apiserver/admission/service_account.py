@@ -55,12 +55,12 @@ class ServiceAccount(Plugin):
             _check_mirror(request, spec)
             return
         account = await self._account(request, spec.get("serviceAccountName") or "default")
-        if _enforces(account):
+        if _enforces_mountable_secrets(account):
             _limit_references(request, account, spec)
 
     async def _limit_ephemeral(self, request: AdmissionRequest, spec: Object) -> None:
         account = await self._account(request, spec.get("serviceAccountName") or "default")
-        if not _enforces(account):
+        if not _enforces_mountable_secrets(account):
             return
         known = {secret.get("name") for secret in account.get("secrets") or ()}
         for container in spec.get("ephemeralContainers") or ():
@@ -135,7 +135,7 @@ def _check_mirror(request: AdmissionRequest, spec: Object) -> None:
                 raise refuse(request, "a mirror pod may not use ServiceAccountToken volume projections")
 
 
-def _enforces(account: Object) -> bool:
+def _enforces_mountable_secrets(account: Object) -> bool:
     value = (account["metadata"].get("annotations") or {}).get(ENFORCE_ANNOTATION, "")
     return value in ("1", "t", "T", "true", "TRUE", "True")
 

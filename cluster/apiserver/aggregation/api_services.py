@@ -58,12 +58,12 @@ def backend_of(api_service: Object) -> Backend | None:
         str(service.get("namespace") or ""),
         str(service.get("name") or ""),
         int(service.get("port") or _DEFAULT_PORT),
-        _decoded(spec.get("caBundle") or ""),
+        _decode_ca_bundle(spec.get("caBundle") or ""),
         bool(spec.get("insecureSkipTLSVerify")),
     )
 
 
-def _decoded(bundle: str) -> str:
+def _decode_ca_bundle(bundle: str) -> str:
     try:
         return base64.b64decode(bundle).decode("latin-1")
     except ValueError:

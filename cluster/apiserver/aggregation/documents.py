@@ -23,7 +23,7 @@ _DEPTH_LIMIT = 128
 
 def resources_of(body: bytes, group: str, version: str) -> tuple[Object, ...] | None:
     """Return one group version's resources from aggregated discovery, or None if it is missing or malformed."""
-    listed = _parsed(body)
+    listed = _parse_object(body)
     if listed.get("kind") != "APIGroupDiscoveryList":
         return None
     for item in _dicts(listed.get("items")):
@@ -38,7 +38,7 @@ def resources_of(body: bytes, group: str, version: str) -> tuple[Object, ...] | 
 
 def resources_of_list(body: bytes, group: str, version: str) -> tuple[Object, ...] | None:
     """Return the resources from a legacy APIResourceList, in which subresources are separate entries."""
-    listed = _parsed(body)
+    listed = _parse_object(body)
     if listed.get("kind") != "APIResourceList":
         return None
     found: dict[str, Object] = {}
@@ -70,7 +70,7 @@ def _scope(entry: Mapping[str, Any]) -> Object:
     return {"scope": "Namespaced" if entry.get("namespaced") else "Cluster"}
 
 
-def _parsed(body: bytes) -> Object:
+def _parse_object(body: bytes) -> Object:
     try:
         found = orjson.loads(body)
     except orjson.JSONDecodeError:
@@ -91,7 +91,7 @@ def _strings(value: Any) -> list[str]:
 
 def index_entries(body: bytes, group: str, version: str) -> Object:
     """Return the index entries of one group version: path -> {"serverRelativeURL": …}."""
-    paths = _parsed(body).get("paths")
+    paths = _parse_object(body).get("paths")
     wanted = f"apis/{group}/{version}" if group else f"api/{version}"
     entry = paths.get(wanted) if isinstance(paths, dict) else None
     url = entry.get("serverRelativeURL") if isinstance(entry, dict) else None
@@ -115,7 +115,7 @@ def merge_index(own: Document, entries: Iterable[Object], replaced: Iterable[str
 
 def version_2_part(body: bytes, group: str, version: str) -> bytes:
     """Return the paths of one group version and the definitions they need, as JSON. Empty if there are none."""
-    document = _parsed(body)
+    document = _parse_object(body)
     root = f"/apis/{group}/{version}" if group else f"/api/{version}"
     listed, definitions = document.get("paths"), document.get("definitions")
     if not isinstance(listed, dict) or not isinstance(definitions, dict):
@@ -124,7 +124,7 @@ def version_2_part(body: bytes, group: str, version: str) -> bytes:
     if not paths:
         return b""
     needed: dict[str, Any] = {}
-    waiting = [*_references(paths), *_of_kind(definitions, group, version)]
+    waiting = [*_references(paths), *_definitions_of_kind(definitions, group, version)]
     while waiting:
         name = waiting.pop()
         if name not in needed and name in definitions:
@@ -145,7 +145,7 @@ def _is_deep(level: list[Any]) -> bool:
     return True
 
 
-def _of_kind(definitions: Mapping[str, Any], group: str, version: str) -> Iterator[str]:
+def _definitions_of_kind(definitions: Mapping[str, Any], group: str, version: str) -> Iterator[str]:
     for name, definition in definitions.items():
         kinds = definition.get("x-kubernetes-group-version-kind") if isinstance(definition, dict) else None
         if any(kind.get("group") == group and kind.get("version") == version for kind in _dicts(kinds)):
@@ -170,7 +170,7 @@ def merge_version_2(own: Document, parts: Iterable[bytes]) -> Document:
     content = orjson.loads(own.body)
     paths, definitions = content["paths"], content["definitions"]
     for part in parts:
-        foreign = _parsed(part)
+        foreign = _parse_object(part)
         renamed = {name: _free_name(name, one, definitions) for name, one in foreign.get("definitions", {}).items()}
         for name, one in foreign.get("definitions", {}).items():
             definitions.setdefault(renamed[name], _with_names(one, renamed))

@@ -50,11 +50,11 @@ def identity(user: UserInfo) -> dict[str, list[str]]:
     if user.groups:
         found["X-Remote-Group"] = list(user.groups)
     for key, values in user.extra.items():
-        found[f"X-Remote-Extra-{_escaped(key)}"] = list(values)
+        found[f"X-Remote-Extra-{_escape_header_key(key)}"] = list(values)
     return found
 
 
-def _escaped(key: str) -> str:
+def _escape_header_key(key: str) -> str:
     return "".join(chr(byte) if chr(byte) in _TOKEN else f"%{byte:02X}" for byte in key.encode())
 
 
@@ -108,7 +108,7 @@ class Remote:
             allow_redirects=False,
             timeout=aiohttp.ClientTimeout(total=DISCOVERY_SECONDS),
         ) as response:
-            body = b"".join([chunk async for chunk in _limited(response.content)])
+            body = b"".join([chunk async for chunk in _with_size_limit(response.content)])
             return response.status, CIMultiDict(response.headers), body
 
     # Connections.
@@ -159,7 +159,7 @@ class Remote:
             await self._session.close()
 
 
-async def _limited(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
+async def _with_size_limit(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
     size = 0
     async for chunk in content.iter_any():
         size += len(chunk)

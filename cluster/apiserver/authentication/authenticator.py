@@ -299,7 +299,7 @@ class Authenticator:
         secret = self._reader.get(resources.SECRETS, BOOTSTRAP_NAMESPACE, f"bootstrap-token-{token_id}")
         if secret is None or secret.get("type") != "bootstrap.kubernetes.io/token":
             return None
-        data = _decoded(secret)
+        data = _decode_secret_data(secret)
         if secret["metadata"].get("deletionTimestamp") or data.get("token-id") != token_id:
             return None
         if not hmac.compare_digest(data.get("token-secret", "").encode(), token_secret.encode()):
@@ -382,7 +382,7 @@ def _digest(token: str) -> bytes:
     return hashlib.sha256(token.encode("utf-8", "surrogateescape")).digest()
 
 
-def _decoded(secret: Object) -> dict[str, str]:
+def _decode_secret_data(secret: Object) -> dict[str, str]:
     decoded = {}
     for key, value in (secret.get("data") or {}).items():
         try:

@@ -31,7 +31,7 @@ class TokenSources:
             from cluster.apiserver.authentication.oidc import authenticator
 
             self.issuers = authenticator.JwtAuthenticator(self.settings.issuers)
-            self.sources.append(self._by_issuer)
+            self.sources.append(self._authenticate_by_issuer)
         if options.access.token_webhook.config_file:
             from cluster.apiserver.authentication import webhook as token_review
             from cluster.apiserver.webhooks import kubeconfig
@@ -50,7 +50,7 @@ class TokenSources:
 
             self.sources.append(by_webhook)
 
-    async def _by_issuer(self, token: str, audiences: Sequence[str]) -> AuthenticatedToken | None:
+    async def _authenticate_by_issuer(self, token: str, audiences: Sequence[str]) -> AuthenticatedToken | None:
         assert self.issuers is not None  # noqa: S101 - registered only if there are issuers
         user = await self.issuers.authenticate(token)
         if user is None:

@@ -83,7 +83,7 @@ class NodeAuthorizer:
             case ("", "persistentvolumeclaims") if a.subresource == "status":
                 if a.verb not in ("update", "patch"):
                     return _no_opinion("can only get/update/patch this type")
-                return self._related(node, a)
+                return self._authorize_by_relationship(node, a)
             case (
                 ("", "persistentvolumeclaims" | "persistentvolumes")
                 | ("resource.k8s.io", "resourceclaims")
@@ -112,24 +112,24 @@ class NodeAuthorizer:
             return _no_opinion("cannot read subresource")
         if not a.namespace:
             return _no_opinion("can only read namespaced object of this type")
-        return self._related(node, a)
+        return self._authorize_by_relationship(node, a)
 
     def _get(self, node: str, a: Attributes) -> Decision:
         if a.verb != "get":
             return _no_opinion("can only get individual resources of this type")
         if a.subresource:
             return _no_opinion("cannot get subresource")
-        return self._related(node, a)
+        return self._authorize_by_relationship(node, a)
 
     def _service_account(self, node: str, a: Attributes) -> Decision:
         # A kubelet reads its Pods' service accounts for image pull credentials, and requests their tokens.
         if a.verb == "get" and not a.subresource:
-            return self._related(node, a)
+            return self._authorize_by_relationship(node, a)
         if a.verb != "create" or not a.name:
             return _no_opinion("can only create tokens for individual service accounts")
         if a.subresource != "token":
             return _no_opinion("can only create token subresource of serviceaccount")
-        return self._related(node, a)
+        return self._authorize_by_relationship(node, a)
 
     def _resource_slice(self, node: str, a: Attributes) -> Decision:
         if a.subresource:
@@ -138,9 +138,9 @@ class NodeAuthorizer:
             case "create":
                 return Decision(True)
             case "get" | "update" | "patch" | "delete":
-                return self._related(node, a)
+                return self._authorize_by_relationship(node, a)
             case "watch" | "list" | "deletecollection":
-                if _selects(a.field_selector, "nodeName", node):
+                if _selects_field(a.field_selector, "nodeName", node):
                     return Decision(True)
                 return _no_opinion("can only list/watch/deletecollection resourceslices with nodeName field selector")
             case _:
@@ -152,19 +152,19 @@ class NodeAuthorizer:
     def _pod(self, node: str, a: Attributes) -> Decision:
         match (a.subresource, a.verb):
             case ("", "get"):
-                return self._related(node, a)
+                return self._authorize_by_relationship(node, a)
             case ("", "list" | "watch"):
-                if _selects(a.field_selector, "spec.nodeName", node):
+                if _selects_field(a.field_selector, "spec.nodeName", node):
                     return Decision(True)
                 if a.name:
-                    return self._related(node, a)
+                    return self._authorize_by_relationship(node, a)
                 return _no_opinion("can only list/watch pods with spec.nodeName field selector")
             case ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create"):
                 return Decision(True)
             case _:
                 return _no_opinion("")
 
-    def _related(self, node: str, a: Attributes) -> Decision:
+    def _authorize_by_relationship(self, node: str, a: Attributes) -> Decision:
         if not a.name:
             return _no_opinion("No Object name found")
         if self._is_related(node, a):
@@ -213,10 +213,10 @@ class NodeAuthorizer:
         witness = self._witnesses.get(key)
         if witness is not None:
             pod = self._reader.get(resources.PODS, namespace, witness)
-            if pod is not None and _refers(pod, node, resource, namespace, name):
+            if pod is not None and _pod_references(pod, node, resource, namespace, name):
                 return True
         for pod in self._reader.list(resources.PODS, namespace):
-            if _refers(pod, node, resource, namespace, name):
+            if _pod_references(pod, node, resource, namespace, name):
                 if len(self._witnesses) >= WITNESS_CACHE_SIZE:
                     self._witnesses.clear()
                 self._witnesses[key] = pod["metadata"]["name"]
@@ -224,7 +224,7 @@ class NodeAuthorizer:
         return False
 
 
-def _refers(pod: Object, node: str, resource: str, namespace: str, name: str) -> bool:
+def _pod_references(pod: Object, node: str, resource: str, namespace: str, name: str) -> bool:
     if (pod.get("spec") or {}).get("nodeName") != node:
         return False
     return (namespace, name) in references_of(pod).names(resource)
@@ -275,7 +275,7 @@ def _node(node: str, a: Attributes) -> Decision:
         case ("", "create" | "update" | "patch") | ("status", "update" | "patch"):
             return Decision(True)
         case ("", "get" | "list" | "watch"):
-            if a.name == node or _selects(a.field_selector, "metadata.name", node):
+            if a.name == node or _selects_field(a.field_selector, "metadata.name", node):
                 return Decision(True)
             if not a.name:
                 return _no_opinion(f"node '{node}' cannot read all nodes, only its own Node object")
@@ -284,7 +284,7 @@ def _node(node: str, a: Attributes) -> Decision:
             return _no_opinion("")
 
 
-def _selects(field_selector: str, field: str, value: str) -> bool:
+def _selects_field(field_selector: str, field: str, value: str) -> bool:
     return any(
         term in (f"{field}={value}", f"{field}=={value}") for term in field_selector.replace(" ", "").split(",") if term
     )

@@ -70,7 +70,7 @@ class AccessWebhook:
             decision = await self._review(spec)
         except WebhookError as error:
             log.error("the authorization webhook failed: %s", error)
-            return self._failed()
+            return self._failure_decision()
         ttl = self.settings.allowed_ttl if decision.allowed else self.settings.denied_ttl
         if ttl and _client_controlled_bytes(attributes) < _MAX_CACHED_ATTRIBUTE_BYTES:
             if len(self._cache) >= _CACHE_SIZE:
@@ -95,9 +95,9 @@ class AccessWebhook:
         if not errors:
             return None
         log.error("cannot evaluate the match conditions of the authorization webhook: %s", "; ".join(errors))
-        return self._failed()
+        return self._failure_decision()
 
-    def _failed(self) -> Decision:
+    def _failure_decision(self) -> Decision:
         denies = self.settings.failure_policy == DENY
         return Decision(False, "the authorization webhook failed" if denies else "", denied=denies)
 

@@ -76,7 +76,7 @@ class BackgroundTasks:
             "custom-resources": self.custom.run(),
             "api-service-registration": self._after_boot(self.registration),
             "aggregator": self.aggregator.run(),
-            "compaction": compaction.run(self.backend, self.options.etcd_compaction_interval, self._compacted),
+            "compaction": compaction.run(self.backend, self.options.etcd_compaction_interval, self._on_compaction),
             "file-changes": self.files.run(),
             "memory": memory_release.run(self.lister.bodies.sweep),
             "etcd-certificate": self._renew_etcd_channels(),
@@ -101,7 +101,7 @@ class BackgroundTasks:
         except (ApiError, StoreError, TimeoutError) as error:
             log.warning("cannot remove this server's endpoint; it remains until its lease expires: %s", error)
 
-    def _compacted(self, revision: int) -> None:
+    def _on_compaction(self, revision: int) -> None:
         self.cache.compacted = revision
 
     async def _boot(self) -> None:

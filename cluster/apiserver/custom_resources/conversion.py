@@ -49,20 +49,20 @@ class Converter:
             return []
         what = f"conversion webhook for {objects[0]['apiVersion']}, Kind={objects[0]['kind']}"
         if not self._version:
-            raise _failed(f"{what} failed: none of its conversionReviewVersions is supported")
+            raise _conversion_error(f"{what} failed: none of its conversionReviewVersions is supported")
         uid = str(uuid.uuid4())
         review = conversion_review.request(self._version, uid, objects, api_version)
         try:
             response = await self._client.post(self._address, review, _TIMEOUT_SECONDS)
             return conversion_review.converted(response, self._version, uid, objects, api_version)
         except CallError as error:
-            raise _failed(f"{what} failed: {error}") from None
+            raise _conversion_error(f"{what} failed: {error}") from None
         except conversion_review.BadResponseError as error:
-            raise _failed(f"{what} {error}") from None
+            raise _conversion_error(f"{what} {error}") from None
 
     async def entries(self, entries: Sequence[Entry], api_version: str) -> list[Entry]:
         """Return the entries in order, converted to `api_version` where needed. Raises ApiError with code 500."""
-        results = {entry: self._cached(entry, api_version) for entry in entries}
+        results = {entry: self._get_cached(entry, api_version) for entry in entries}
         for batch in _batches([entry for entry, found in results.items() if found is None]):
             objects = await self.objects([_plain(entry) for entry in batch], api_version)
             for entry, obj in zip(batch, objects, strict=True):
@@ -75,7 +75,7 @@ class Converter:
         async with self._lock:
             if self._failures != failures:
                 # the webhook failed during the wait; do not make each watch wait for its timeout
-                raise _failed(self._last_error)
+                raise _conversion_error(self._last_error)
             try:
                 return await self.entries(entries, api_version)
             except ApiError as error:
@@ -83,7 +83,7 @@ class Converter:
                 self._last_error = error.message
                 raise
 
-    def _cached(self, entry: Entry, api_version: str) -> Entry | None:
+    def _get_cached(self, entry: Entry, api_version: str) -> Entry | None:
         if entry.api_version == api_version:
             return entry
         since, found = self._cache.get((entry.uid, entry.revision, api_version), (0.0, None))
@@ -135,5 +135,5 @@ def _batches(entries: Sequence[Entry]) -> list[list[Entry]]:
     return batches
 
 
-def _failed(text: str) -> ApiError:
+def _conversion_error(text: str) -> ApiError:
     return ApiError(text, code=500, reason="")

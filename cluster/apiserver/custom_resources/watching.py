@@ -65,7 +65,7 @@ class ConvertingStream(WatchStream):
         while self._waiting and not self.done.is_set():
             changes = list(islice(self._waiting, _BATCH_SIZE))
             try:
-                ready = await self._converted(changes)
+                ready = await self._convert_changes(changes)
             except ApiError as error:
                 self._fail(error)
                 return
@@ -77,7 +77,7 @@ class ConvertingStream(WatchStream):
                 self._waiting.popleft()
                 super().deliver(change)
 
-    async def _converted(self, changes: list[Change]) -> list[Change]:
+    async def _convert_changes(self, changes: list[Change]) -> list[Change]:
         """Return the changes with their objects converted to the watched version."""
         wanted: list[Entry] = []
         for change in changes:

@@ -38,12 +38,12 @@ def _text(value: Any) -> bytes:
     return str(value).encode()
 
 
-def _any(value: Any) -> bytes:
+def _encode_any(value: Any) -> bytes:
     """Encode an `Any`, which holds its value as YAML. JSON is valid YAML."""
     return _field(2, orjson.dumps(value))
 
 
-def _named(name: str, value: bytes) -> bytes:
+def _encode_named_value(name: str, value: bytes) -> bytes:
     return _field(1, name.encode()) + _field(2, value)
 
 
@@ -66,12 +66,12 @@ def _message(content: Any, fields: Fields, extensions: int = 0) -> bytes:
             else:
                 out.append(_field(number, encode(value)))
         elif extensions and key.startswith(_NAMED_EXTENSION):
-            out.append(_field(extensions, _named(key, _any(value))))
+            out.append(_field(extensions, _encode_named_value(key, _encode_any(value))))
     return b"".join(out)
 
 
 def _map(number: int, content: Mapping[str, Any], encode: Encode) -> bytes:
-    return b"".join(_field(number, _named(name, encode(value))) for name, value in content.items())
+    return b"".join(_field(number, _encode_named_value(name, encode(value))) for name, value in content.items())
 
 
 def _schema(content: Any) -> bytes:
@@ -91,13 +91,14 @@ def _type(content: Any) -> bytes:
 
 
 _SCHEMA: Fields = {
-    "$ref": (1, _text), "format": (2, _text), "title": (3, _text), "description": (4, _text), "default": (5, _any),
+    "$ref": (1, _text), "format": (2, _text), "title": (3, _text), "description": (4, _text),
+    "default": (5, _encode_any),
     "maxLength": (11, _number), "minLength": (12, _number), "pattern": (13, _text), "maxItems": (14, _number),
     "minItems": (15, _number), "uniqueItems": (16, _number), "maxProperties": (17, _number),
-    "minProperties": (18, _number), "required": (19, _text), "enum": (20, _any),
+    "minProperties": (18, _number), "required": (19, _text), "enum": (20, _encode_any),
     "additionalProperties": (21, _additional), "items": (23, lambda content: _field(1, _schema(content))),
     "allOf": (24, _schema), "type": (22, _type), "properties": (25, _properties), "readOnly": (27, _number),
-    "example": (30, _any),
+    "example": (30, _encode_any),
 }  # fmt: skip
 
 

@@ -98,7 +98,7 @@ class Level:
 
     def try_enter(self, width: int) -> Seat | None:
         """Return a seat if one is free and no request is queued, otherwise None."""
-        if not self.settings.exempt and (self.waiting or not self._fits(width)):
+        if not self.settings.exempt and (self.waiting or not self._has_free_seats(width)):
             return None
         return self._seat(None, width)
 
@@ -130,7 +130,7 @@ class Level:
             queue.start += width * (self._clock() - began - ESTIMATED_SECONDS)
         self._dispatch()
 
-    def _fits(self, width: int) -> bool:
+    def _has_free_seats(self, width: int) -> bool:
         # A request that needs more seats than the level has runs alone.
         return self.used + width <= self.limit or (width > self.limit and self.used == 0)
 
@@ -184,7 +184,7 @@ class Level:
             queue = min(self._busy, key=lambda one: one.start + one.waiting[0].width * ESTIMATED_SECONDS)
             waiter = queue.waiting[0]
             if not waiter.future.done():
-                if not self.settings.exempt and not self._fits(waiter.width):
+                if not self.settings.exempt and not self._has_free_seats(waiter.width):
                     return
                 self._virtual = max(self._virtual, queue.start)
                 queue.start += waiter.width * ESTIMATED_SECONDS

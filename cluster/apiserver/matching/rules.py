@@ -103,9 +103,9 @@ class Selectors:
         """Return whether the object selector matches the old or the new object."""
         if self.objects.empty:
             return True
-        return any(self._labelled(obj) for obj in (request.obj, request.old) if obj is not None)
+        return any(self._matches_object_selector(obj) for obj in (request.obj, request.old) if obj is not None)
 
-    def _labelled(self, obj: Object) -> bool:
+    def _matches_object_selector(self, obj: Object) -> bool:
         # CONNECT options cannot have labels, so they never match a selector.
         return "metadata" in obj and self.objects.matches(obj["metadata"].get("labels"))
 

@@ -59,7 +59,7 @@ class CustomMetricsApi:
             {
                 "metricName": metric,
                 "metricLabels": {key: text for key, text in one["metric"].items() if key != "__name__"},
-                **_measured(one),
+                **_metric_value(one),
             }
             for one in series
         ]
@@ -98,7 +98,7 @@ class CustomMetricsApi:
                     "apiVersion": resource.api_version,
                 },
                 "metric": {"name": metric, "selector": None},
-                **_measured(one),
+                **_metric_value(one),
             }
             for one in series
         ]
@@ -118,7 +118,7 @@ def _resource(name: str) -> Resource:
         raise NotFound(f"the server has no custom metrics for the resource {name}") from None
 
 
-def _measured(series: dict[str, Any]) -> Object:
+def _metric_value(series: dict[str, Any]) -> Object:
     when, value = series["value"]
     at = dt.datetime.fromtimestamp(float(when), dt.UTC)
     return {"timestamp": format_time(at), "value": canonical(f"{round(float(value) * 1000)}m")}

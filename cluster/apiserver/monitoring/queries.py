@@ -30,16 +30,16 @@ def object_query(metric: str, label: str, namespace: str, name: str, selector: S
         label: The label that identifies the objects, such as `pod`.
         name: The object's name, or `*` for all objects.
     """
-    wanted = [f"namespace={_quoted(namespace)}", *matchers(selector)]
+    wanted = [f"namespace={_quote_promql(namespace)}", *matchers(selector)]
     if label != "namespace":
-        wanted.append(f'{label}!=""' if name == "*" else f"{label}={_quoted(name)}")
+        wanted.append(f'{label}!=""' if name == "*" else f"{label}={_quote_promql(name)}")
     found = _candidate_queries(metric, wanted)
     return " or ".join(f"sum by ({label}) ({one})" for one in found)
 
 
 def external_query(metric: str, namespace: str, selector: Selector) -> str:
     """Return a query for all series of the metric that are in this namespace or have no namespace."""
-    wanted = [f"namespace=~{_quoted(re.escape(namespace) + '|')}", *matchers(selector)]
+    wanted = [f"namespace=~{_quote_promql(re.escape(namespace) + '|')}", *matchers(selector)]
     return " or ".join(_candidate_queries(metric, wanted))
 
 
@@ -74,11 +74,11 @@ def _matcher(requirement: Requirement) -> str:
             return '=""'
         case "in" | "notin":
             values = "|".join(re.escape(value) for value in sorted(requirement.values))
-            return f"{'=~' if requirement.operator == 'in' else '!~'}{_quoted(values)}"
+            return f"{'=~' if requirement.operator == 'in' else '!~'}{_quote_promql(values)}"
         case _:
             raise BadRequest(f"Prometheus does not support the selector operator {requirement.operator}")
 
 
-def _quoted(text: str) -> str:
+def _quote_promql(text: str) -> str:
     """Quote a PromQL string, which uses Go's escapes."""
     return json.dumps(text, ensure_ascii=False)

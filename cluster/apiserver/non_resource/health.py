@@ -38,9 +38,11 @@ class Health:
             return responses.text("ok" if not why else f"internal server error: {why}\n", 200 if not why else 500)
         query = parse_qsl(query_string, keep_blank_values=True)
         verbose = any(key == "verbose" for key, _ in query)
-        return await self._all(endpoint, checks, [value for key, value in query if key == "exclude"], verbose=verbose)
+        return await self._run_all_checks(
+            endpoint, checks, [value for key, value in query if key == "exclude"], verbose=verbose
+        )
 
-    async def _all(
+    async def _run_all_checks(
         self, endpoint: str, checks: Mapping[str, Check], excluded: Sequence[str], *, verbose: bool
     ) -> web.Response:
         lines, failed = [], False

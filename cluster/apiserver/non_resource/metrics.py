@@ -74,7 +74,7 @@ class RequestMetrics:
 
         name = "apiserver_request_total"
         totals = [
-            prometheus_text.sample(name, {**_named(labels), "code": str(status)}, total)
+            prometheus_text.sample(name, {**_label_dict(labels), "code": str(status)}, total)
             for (labels, status), total in self._totals.items()
         ]
         lines = prometheus_text.family(name, "counter", totals)
@@ -86,7 +86,7 @@ class RequestMetrics:
             lines += prometheus_text.family(name, "histogram", ())
             for labels, durations in self._durations.items():
                 lines += prometheus_text.histogram(
-                    name, _named(labels), _BUCKETS, durations.buckets, durations.sum, only
+                    name, _label_dict(labels), _BUCKETS, durations.buckets, durations.sum, only
                 )
         process = psutil.Process()
         times = process.cpu_times()
@@ -126,5 +126,5 @@ def _labels(found: Route) -> Labels:
     return verb, found.group, found.version, found.resource, found.subresource, scope
 
 
-def _named(labels: Labels) -> dict[str, str]:
+def _label_dict(labels: Labels) -> dict[str, str]:
     return dict(zip(("verb", "group", "version", "resource", "subresource", "scope"), labels, strict=True))

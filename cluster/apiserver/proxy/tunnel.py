@@ -60,7 +60,7 @@ async def tunnel(
     CancelledError is raised. Raises OSError or TimeoutError if the backend is unreachable.
     """
     async with asyncio.timeout(connect_seconds):
-        reader, writer = await _connected(target)
+        reader, writer = await _open_connection(target)
     try:
         writer.write(_request_head(request, target, headers))
         head = await _response_head(reader)
@@ -86,7 +86,7 @@ async def tunnel(
     raise asyncio.CancelledError
 
 
-async def _connected(target: Endpoint) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def _open_connection(target: Endpoint) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     if target.dial is not None:
         return await asyncio.open_connection(sock=await target.dial(), limit=_HEAD_LIMIT)
     if target.proxy:

@@ -80,10 +80,10 @@ class Lister:
         self, kind: Kind, namespace: str, options: ListOptions, matches: Matches
     ) -> tuple[list[Entry], representations.ListMeta]:
         if kind.converts:
-            return await self._converted(kind, namespace, options, matches)
+            return await self._list_converted(kind, namespace, options, matches)
         return await self._as_stored(kind, namespace, options, matches)
 
-    async def _converted(
+    async def _list_converted(
         self, kind: Kind, namespace: str, options: ListOptions, matches: Matches
     ) -> tuple[list[Entry], representations.ListMeta]:
         """List a kind that needs webhook conversion. Selectors apply to converted objects, so all must be converted."""

@@ -51,7 +51,7 @@ class ListBodies:
             self._evict(key)
         items = make()
         if self._seen.get(key) == state:
-            self._keep(key, state, items)
+            self._store(key, state, items)
         else:
             if len(self._seen) >= _SEEN_LIMIT:
                 self._seen.clear()
@@ -67,7 +67,7 @@ class ListBodies:
                 self._evict(key)
         self._seen.clear()
 
-    def _keep(self, key: Hashable, state: int, items: Items) -> None:
+    def _store(self, key: Hashable, state: int, items: Items) -> None:
         size = len(items.data)
         if size > LIMIT // 2:
             return

@@ -102,42 +102,42 @@ Causes = list[tuple[str, str, str]]
 _FIELD = "resourceVersionMatch"
 
 
-def _forbidden(message: str, field: str = _FIELD) -> tuple[str, str, str]:
+def _forbidden_cause(message: str, field: str = _FIELD) -> tuple[str, str, str]:
     return "FieldValueForbidden", f"Forbidden: {message}", field
 
 
-def _unsupported(value: str, supported: str) -> tuple[str, str, str]:
+def _unsupported_cause(value: str, supported: str) -> tuple[str, str, str]:
     return "FieldValueNotSupported", f'Unsupported value: "{value}": supported values: {supported}', _FIELD
 
 
 def _watch_causes(options: ListOptions) -> Causes:
     causes: Causes = []
     if options.send_initial_events is not None and options.match != NOT_OLDER_THAN:
-        causes.append(_forbidden("sendInitialEvents requires setting resourceVersionMatch to NotOlderThan"))
+        causes.append(_forbidden_cause("sendInitialEvents requires setting resourceVersionMatch to NotOlderThan"))
     if options.match:
         if options.send_initial_events is None:
             text = "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"
-            causes.append(_forbidden(text))
+            causes.append(_forbidden_cause(text))
         if options.match != NOT_OLDER_THAN:
-            causes.append(_unsupported(options.match, '"NotOlderThan"'))
+            causes.append(_unsupported_cause(options.match, '"NotOlderThan"'))
         if options.continue_token:
-            causes.append(_forbidden("resourceVersionMatch is forbidden when continue is provided"))
+            causes.append(_forbidden_cause("resourceVersionMatch is forbidden when continue is provided"))
     return causes
 
 
 def _list_causes(options: ListOptions) -> Causes:
     causes: Causes = []
     if options.send_initial_events is not None:
-        causes.append(_forbidden("sendInitialEvents is forbidden for list", "sendInitialEvents"))
+        causes.append(_forbidden_cause("sendInitialEvents is forbidden for list", "sendInitialEvents"))
     if options.match:
         if not options.resource_version:
-            causes.append(_forbidden("resourceVersionMatch is forbidden unless resourceVersion is provided"))
+            causes.append(_forbidden_cause("resourceVersionMatch is forbidden unless resourceVersion is provided"))
         if options.continue_token:
-            causes.append(_forbidden("resourceVersionMatch is forbidden when continue is provided"))
+            causes.append(_forbidden_cause("resourceVersionMatch is forbidden when continue is provided"))
         if options.match not in (EXACT, NOT_OLDER_THAN):
-            causes.append(_unsupported(options.match, '"Exact", "NotOlderThan", ""'))
+            causes.append(_unsupported_cause(options.match, '"Exact", "NotOlderThan", ""'))
         elif options.match == EXACT and options.resource_version == "0":
-            causes.append(_forbidden('resourceVersionMatch "exact" is forbidden for resourceVersion "0"'))
+            causes.append(_forbidden_cause('resourceVersionMatch "exact" is forbidden for resourceVersion "0"'))
     return causes
 
 

@@ -39,7 +39,7 @@ def build(resource: Resource, label_text: str, field_text: str, name: str = "") 
     if labels is None and fields is None and not name:
         return everything
     if labels is not None and fields is None and not name:
-        return _by_labels(labels)
+        return _label_predicate(labels)
 
     def matches(entry: Entry) -> bool:
         if name and entry.name != name:
@@ -51,7 +51,7 @@ def build(resource: Resource, label_text: str, field_text: str, name: str = "") 
     return matches
 
 
-def _by_labels(labels: Selector) -> Matches:
+def _label_predicate(labels: Selector) -> Matches:
     """Return a predicate optimized for the common label-only case, because a list calls it for every object."""
     equal = labels.only_equal
     if equal is not None and len(equal) == 1:

@@ -64,7 +64,7 @@ def _old_source(source: str, given: Object, side: str) -> Object:
     if source == "object":
         described = given.get("describedObject") or {}
         written["target"] = {name: described[name] for name in ("kind", "name", "apiVersion") if name in described}
-    return _in_order(written)
+    return _in_field_order(written)
 
 
 def _new_source(source: str, given: Object, side: str) -> Object:
@@ -96,5 +96,5 @@ _ORDER = (
 )  # fmt: skip
 
 
-def _in_order(written: Mapping[str, Any]) -> Object:
+def _in_field_order(written: Mapping[str, Any]) -> Object:
     return {name: written[name] for name in _ORDER if written.get(name) is not None}

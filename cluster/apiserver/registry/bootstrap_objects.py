@@ -70,7 +70,7 @@ async def ensure_bootstrap_objects(
         permits = asyncio.Semaphore(PARALLEL_WRITES)
         async with asyncio.TaskGroup() as tasks:
             for resource, wanted in stage:
-                merge = _MERGES.get(resource.plural, _keep)
+                merge = _MERGES.get(resource.plural, _keep_existing)
                 tasks.create_task(_ensure(reader, writer, resource, wanted, merge, permits))
 
 
@@ -120,7 +120,7 @@ def _extra(settings: BootstrapSettings) -> Iterable[Object]:
             "spec": {"cidrs": list(settings.service_cidrs)},
         }
     if settings.token_uses_since:
-        yield _tracking(settings.token_uses_since)
+        yield _token_tracking_config_map(settings.token_uses_since)
     data = dict(settings.request_header or {})
     if settings.client_ca:
         data["client-ca-file"] = settings.client_ca
@@ -133,7 +133,7 @@ def _extra(settings: BootstrapSettings) -> Iterable[Object]:
         }
 
 
-def _tracking(since: str) -> Object:
+def _token_tracking_config_map(since: str) -> Object:
     metadata = {"name": TRACKING, "namespace": "kube-system"}
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"since": since}}
 
@@ -215,7 +215,7 @@ def _as_available(present: Object) -> Object | None:
     return changed
 
 
-def _keep(present: Object, wanted: Object) -> Object | None:
+def _keep_existing(present: Object, wanted: Object) -> Object | None:
     return None
 
 

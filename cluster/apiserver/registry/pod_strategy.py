@@ -52,7 +52,7 @@ class PodStrategy(Strategy):
             keep(new["spec"], {"ephemeralContainers": wanted} if wanted else {}, "ephemeralContainers")
             _keep_metadata(new["metadata"], old["metadata"])
         elif subresource == "resize":
-            new["spec"] = _resized(new.get("spec") or {}, old.get("spec") or {})
+            new["spec"] = _resized_spec(new.get("spec") or {}, old.get("spec") or {})
             _keep_metadata(new["metadata"], old["metadata"])
 
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
@@ -60,7 +60,7 @@ class PodStrategy(Strategy):
             status, was = new.setdefault("status", {}), old.get("status") or {}
             if not status.get("qosClass"):
                 keep(status, was, "qosClass")
-            _keep_observed(status, was)
+            _keep_observed_generation(status, was)
             return
         drop_pod_fields(new.get("spec") or {}, old.get("spec") or {})
         if subresource != "binding" and new.get("spec") != old.get("spec"):
@@ -84,7 +84,7 @@ def _keep_metadata(metadata: Object, before: Object) -> None:
         keep(metadata, before, field)
 
 
-def _resized(new: Object, old: Object) -> Object:
+def _resized_spec(new: Object, old: Object) -> Object:
     """Return the old spec with the new resources. Changed container lists are kept for validation to reject."""
     changed = {**old}
     keep(changed, new, "resources")
@@ -106,7 +106,7 @@ def _resized(new: Object, old: Object) -> Object:
     return changed
 
 
-def _keep_observed(status: Object, was: Object) -> None:
+def _keep_observed_generation(status: Object, was: Object) -> None:
     """Keep observedGeneration if the kubelet does not report it."""
     if not status.get("observedGeneration") and was.get("observedGeneration"):
         status["observedGeneration"] = was["observedGeneration"]

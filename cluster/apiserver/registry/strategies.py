@@ -102,13 +102,13 @@ class DeviceClaimStrategy(Strategy):
         status = new.get("status") or {}
         if subresource != "status" or not status.get("devices"):
             return
-        gone = _allocated(old.get("status") or {}) - _allocated(status)
+        gone = _allocated_devices(old.get("status") or {}) - _allocated_devices(status)
         status["devices"] = [device for device in status["devices"] if _device_key(device) not in gone]
         if not status["devices"]:
             del status["devices"]
 
 
-def _allocated(status: Object) -> set[tuple[str, ...]]:
+def _allocated_devices(status: Object) -> set[tuple[str, ...]]:
     devices = (status.get("allocation") or {}).get("devices") or {}
     return {_device_key(result) for result in devices.get("results") or ()}
 

@@ -77,7 +77,7 @@ def parse_response(answer: Object, version: str, uid: str, *, mutating: bool) ->
         allowed=response.get("allowed") is True,
         status=status,
         patch=_patch(response, mutating=mutating, strict=strict),
-        warnings=tuple(text for text in _listed(response.get("warnings")) if isinstance(text, str)),
+        warnings=tuple(text for text in _as_list(response.get("warnings")) if isinstance(text, str)),
         annotations=_string_map(response.get("auditAnnotations")),
     )
 
@@ -140,5 +140,5 @@ def _string_map(value: Any) -> dict[str, str]:
     return {key: text for key, text in value.items() if isinstance(text, str)} if isinstance(value, dict) else {}
 
 
-def _listed(value: Any) -> list[Any]:
+def _as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else []

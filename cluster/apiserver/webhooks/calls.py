@@ -49,7 +49,7 @@ class WebhookCaller:
 
         Raises Forbidden if a matchCondition cannot be evaluated, and NotFound if the namespace does not exist.
         """
-        resource = self._matched(hook, request)
+        resource = self._matching_version(hook, request)
         if resource is None or not hook.selectors.match_object(request):
             return None
         if not await hook.selectors.match_namespace(request, self._reader):
@@ -67,7 +67,7 @@ class WebhookCaller:
             return None
         return versioned
 
-    def _matched(self, hook: Hook, request: AdmissionRequest) -> Resource | None:
+    def _matching_version(self, hook: Hook, request: AdmissionRequest) -> Resource | None:
         """Return the resource version in which a rule matches the request, or None."""
         if any(rule.matches(request) for rule in hook.rules):
             return request.resource

@@ -34,7 +34,7 @@ def converted(response: Object, version: str, uid: str, objects: Sequence[Object
     if len(found) != len(objects):
         raise BadResponseError(f"returned {len(found)} objects, expected {len(objects)}")
     return [
-        _checked(before, after, api_version, index)
+        _validate_converted(before, after, api_version, index)
         for index, (before, after) in enumerate(zip(objects, found, strict=True))
     ]
 
@@ -60,7 +60,7 @@ def _objects(answer: Object, version: str, uid: str) -> list[Any]:
     return found
 
 
-def _checked(before: Object, after: Any, api_version: str, index: int) -> Object:
+def _validate_converted(before: Object, after: Any, api_version: str, index: int) -> Object:
     where = f"returned invalid converted object at index {index}:"
     if not isinstance(after, dict):
         raise BadResponseError(f"{where} it is of type {go_kind(after)}")
@@ -79,10 +79,10 @@ def _checked(before: Object, after: Any, api_version: str, index: int) -> Object
         old, new = before["metadata"].get(key) or "", metadata.get(key) or ""
         if old != new:
             raise BadResponseError(f"{where} must have the same {shown}: {old} != {new}")
-    return {**after, "metadata": _restored(before["metadata"], metadata, in_metadata)}
+    return {**after, "metadata": _restore_metadata(before["metadata"], metadata, in_metadata)}
 
 
-def _restored(before: Object, after: Object, where: str) -> Object:
+def _restore_metadata(before: Object, after: Object, where: str) -> Object:
     """Return the original metadata with the webhook's labels and annotations, the only parts it can change."""
     metadata = copy_object(before)
     for key, check in (("labels", validate_labels), ("annotations", validate_annotations)):

@@ -98,7 +98,7 @@ class KubeconfigWebhook:
             server_hostname=config.tls_server_name or None,
             proxy=http_proxy(config.proxy_url),
         ) as response:
-            data = await _bounded(response)
+            data = await _read_limited(response)
             if not 200 <= response.status < 300:
                 wait = response.headers.get("Retry-After", "")
                 raise WebhookError(
@@ -114,7 +114,7 @@ class KubeconfigWebhook:
             await session.close()
 
 
-async def _bounded(response: aiohttp.ClientResponse) -> bytes:
+async def _read_limited(response: aiohttp.ClientResponse) -> bytes:
     data = bytearray()
     async for chunk in response.content.iter_any():
         data += chunk
@@ -152,7 +152,7 @@ def load_config(path: str) -> ClientConfig:
     """
     try:
         document = read_document(text_file.read(path).encode(), path, Path(os.path.abspath(path)).parent)
-        config = _chosen(document).behind_proxy(os.environ)
+        config = _select_cluster_and_user(document).behind_proxy(os.environ)
         if config.servers[0].startswith("https"):
             build_context(config)
     except KubeconfigError as error:
@@ -162,7 +162,7 @@ def load_config(path: str) -> ClientConfig:
     return config
 
 
-def _chosen(document: Document) -> ClientConfig:
+def _select_cluster_and_user(document: Document) -> ClientConfig:
     """Select the cluster and user. Raises KubeconfigError."""
     clusters, users = entries(document, "clusters"), entries(document, "users")
     if current_context([document]) or len(clusters) != 1 or len(users) > 1:

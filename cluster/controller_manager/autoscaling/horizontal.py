@@ -89,12 +89,12 @@ class HorizontalPodAutoscalerController:
         """Each autoscaler's Pod selector, as of its last sync."""
         self._served: dict[tuple[str, str], Resource] = {}
         self.controller = Controller("horizontalpodautoscaler", self.reconcile)
-        self._autoscalers.add_handler(self.controller.enqueue, self._updated, self.controller.enqueue)
+        self._autoscalers.add_handler(self.controller.enqueue, self._on_update, self.controller.enqueue)
 
     async def run(self) -> None:
         await self.controller.run()
 
-    def _updated(self, old: Object, new: Object) -> None:
+    def _on_update(self, old: Object, new: Object) -> None:
         if old["spec"] != new["spec"]:  # reacting to this controller's own status writes would loop forever
             self.controller.enqueue(new)
 
@@ -123,7 +123,7 @@ class HorizontalPodAutoscalerController:
         except ApiError as error:
             self._events.record(autoscaler, "Warning", "FailedGetScale", error.message)
             status.set_condition("AbleToScale", "False", "FailedGetScale", _UNABLE.format(error.message))
-            await self._write(autoscaler, {**before, "conditions": status.conditions})
+            await self._write_status(autoscaler, {**before, "conditions": status.conditions})
             raise ScalingError(f"cannot get the target's scale: {error.message}") from error
         text = "the HPA controller was able to get the target's current scale"
         status.set_condition("AbleToScale", "True", "SucceededGetScale", text)
@@ -154,7 +154,7 @@ class HorizontalPodAutoscalerController:
         if desired != current:
             await self._rescale(autoscaler, resource, scale, desired, reason, status, metrics)
             history.rescaled(spec.get("behavior"), current, desired, now)
-        await self._write(autoscaler, status.build(current, desired, metrics, rescaled=desired != current))
+        await self._write_status(autoscaler, status.build(current, desired, metrics, rescaled=desired != current))
 
     # --- the target ----------------------------------------------------------------------------------------
 
@@ -191,7 +191,7 @@ class HorizontalPodAutoscalerController:
             text = f"the HPA controller was unable to update the target scale: {error.message}"
             status.set_condition("AbleToScale", "False", "FailedUpdateScale", text)
             before = (autoscaler.get("status") or {}).get("desiredReplicas", 0)
-            await self._write(autoscaler, status.build(current, before, metrics))
+            await self._write_status(autoscaler, status.build(current, before, metrics))
             raise ScalingError(f"cannot scale the target: {error.message}") from error
         text = f"the HPA controller was able to update the target scale to {desired}"
         status.set_condition("AbleToScale", "True", "SucceededRescale", text)
@@ -221,7 +221,7 @@ class HorizontalPodAutoscalerController:
         try:
             selector = self._selector(autoscaler, key, scale, status)
         except ScalingError as error:
-            await self._failed(autoscaler, status, current, (), str(error))
+            await self._report_failure(autoscaler, status, current, (), str(error))
             raise
         pods = [pod for pod in self._pods.list(key.namespace) if selector.matches(pod["metadata"].get("labels"))]
         target = Target(key.namespace, current, int((scale.get("status") or {}).get("replicas") or 0), selector, pods)
@@ -247,17 +247,17 @@ class HorizontalPodAutoscalerController:
             text = f"the HPA was unable to compute the replica count: {first.why}"
             status.set_condition("ScalingActive", "False", first.reason, text)
             text = f"invalid metrics ({len(failures)} invalid out of {len(statuses)}), first error is: {first}"
-            await self._failed(autoscaler, status, current, statuses, text)
+            await self._report_failure(autoscaler, status, current, statuses, text)
             raise ScalingError(text)
         text = f"the HPA was able to successfully calculate a replica count from {best.metric}"
         status.set_condition("ScalingActive", "True", "ValidMetricFound", text)
         return best.replicas, best.metric, statuses
 
-    async def _failed(
+    async def _report_failure(
         self, autoscaler: Object, status: _Status, current: int, metrics: Sequence[Object], why: str
     ) -> None:
         before = (autoscaler.get("status") or {}).get("desiredReplicas", 0)
-        await self._write(autoscaler, status.build(current, before, metrics))
+        await self._write_status(autoscaler, status.build(current, before, metrics))
         self._events.record(autoscaler, "Warning", "FailedComputeMetricsReplicas", why)
 
     def _selector(self, autoscaler: Object, key: Key, scale: Object, status: _Status) -> Selector:
@@ -299,7 +299,7 @@ class HorizontalPodAutoscalerController:
 
         return Tolerance(given("scaleDown"), given("scaleUp"))
 
-    async def _write(self, autoscaler: Object, status: Object) -> None:
+    async def _write_status(self, autoscaler: Object, status: Object) -> None:
         """Raises ApiError."""
         if status == (autoscaler.get("status") or {}):
             return

@@ -50,7 +50,7 @@ _TOO_MANY = ("TooManyReplicas", "the desired replica count is more than the maxi
 _TOO_FEW = ("TooFewReplicas", "the desired replica count is less than the minimum replica count")
 
 
-class _Dated(NamedTuple):
+class _TimedReplicas(NamedTuple):
     at: float
     number: int
 
@@ -59,14 +59,14 @@ class _Dated(NamedTuple):
 class ScalingHistory:
     """An autoscaler's recent recommendations and scale events. Times are seconds on one clock."""
 
-    wanted: list[_Dated] = field(default_factory=list)
-    added: list[_Dated] = field(default_factory=list)
-    removed: list[_Dated] = field(default_factory=list)
+    wanted: list[_TimedReplicas] = field(default_factory=list)
+    added: list[_TimedReplicas] = field(default_factory=list)
+    removed: list[_TimedReplicas] = field(default_factory=list)
 
     def begin(self, replicas: int, now: float) -> None:
         """Record the initial replica count as a recommendation, so that a restart causes no immediate scale-down."""
         if not self.wanted:
-            self.wanted.append(_Dated(now, replicas))
+            self.wanted.append(_TimedReplicas(now, replicas))
 
     def rescaled(self, behavior: Object | None, before: int, after: int, now: float) -> None:
         """Record a scale event and keep it for the longest policy period. Does nothing without `behavior`."""
@@ -75,7 +75,7 @@ class ScalingHistory:
         changes, rules = (self.added, behavior["scaleUp"]) if after > before else (self.removed, behavior["scaleDown"])
         longest = max((policy["periodSeconds"] for policy in rules.get("policies") or ()), default=0)
         changes[:] = [one for one in changes if one.at >= now - longest]
-        changes.append(_Dated(now, abs(after - before)))
+        changes.append(_TimedReplicas(now, abs(after - before)))
 
 
 def limited(
@@ -105,7 +105,7 @@ def limited(
 def _stabilize(past: ScalingHistory, wanted: int, now: float, window: float) -> tuple[int, Condition]:
     past.wanted = [one for one in past.wanted if one.at >= now - window]
     stable = max([wanted, *(one.number for one in past.wanted)])
-    past.wanted.append(_Dated(now, wanted))
+    past.wanted.append(_TimedReplicas(now, wanted))
     return stable, _READY if stable == wanted else _KEPT_HIGH
 
 
@@ -126,7 +126,7 @@ def _stabilize_with_behavior(
     highest = max([wanted, *(one.number for one in past.wanted if one.at > now - down_window)])
     stable = min(max(current, lowest), highest)
     past.wanted = [one for one in past.wanted if one.at >= now - max(up_window, down_window)]
-    past.wanted.append(_Dated(now, wanted))
+    past.wanted.append(_TimedReplicas(now, wanted))
     if stable == wanted:
         return stable, _READY
     return stable, _KEPT_LOW if wanted >= current else _KEPT_HIGH
@@ -167,5 +167,5 @@ def _limit(past: ScalingHistory, rules: Object, current: int, now: float, direct
     return farthest(found) if found else current
 
 
-def _sum(changes: Sequence[_Dated], since: float) -> int:
+def _sum(changes: Sequence[_TimedReplicas], since: float) -> int:
     return sum(one.number for one in changes if one.at > since)

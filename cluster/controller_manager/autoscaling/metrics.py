@@ -144,7 +144,7 @@ async def _object(
         except (ApiError, MetricError) as error:
             where = f"{described['kind']} {target.namespace}/{described['name']}"
             raise MetricError(f"unable to get metric {name}: {error} on {where}") from error
-        found, current = _shared(source["target"], usage, target, settings, "object")
+        found, current = _object_metric_result(source["target"], usage, target, settings, "object")
     except MetricError as error:
         text = f"failed to get object metric value: {error}"
         raise FailedMetric("FailedGetObjectMetric", str(error), text) from error
@@ -166,7 +166,7 @@ async def _external(
         except MetricError as error:
             where = f"{target.namespace}/{name}/{selector}"
             raise MetricError(f"unable to get external metric {where}: {error}") from error
-        found, current = _shared(source["target"], usage, target, settings, "external")
+        found, current = _object_metric_result(source["target"], usage, target, settings, "external")
     except MetricError as error:
         by_share = source["target"].get("averageValue") is not None
         what = f"{name} external metric" if by_share else f"external metric {name}"
@@ -176,7 +176,9 @@ async def _external(
     return MetricResult(found.replicas, f"external metric {name}({selector})", {"type": "External", "external": status})
 
 
-def _shared(goal: Object, usage: int, target: Target, settings: Settings, what: str) -> tuple[Proposal, Object]:
+def _object_metric_result(
+    goal: Object, usage: int, target: Target, settings: Settings, what: str
+) -> tuple[Proposal, Object]:
     """Return the proposal and current status for an object or external metric."""
     if goal.get("averageValue") is not None:
         wanted = Quantity.parse(goal["averageValue"]).milli

@@ -86,8 +86,8 @@ def utilization_proposal(
     startup: Startup = _STARTUP,
 ) -> Proposal:
     """Propose replicas for a utilization target, optionally of one `container` per Pod. Raises MetricError."""
-    groups = _grouped(pods, samples, resource, now, startup)
-    values = _counted(samples, groups)
+    groups = _group_pods(pods, samples, resource, now, startup)
+    values = _usable_samples(samples, groups)
     wanted = {pod["metadata"]["name"]: _request(pod, container, resource) for pod in pods}
 
     def measure(values: Mapping[str, int]) -> tuple[float, int, int]:
@@ -124,8 +124,8 @@ def average_proposal(
     startup: Startup = _STARTUP,
 ) -> Proposal:
     """Propose replicas for a per-Pod average target. `resource` is "" for custom metrics. Raises MetricError."""
-    groups = _grouped(pods, samples, resource, now, startup)
-    values = _counted(samples, groups)
+    groups = _group_pods(pods, samples, resource, now, startup)
+    values = _usable_samples(samples, groups)
 
     def measure(values: Mapping[str, int]) -> float:
         return sum(values.values()) // len(values) / target
@@ -189,7 +189,7 @@ def _adjust_for_missing_pods(
     return current if turned else wanted
 
 
-def _counted(samples: Samples, groups: _Groups) -> dict[str, int]:
+def _usable_samples(samples: Samples, groups: _Groups) -> dict[str, int]:
     values = {
         name: sample.value
         for name, sample in samples.items()
@@ -200,7 +200,7 @@ def _counted(samples: Samples, groups: _Groups) -> dict[str, int]:
     return values
 
 
-def _grouped(pods: Sequence[Object], samples: Samples, resource: str, now: dt.datetime, startup: Startup) -> _Groups:
+def _group_pods(pods: Sequence[Object], samples: Samples, resource: str, now: dt.datetime, startup: Startup) -> _Groups:
     if not pods:
         raise MetricError(_NO_PODS)
     ready = 0

@@ -51,7 +51,7 @@ class MetricSources:
             lambda: {
                 item["metadata"]["name"]: Sample(value, parse_time(item["timestamp"]), seconds(item["window"]))
                 for item in items
-                if (value := _used(item, resource, container)) is not None
+                if (value := _usage_of(item, resource, container)) is not None
             },
         )
 
@@ -144,7 +144,7 @@ def _milli(item: Object) -> int:
     return Quantity.parse(item["value"]).milli
 
 
-def _used(item: Object, resource: str, container: str) -> int | None:
+def _usage_of(item: Object, resource: str, container: str) -> int | None:
     containers = item.get("containers") or []
     if container:
         containers = [one for one in containers if one["name"] == container]

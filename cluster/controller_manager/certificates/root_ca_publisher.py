@@ -43,9 +43,9 @@ class RootCaPublisher:
         self._maps = context.informers.of(resources.CONFIG_MAPS)
         self.controller = Controller("root-ca-cert-publisher", self.reconcile, workers=2)
         enqueue_all(self.controller, self._namespaces)
-        self._maps.add_handler(None, lambda _, new: self._changed(new), self._changed)
+        self._maps.add_handler(None, lambda _, new: self._on_config_map_change(new), self._on_config_map_change)
 
-    def _changed(self, config_map: Object) -> None:
+    def _on_config_map_change(self, config_map: Object) -> None:
         namespace, name = key_of(config_map)
         if name == NAME:
             self.controller.queue.add(Key("", namespace))

@@ -45,11 +45,11 @@ class AwsCloud:
             known = {one["InstanceId"]: one for one in self._instances(by_id)}
             states = {id_: one["State"]["Name"] for id_, one in known.items()}
             if any(one.get("InstanceLifecycle") == "spot" for one in known.values()):
-                interrupted = self._interrupted()
+                interrupted = self._interrupted_instances()
                 states |= {id_: "interrupted" for id_ in interrupted & known.keys() if states[id_] == "running"}
         return {by_id[id_]: _STATES.get(state, state) for id_, state in states.items()}
 
-    def _interrupted(self) -> set[str]:
+    def _interrupted_instances(self) -> set[str]:
         """Return the Spot Instances that received a two-minute interruption notice."""
         marked = [{"Name": "status-code", "Values": list(_MARKED)}]
         found: set[str] = set()
@@ -89,7 +89,7 @@ class AwsCloud:
             for port in wanted.ports:
                 targets = self._targets(wanted, port, vpc)
                 self._register(targets, port, {one["InstanceId"] for one in nodes})
-                self._listen(wanted, port, arn, targets, listening.pop(port.port, None))
+                self._ensure_listener(wanted, port, arn, targets, listening.pop(port.port, None))
             for stale in listening.values():
                 self._elb.delete_listener(ListenerArn=stale["ListenerArn"])
             kept = {_targets_name(wanted.uid, port) for port in wanted.ports}
@@ -98,7 +98,7 @@ class AwsCloud:
 
     def remove_balancer(self, uid: str) -> None:
         with _translate_errors():
-            if found := self._named("describe_load_balancers", "LoadBalancers", _name(uid)):
+            if found := self._describe_by_name("describe_load_balancers", "LoadBalancers", _name(uid)):
                 self._elb.delete_load_balancer(LoadBalancerArn=found["LoadBalancerArn"])
             self._remove_targets(uid, ())
             for group in self._groups():
@@ -113,7 +113,7 @@ class AwsCloud:
 
     def _balancer(self, wanted: Balancer, nodes: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
         name, scheme = _name(wanted.uid), "internal" if wanted.is_internal else "internet-facing"
-        known = self._named("describe_load_balancers", "LoadBalancers", name)
+        known = self._describe_by_name("describe_load_balancers", "LoadBalancers", name)
         if known and known["Scheme"] != scheme:  # the scheme is immutable
             self._elb.delete_load_balancer(LoadBalancerArn=known["LoadBalancerArn"])
             known = None
@@ -142,7 +142,7 @@ class AwsCloud:
         }
         check |= {"HealthCheckPath": health.path} if health.path else {}
         check |= {"HealthCheckTimeoutSeconds": health.timeout} if health.timeout else {}
-        known = self._named("describe_target_groups", "TargetGroups", name)
+        known = self._describe_by_name("describe_target_groups", "TargetGroups", name)
         if known is None:
             known = self._elb.create_target_group(
                 Name=name,
@@ -174,7 +174,7 @@ class AwsCloud:
         if removed := have - want:
             self._elb.deregister_targets(TargetGroupArn=targets, Targets=_targets(removed))
 
-    def _listen(
+    def _ensure_listener(
         self, wanted: Balancer, port: Port, balancer: str, targets: str, known: Mapping[str, Any] | None
     ) -> None:
         settings: dict[str, Any] = {
@@ -205,7 +205,7 @@ class AwsCloud:
                 if one["TargetGroupName"].startswith(f"{_short(uid)}-") and one["TargetGroupName"] not in kept:
                     self._elb.delete_target_group(TargetGroupArn=one["TargetGroupArn"])
 
-    def _named(self, call: str, where: str, name: str) -> Mapping[str, Any] | None:
+    def _describe_by_name(self, call: str, where: str, name: str) -> Mapping[str, Any] | None:
         try:
             found: Sequence[Mapping[str, Any]] = getattr(self._elb, call)(Names=[name])[where]
         except ClientError as error:

@@ -130,7 +130,7 @@ def plan_slices(
     for position, made_slice in enumerate(create):  # on a port change, reuse a slice rather than replace it
         if not reusable:
             return SlicePlan(tuple(create[position:]), tuple(update), ())
-        update.append(_rewritten(reusable.pop(), made_slice))
+        update.append(_updated_slice(reusable.pop(), made_slice))
     return SlicePlan((), tuple(update), tuple(reusable))
 
 
@@ -177,7 +177,7 @@ def _with(obj: Object, labels: Mapping[str, str], endpoints: list[Object]) -> Ob
     return changed
 
 
-def _rewritten(old: Object, made: Object) -> Object:
+def _updated_slice(old: Object, made: Object) -> Object:
     changed = _with(old, made["metadata"]["labels"], made["endpoints"])
     changed["ports"] = made["ports"]
     return changed

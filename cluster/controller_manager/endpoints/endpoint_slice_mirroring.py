@@ -125,7 +125,7 @@ def mirrored(endpoints: Object) -> tuple[list[Object], int, int]:
     return list(slices.values()), invalid, surplus
 
 
-def _same(wanted: Object, existing: Object) -> bool:
+def _same_content(wanted: Object, existing: Object) -> bool:
     def content(obj: Object) -> object:
         metadata = obj["metadata"]
         kept = {name: obj.get(name) for name in ("addressType", "ports", "endpoints")}
@@ -192,7 +192,7 @@ class EndpointSliceMirroringController:
     async def _apply(self, key: Key, wanted: Sequence[Object], existing: Sequence[Object]) -> None:
         left = list(existing)
         for made in wanted:
-            if (same := next((s for s in left if _same(made, s)), None)) is not None:
+            if (same := next((s for s in left if _same_content(made, s)), None)) is not None:
                 left.remove(same)
                 continue
             alike = next((s for s in left if s["addressType"] == made["addressType"]), None)

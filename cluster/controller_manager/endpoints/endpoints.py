@@ -97,7 +97,7 @@ class EndpointsController:
         selector = selector_of_service(service)
         pods = [p for p in self._pods.list(key.namespace) if selector.matches(p["metadata"].get("labels"))]
         backends = backends_of(service, pods, families_of(service)[0], {})
-        wanted = self._wanted(service, plan_subsets(backends), current)
+        wanted = self._desired_endpoints(service, plan_subsets(backends), current)
         if len(backends) > MAX_ADDRESSES:
             wanted["metadata"].setdefault("annotations", {})[OVER_CAPACITY] = "truncated"
         else:
@@ -117,7 +117,7 @@ class EndpointsController:
             if not is_being_emptied(error):
                 raise
 
-    def _wanted(self, service: Object, subsets: list[Object], current: Object | None) -> Object:
+    def _desired_endpoints(self, service: Object, subsets: list[Object], current: Object | None) -> Object:
         namespace, name = key_of(service)
         labels = {k: v for k, v in (service["metadata"].get("labels") or {}).items() if k != HEADLESS}
         labels[MANAGED_BY] = MANAGER

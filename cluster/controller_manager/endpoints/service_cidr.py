@@ -88,7 +88,7 @@ class ServiceCidrController:
             return None
         if not guarded:
             return None
-        if would_orphan_addresses(service_cidr, self._ranges.list(), self._allocated()):
+        if would_orphan_addresses(service_cidr, self._ranges.list(), self._allocated_addresses()):
             await self._set_ready(service_cidr, "False", "Terminating", _IN_USE)
             return None
         deleted = parse_time(service_cidr["metadata"]["deletionTimestamp"])
@@ -98,7 +98,7 @@ class ServiceCidrController:
         await self._patch(key.name, {"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}})
         return None
 
-    def _allocated(self) -> Sequence[str]:
+    def _allocated_addresses(self) -> Sequence[str]:
         return [
             address["metadata"]["name"]
             for address in self._addresses.list()

@@ -132,7 +132,7 @@ class GarbageCollector:
             if task is not None:
                 task.cancel()
             for obj in informer.list():
-                self._deleted(obj)
+                self._on_delete(obj)
         for key in new:
             shared = self._shared.existing(wanted[key])
             if shared is not None:  # reuse the shared informer
@@ -161,9 +161,9 @@ class GarbageCollector:
                 for dependent in self._graph.dependents(node.uid):
                     self._queue.add(dependent.uid)
 
-        informer.add_handler(changed, lambda _, new: changed(new), self._deleted)
+        informer.add_handler(changed, lambda _, new: changed(new), self._on_delete)
 
-    def _deleted(self, obj: Object) -> None:
+    def _on_delete(self, obj: Object) -> None:
         self._forget(obj["metadata"]["uid"])
 
     def _forget(self, uid: str) -> None:
@@ -263,7 +263,7 @@ class GarbageCollector:
         plain = dataclasses.replace(owner, blocks=False)
         if (plain, "") in self._absent or (plain, dependent.key.namespace) in self._absent:
             return None
-        resource = self._kinds.get((owner.api_version, owner.kind)) or await self._look_up(owner)
+        resource = self._kinds.get((owner.api_version, owner.kind)) or await self._find_owner_resource(owner)
         if resource is None:
             self._kept.add(dependent.uid)
             raise NotFound(
@@ -300,7 +300,7 @@ class GarbageCollector:
         }
         self._events.record(about, "Warning", "OwnerRefInvalidNamespace", message)
 
-    async def _look_up(self, owner: OwnerRef) -> Resource | None:
+    async def _find_owner_resource(self, owner: OwnerRef) -> Resource | None:
         """Find the owner's resource when the reference uses a non-preferred version."""
         group = owner.api_version.rpartition("/")[0]
         for (api_version, kind), resource in self._kinds.items():

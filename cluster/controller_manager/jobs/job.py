@@ -60,7 +60,7 @@ class JobController:
         self.controller = Controller("job-controller", self.reconcile, workers=5)
         self.strays = Controller("job-controller-strays", self.release_stray, workers=5)
         enqueue_all(self.controller, self._jobs)
-        self._jobs.add_handler(None, lambda _, job: self._ended(job), self._deleted)
+        self._jobs.add_handler(None, lambda _, job: self._on_job_finished(job), self._on_delete)
         OwnedPods(self._jobs, self.controller.queue).follow(self._pods)
         self._pods.add_handler(self._pod_changed, lambda _, pod: self._pod_changed(pod))
 
@@ -71,12 +71,12 @@ class JobController:
 
     # --- orphaned Pods ---
 
-    def _ended(self, job: Object) -> None:
+    def _on_job_finished(self, job: Object) -> None:
         if job_status.is_finished(job):
             for pod in self._pods.by_index(TRACKED, str(key_of(job))):
                 self.strays.enqueue(pod)
 
-    def _deleted(self, job: Object) -> None:
+    def _on_delete(self, job: Object) -> None:
         uid = job["metadata"]["uid"]
         self._written.forget(uid)
         self._backoffs.pop(uid, None)
@@ -241,7 +241,7 @@ class JobController:
         """Create or delete Pods to reach the desired count. Return the backoff delay in seconds and any error."""
         job = tally.job
         wanted = job_status.wanted_active(job, tally.succeeded, len(tally.active))
-        surplus = self._surplus(tally, wanted)
+        surplus = self._surplus_pods(tally, wanted)
         if surplus:
             return 0.0, await self._discard(tally, surplus)
         terminating = tally.terminating if job_status.replaces_failed_only(job) else 0
@@ -260,7 +260,7 @@ class JobController:
         later = min((wait for wait in waits.values() if wait), default=0.0)
         return later, await self._create(tally, due)
 
-    def _surplus(self, tally: Tally, wanted: int) -> list[Object]:
+    def _surplus_pods(self, tally: Tally, wanted: int) -> list[Object]:
         if not tally.active:
             return []
         ordered = in_order_of_deletion(tally.active)

@@ -80,12 +80,12 @@ class BootstrapSigner:
         self._maps = context.informers.of(resources.CONFIG_MAPS, namespace=CLUSTER_INFO.namespace)
         self.controller = Controller("bootstrap-signer", self.reconcile, workers=1)
         for informer in (self._tokens, self._maps):
-            informer.add_handler(self._changed, lambda _, new: self._changed(new), self._changed)
+            informer.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_change)
 
     async def run(self) -> None:
         await self.controller.run()
 
-    def _changed(self, _: Object) -> None:
+    def _on_change(self, _: Object) -> None:
         self.controller.queue.add(CLUSTER_INFO)
 
     async def reconcile(self, key: Key) -> None:

@@ -27,7 +27,7 @@ class Ranges:
         self._mask_size = mask_size
         self._owner: dict[Network, str] = {}
 
-    def _all(self) -> Iterator[Network]:
+    def _all_subnets(self) -> Iterator[Network]:
         return iter(self._cluster.subnets(new_prefix=self._mask_size))
 
     def occupy(self, node: str, cidrs: Iterable[str]) -> None:
@@ -48,8 +48,8 @@ class Ranges:
         for network, owner in self._owner.items():
             if owner == node:
                 return str(network)
-        for network in self._all():
-            if not any(network.overlaps(taken) for taken in self._taken_near(network)):
+        for network in self._all_subnets():
+            if not any(network.overlaps(taken) for taken in self._overlapping_allocations(network)):
                 self._owner[network] = node
                 return str(network)
         raise RangeExhausted(
@@ -57,7 +57,7 @@ class Ranges:
             f"{2 ** (self._mask_size - self._cluster.prefixlen)} of /{self._mask_size}. Use a larger --cluster-cidr."
         )
 
-    def _taken_near(self, network: Network) -> Iterable[Network]:
+    def _overlapping_allocations(self, network: Network) -> Iterable[Network]:
         return (network,) if network in self._owner else [n for n in self._owner if n.prefixlen != self._mask_size]
 
 

@@ -32,9 +32,9 @@ class ClusterRoleAggregationController:
         self._client = context.client
         self._roles = context.informers.of(CLUSTER_ROLES)
         self.controller = Controller("clusterrole-aggregation", self.reconcile, workers=1)
-        self._roles.add_handler(self._any_changed, lambda _, new: self._any_changed(new), self._any_changed)
+        self._roles.add_handler(self._on_role_change, lambda _, new: self._on_role_change(new), self._on_role_change)
 
-    def _any_changed(self, _: Object) -> None:
+    def _on_role_change(self, _: Object) -> None:
         for role in self._roles.list():
             if role.get("aggregationRule"):
                 self.controller.queue.add(key_of(role))

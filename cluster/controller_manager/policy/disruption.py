@@ -148,7 +148,7 @@ class DisruptionController:
             self._events.record(budget, "Normal", "NoPods", "No matching pods found")
         now = datetime.datetime.now(datetime.UTC)
         try:
-            expected = await self._expected(budget, pods)
+            expected = await self._expected_pods(budget, pods)
         except ApiError as error:
             why = f"Failed to calculate the number of expected pods: {error}"
             self._events.record(budget, "Warning", "CalculateExpectedPodCountFailed", why)
@@ -162,7 +162,7 @@ class DisruptionController:
         if status != (budget.get("status") or {}):
             await self._client.update(BUDGETS, {**copy_object(budget), "status": status}, subresource="status")
 
-    async def _expected(self, budget: Object, pods: Sequence[Object]) -> int:
+    async def _expected_pods(self, budget: Object, pods: Sequence[Object]) -> int:
         """Return the expected number of Pods. Raises ApiError if a controller has no scale subresource."""
         if not needs_scale(budget):
             return len(pods)

@@ -69,7 +69,7 @@ def used_of(
     return {name: str(amount) for name, amount in used.items()}
 
 
-def _frees(before: Object, after: Object) -> bool:
+def _may_release_quota(before: Object, after: Object) -> bool:
     """Return whether an update may have released quota."""
     if quota.is_terminal(after) != quota.is_terminal(before):
         return True
@@ -81,7 +81,7 @@ class ResourceQuotaController:
         self._client = context.client
         self._quotas = context.informers.of(QUOTAS)
         self.controller = Controller("resourcequota", self.reconcile, workers=5)
-        self._quotas.add_handler(self.controller.enqueue, self._changed, lambda _: None)
+        self._quotas.add_handler(self.controller.enqueue, self._on_update, lambda _: None)
         for resource in WATCHED:
             context.informers.of(resource).add_handler(
                 lambda _: None, self._update_handler(resource), self._recount(resource)
@@ -90,7 +90,7 @@ class ResourceQuotaController:
     async def run(self) -> None:
         await self.controller.run()
 
-    def _changed(self, before: Object, after: Object) -> None:
+    def _on_update(self, before: Object, after: Object) -> None:
         """Requeue a quota whose limits changed. Usage updates from admission need no recount."""
         hard = (after.get("spec") or {}).get("hard") or {}
         if before.get("spec") != after.get("spec") or hard != (after.get("status") or {}).get("hard"):
@@ -101,7 +101,7 @@ class ResourceQuotaController:
 
         def updated(before: Object, after: Object) -> None:
             # Pods change often, and most clusters have no quotas.
-            if len(self._quotas) and _frees(before, after):
+            if len(self._quotas) and _may_release_quota(before, after):
                 recount(after)
 
         return updated

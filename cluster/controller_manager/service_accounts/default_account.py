@@ -24,9 +24,9 @@ class ServiceAccountController:
         self._accounts = context.informers.of(resources.SERVICE_ACCOUNTS)
         self.controller = Controller("serviceaccount", self.reconcile, workers=2)
         enqueue_all(self.controller, self._namespaces)
-        self._accounts.add_handler(on_delete=self._deleted)
+        self._accounts.add_handler(on_delete=self._on_delete)
 
-    def _deleted(self, account: Object) -> None:
+    def _on_delete(self, account: Object) -> None:
         self.controller.queue.add(Key("", key_of(account).namespace))
 
     async def run(self) -> None:

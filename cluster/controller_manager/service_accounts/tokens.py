@@ -23,7 +23,7 @@ def is_token_secret(secret: Object) -> bool:
     return bool(secret.get("type") == SECRET_TYPE)
 
 
-def _encoded(text: str | bytes) -> str:
+def _base64(text: str | bytes) -> str:
     return base64.b64encode(text.encode() if isinstance(text, str) else text).decode()
 
 
@@ -71,7 +71,7 @@ class ServiceAccountTokenController:
                 options = {"preconditions": {"uid": secret["metadata"]["uid"]}}
                 await self._client.delete(resources.SECRETS, key.name, namespace=key.namespace, options=options)
                 return
-            wanted = self._filled(secret, account)
+            wanted = self._populated_secret(secret, account)
             if wanted != secret:
                 await self._client.update(resources.SECRETS, wanted)
         except (NotFound, Conflict):
@@ -87,13 +87,13 @@ class ServiceAccountTokenController:
                 return None
         return account if uid in (None, account["metadata"]["uid"]) else None
 
-    def _filled(self, secret: Object, account: Object) -> Object:
+    def _populated_secret(self, secret: Object, account: Object) -> Object:
         """Return the Secret with missing fields filled in and the CA updated."""
         data = dict(secret.get("data") or {})
         if self._root_ca_file is not None:
-            data["ca.crt"] = _encoded(self._root_ca_file.read_bytes())
-        data["namespace"] = data.get("namespace") or _encoded(secret["metadata"]["namespace"])
-        data["token"] = data.get("token") or _encoded(self._signer.sign(account, secret["metadata"]["name"]))
+            data["ca.crt"] = _base64(self._root_ca_file.read_bytes())
+        data["namespace"] = data.get("namespace") or _base64(secret["metadata"]["namespace"])
+        data["token"] = data.get("token") or _base64(self._signer.sign(account, secret["metadata"]["name"]))
         if data == secret.get("data"):
             return secret
         wanted = {**copy_object(secret), "data": data}

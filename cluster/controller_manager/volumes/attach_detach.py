@@ -155,8 +155,8 @@ class AttachDetachController:
             self._by_volume.queue.add(Key("", volume_of(attachment)))
 
     def _node_updated(self, old: Object, new: Object) -> None:
-        name, attached = new["metadata"]["name"], _attached(new)
-        if attached != _attached(old) and attached != self._written_status.get(name, attached):
+        name, attached = new["metadata"]["name"], _attached_volumes(new)
+        if attached != _attached_volumes(old) and attached != self._written_status.get(name, attached):
             del self._written_status[name]  # another client changed the status
             self._by_node.queue.add(Key("", name))
         if _detach_fields(old) != _detach_fields(new):
@@ -288,7 +288,7 @@ class AttachDetachController:
                 and attachment["metadata"]["name"] not in self._detaching
             )
             names = sorted(_name_of(volume) for volume in known if volume is not None)
-            if names == self._written_status.get(key.name, _attached(node)):
+            if names == self._written_status.get(key.name, _attached_volumes(node)):
                 return
             attached = [{"name": name, "devicePath": ""} for name in names]
             patch = {"status": {"volumesAttached": attached or None}}
@@ -296,7 +296,7 @@ class AttachDetachController:
             self._written_status[key.name] = names
 
 
-def _attached(node: Object) -> list[str]:
+def _attached_volumes(node: Object) -> list[str]:
     return sorted(volume["name"] for volume in (node.get("status") or {}).get("volumesAttached") or ())
 
 

@@ -73,7 +73,7 @@ def plan_claim(claim: Object, context: BindingContext) -> ClaimStep:
     if not has_chosen_class(claim) and (default := default_class(context.classes.values())) is not None:
         return ClaimStep(class_name=str(default["metadata"]["name"]))
     if late and annotation(claim, annotations.SELECTED_NODE) is None:
-        return ClaimStep(phase="Pending", note=_waits_for(context.waiting_pods()))
+        return ClaimStep(phase="Pending", note=_waiting_for_pods_event(context.waiting_pods()))
     if class_of_claim(claim):
         return _plan_provisioning(class_of_claim(claim), storage_class)
     none = "no persistent volumes available for this claim and no storage class is set"
@@ -112,7 +112,7 @@ def _plan_named(claim: Object, context: BindingContext) -> ClaimStep:
     return ClaimStep(bind=volume)
 
 
-def _waits_for(pods: Sequence[str]) -> Note:
+def _waiting_for_pods_event(pods: Sequence[str]) -> Note:
     if not pods:
         return Note("Normal", "WaitForFirstConsumer", "waiting for first consumer to be created before binding")
     named = f"pod {pods[0]}" if len(pods) == 1 else f"pods {','.join(pods)}"

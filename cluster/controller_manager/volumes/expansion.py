@@ -28,16 +28,16 @@ class ExpansionController:
         self._client, self._events = context.client, context.events("volume_expand")
         self._claims, self._volumes = context.informers.of(CLAIMS), context.informers.of(VOLUMES)
         self._controller = Controller("persistentvolume-expander", self.reconcile, workers=1)
-        self._claims.add_handler(self._added, self._updated)
+        self._claims.add_handler(self._on_add, self._on_update)
 
     async def run(self) -> None:
         await self._controller.run()
 
-    def _added(self, claim: Object) -> None:
+    def _on_add(self, claim: Object) -> None:
         if needs_expansion(claim):
             self._controller.enqueue(claim)
 
-    def _updated(self, old: Object, new: Object) -> None:
+    def _on_update(self, old: Object, new: Object) -> None:
         if needs_expansion(new) and requested_bytes(new) > requested_bytes(old):
             self._controller.enqueue(new)
 

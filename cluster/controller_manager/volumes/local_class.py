@@ -22,7 +22,7 @@ BOOTSTRAPPED = {"kubernetes.io/bootstrapping": "storage-defaults"}
 """Labels of built-in objects, which are not copied to other clusters."""
 
 
-def _wanted(*, default: bool) -> Iterable[tuple[Resource, Object]]:
+def _desired_objects(*, default: bool) -> Iterable[tuple[Resource, Object]]:
     """Yield the objects to create. The CSIDriver is last, because it enables capacity checks that need the class."""
     yield (
         STORAGE_CLASSES,
@@ -64,7 +64,7 @@ async def ensure_local_class(client: ApiClient) -> None:
     message = {
         "made": "The StorageClass local and the CSIDriver local.hanse.io. Delete this ConfigMap to recreate them."
     }
-    for resource, obj in (*_wanted(default=default), (resources.CONFIG_MAPS, {**mark, "data": message})):
+    for resource, obj in (*_desired_objects(default=default), (resources.CONFIG_MAPS, {**mark, "data": message})):
         try:
             await client.create(resource, obj)
         except AlreadyExists:

@@ -141,19 +141,23 @@ class AttributesClassProtectionController(_ProtectionController):
         super().__init__(context, CLASSES, "kubernetes.io/vac-protection", "vac-protection")
         self._claims, self._volumes = context.informers.of(CLAIMS), context.informers.of(VOLUMES)
         self._claims.add_handler(
-            None, lambda old, new: self._freed(classes_of_claim(old) - classes_of_claim(new)), self._claim_deleted
+            None,
+            lambda old, new: self._enqueue_released(classes_of_claim(old) - classes_of_claim(new)),
+            self._claim_deleted,
         )
         self._volumes.add_handler(
-            None, lambda old, new: self._freed(classes_of_volume(old) - classes_of_volume(new)), self._volume_deleted
+            None,
+            lambda old, new: self._enqueue_released(classes_of_volume(old) - classes_of_volume(new)),
+            self._volume_deleted,
         )
 
     def _claim_deleted(self, claim: Object) -> None:
-        self._freed(classes_of_claim(claim))
+        self._enqueue_released(classes_of_claim(claim))
 
     def _volume_deleted(self, volume: Object) -> None:
-        self._freed(classes_of_volume(volume))
+        self._enqueue_released(classes_of_volume(volume))
 
-    def _freed(self, names: Iterable[str]) -> None:
+    def _enqueue_released(self, names: Iterable[str]) -> None:
         for name in names:
             self.controller.queue.add(Key("", name))
 

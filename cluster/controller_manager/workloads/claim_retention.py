@@ -76,8 +76,8 @@ def wanted_owners(claim: Object, stateful_set: Object, pod: Object, *, surplus: 
             wanted = [*others, owner_reference(pod, resources.PODS)]
         elif when_deleted:
             wanted = [*others, owner_reference(stateful_set, STATEFUL_SETS)]
-    return None if _sorted(wanted) == _sorted(before) else wanted
+    return None if _comparable_references(wanted) == _comparable_references(before) else wanted
 
 
-def _sorted(references: Sequence[Object]) -> list[tuple[str, bool]]:
+def _comparable_references(references: Sequence[Object]) -> list[tuple[str, bool]]:
     return sorted((reference["uid"], bool(reference.get("controller"))) for reference in references)

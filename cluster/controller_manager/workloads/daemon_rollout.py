@@ -159,7 +159,7 @@ class _Planner:
 
     # --- rolling updates ---
 
-    def _one_of_each(self, pods: Sequence[Object]) -> tuple[Object | None, Object | None] | None:
+    def _new_and_old_pod(self, pods: Sequence[Object]) -> tuple[Object | None, Object | None] | None:
         """Return a Node's updated Pod and old Pod, or None if it has more than one of either."""
         live = [p for p in pods if not is_being_deleted(p)]
         new = [p for p in live if self.updated(p)]
@@ -172,7 +172,7 @@ class _Planner:
         """Delete old Pods within maxUnavailable, so that new ones replace them."""
         unavailable, candidates = 0, []
         for pods in by_node.values():
-            pair = self._one_of_each(pods)
+            pair = self._new_and_old_pod(pods)
             new, old = pair or (None, None)
             if (new is None) == (old is None):
                 unavailable += 1  # a Pod must be created or deleted first
@@ -191,7 +191,7 @@ class _Planner:
         candidates: list[str] = []
         unwanted: list[Object] = []
         for name, pods in by_node.items():
-            pair = self._one_of_each(pods)
+            pair = self._new_and_old_pod(pods)
             if pair is None:
                 surging += 1
                 continue

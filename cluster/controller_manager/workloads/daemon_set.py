@@ -89,7 +89,7 @@ class DaemonSetController:
         history = await self._keeper.sync(daemon_set)
         digest, nodes = hash_of(history.update), self._nodes.list()
         pods = await self._pods_of(daemon_set)
-        by_node = _by_node(pods)
+        by_node = _group_by_node(pods)
         now = datetime.datetime.now(datetime.UTC)
         backoffs = {node: left for node in by_node if (left := self._backoff.left(self._backoff_key(daemon_set, node)))}
         plan = plan_nodes(daemon_set, nodes, by_node, digest, now, backoffs)
@@ -149,7 +149,7 @@ class DaemonSetController:
             self._events.record(daemon_set, "Normal", "SucceededDaemonPod", why)
 
 
-def _by_node(pods: list[Object]) -> dict[str, list[Object]]:
+def _group_by_node(pods: list[Object]) -> dict[str, list[Object]]:
     """Group Pods by Node, omitting terminal Pods that are being deleted (a finalizer may keep them)."""
     found: dict[str, list[Object]] = {}
     for pod in pods:

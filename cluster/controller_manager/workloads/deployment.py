@@ -251,7 +251,7 @@ class DeploymentController:
         await self._note_revision(state, revision_of(wanted))
         if condition(deployment, "Progressing") is None and progress.progress_deadline(deployment) is not None:
             name = wanted["metadata"]["name"]
-            await self._progressing(state, progress.FOUND_NEW, f'Found new replica set "{name}"')
+            await self._set_progressing(state, progress.FOUND_NEW, f'Found new replica set "{name}"')
         return wanted
 
     async def _create_new(self, state: Rollout, revision: int) -> Object:
@@ -282,7 +282,7 @@ class DeploymentController:
         if replicas:
             self._report_scaled(deployment, name, 0, replicas)
         message = f'Created new replica set "{name}"'
-        await self._progressing(state, progress.NEW_CREATED, message)
+        await self._set_progressing(state, progress.NEW_CREATED, message)
         return created
 
     async def _report_create_failure(self, deployment: Object, why: str) -> None:
@@ -308,7 +308,7 @@ class DeploymentController:
         await self._update_status(changed)
         raise AlreadyExists(f"ReplicaSet {name} exists with a different template; retrying with another name")
 
-    async def _progressing(self, state: Rollout, reason: str, message: str) -> None:
+    async def _set_progressing(self, state: Rollout, reason: str, message: str) -> None:
         if progress.progress_deadline(state.deployment) is None:
             return
         before = condition(state.deployment, "Progressing")

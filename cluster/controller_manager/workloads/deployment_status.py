@@ -124,7 +124,7 @@ def progressing_condition(
         return make_condition(
             before, "Progressing", "True", NEW_AVAILABLE, f"{subject} has successfully progressed.", now
         )
-    if _progressed(deployment, status):
+    if _has_progressed(deployment, status):
         fresh = make_condition(None, "Progressing", "True", UPDATED, f"{subject} is progressing.", now)
         if before is not None and before.get("status") == "True":
             fresh["lastTransitionTime"] = before["lastTransitionTime"]
@@ -134,7 +134,7 @@ def progressing_condition(
     return before
 
 
-def _progressed(deployment: Object, status: Mapping[str, Any]) -> bool:
+def _has_progressed(deployment: Object, status: Mapping[str, Any]) -> bool:
     """Return whether the counters improved since the status was last written."""
     before = deployment.get("status") or {}
     old_before = before.get("replicas", 0) - before.get("updatedReplicas", 0)

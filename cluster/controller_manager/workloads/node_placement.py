@@ -9,7 +9,7 @@ from cluster.machinery.tolerations import first_untolerated
 _OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!", "Gt": "gt", "Lt": "lt"}
 
 
-def _holds(expressions: Iterable[Object], labels: Mapping[str, str]) -> bool:
+def _matches_expressions(expressions: Iterable[Object], labels: Mapping[str, str]) -> bool:
     return all(
         Requirement(e["key"], _OPERATORS[e["operator"]], frozenset(e.get("values") or ())).matches(labels)
         for e in expressions
@@ -18,7 +18,11 @@ def _holds(expressions: Iterable[Object], labels: Mapping[str, str]) -> bool:
 
 def _term_fits(term: Object, name: str, labels: Mapping[str, str]) -> bool:
     expressions, fields = term.get("matchExpressions") or (), term.get("matchFields") or ()
-    return bool(expressions or fields) and _holds(expressions, labels) and _holds(fields, {"metadata.name": name})
+    return (
+        bool(expressions or fields)
+        and _matches_expressions(expressions, labels)
+        and _matches_expressions(fields, {"metadata.name": name})
+    )
 
 
 def fits_labels(spec: Object, node: Object) -> bool:

@@ -155,8 +155,8 @@ class ReplicaController:
         pods = await self._claimer.claim(owner, selector, [pod for pod in candidates if is_active(pod)])
         plan, failure = ReplicaPlan(), None
         if not is_being_deleted(owner):
-            desired = self._desired(owner)
-            plan = plan_replicas(desired, pods, self._neighbours(owner) if len(pods) > desired else None)
+            desired = self._desired_replicas(owner)
+            plan = plan_replicas(desired, pods, self._related_pods(owner) if len(pods) > desired else None)
             failure = await self._apply(owner, plan)
         template = owner["spec"].get("template") or {}
         now = datetime.datetime.now(datetime.UTC)
@@ -171,11 +171,11 @@ class ReplicaController:
             raise failure
         return Requeue(seen.later) if seen.later is not None else None
 
-    def _desired(self, owner: Object) -> int:
+    def _desired_replicas(self, owner: Object) -> int:
         replicas = owner["spec"].get("replicas")
         return 1 if replicas is None else int(replicas)
 
-    def _neighbours(self, owner: Object) -> list[Object]:
+    def _related_pods(self, owner: Object) -> list[Object]:
         """Return the active Pods of all ReplicaSets of the same Deployment, for ranking Pods by Node."""
         deployment = controller_of(owner)
         siblings = [owner] if deployment is None else self._owners.by_index(BY_CONTROLLER, deployment["uid"])

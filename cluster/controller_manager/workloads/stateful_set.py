@@ -145,7 +145,7 @@ class StatefulSetController:
         if not is_being_deleted(stateful_set):
             by_ordinal = {o: p for p in pods if (o := ordinal_of(p, stateful_set)) is not None}
             try:
-                await self._own_claims(stateful_set, by_ordinal)
+                await self._set_claim_owners(stateful_set, by_ordinal)
                 await self._apply(stateful_set, plan_step(stateful_set, by_ordinal, current, update, now), known)
             except ApiError as error:
                 failure = error  # still update the status
@@ -240,7 +240,7 @@ class StatefulSetController:
             why = f"{what} {stateful_set['metadata']['name']} success"
             self._events.record(stateful_set, "Normal", "SuccessfulCreate", why)
 
-    async def _own_claims(self, stateful_set: Object, pods: Mapping[int, Object]) -> None:
+    async def _set_claim_owners(self, stateful_set: Object, pods: Mapping[int, Object]) -> None:
         """Set the claims' owner references according to the retention policy, before any Pod is deleted."""
         wanted = ordinals(stateful_set)
         for ordinal, pod in pods.items():

@@ -16,11 +16,11 @@ def shared(listener: Host, names: Sequence[str]) -> tuple[Host, ...]:
     """Return the hosts that a route with these hostnames serves on a listener. Empty if none match."""
     if not names:
         return (listener,)
-    found = (_shared(listener, host_of(name)) for name in names)
+    found = (_host_intersection(listener, host_of(name)) for name in names)
     return tuple(dict.fromkeys(host for host in found if host is not None))
 
 
-def _shared(one: Host, other: Host) -> Host | None:
+def _host_intersection(one: Host, other: Host) -> Host | None:
     if one == other or _covers(one, other):
         return other
     return one if _covers(other, one) else None

@@ -86,13 +86,13 @@ def _listener(gateway: Object, spec: Object, conflict: Condition, snapshot: Snap
         host=host_of(spec.get("hostname")),
         kinds=kinds,
         certificates=certificates,
-        accepted=_accepted(gateway, spec, protocol, conflict),
+        accepted=_accepted_condition(gateway, spec, protocol, conflict),
         resolved=resolved,
         conflicted=conflict,
     )
 
 
-def _accepted(gateway: Object, spec: Object, protocol: Protocol | None, conflict: Condition) -> Condition:
+def _accepted_condition(gateway: Object, spec: Object, protocol: Protocol | None, conflict: Condition) -> Condition:
     if protocol is None:
         served = ", ".join(KINDS)
         return Condition(

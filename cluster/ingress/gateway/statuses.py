@@ -64,7 +64,7 @@ def gateway_status(translated: TranslatedGateway, now: str) -> Object:
     old = gateway.get("status") or {}
     listeners = [_listener_status(translated, one, rejected is None, now) for one in translated.listeners]
     addresses = translated.binding.addresses if translated.binding else ()
-    conditions = [rejected or _accepted(translated), _programmed(translated, rejected)]
+    conditions = [rejected or _accepted_condition(translated), _programmed_condition(translated, rejected)]
     return {
         **{key: value for key, value in old.items() if key != "addresses"},
         **({"addresses": [{"type": "IPAddress", "value": one} for one in addresses]} if addresses else {}),
@@ -73,7 +73,7 @@ def gateway_status(translated: TranslatedGateway, now: str) -> Object:
     }
 
 
-def _accepted(translated: TranslatedGateway) -> Condition:
+def _accepted_condition(translated: TranslatedGateway) -> Condition:
     bad = [listener.name for listener in translated.listeners if not listener.accepted.is_true]
     if not bad:
         return Condition("Accepted", True, "Accepted")
@@ -81,7 +81,7 @@ def _accepted(translated: TranslatedGateway) -> Condition:
     return Condition("Accepted", is_true, "ListenersNotValid", f"not accepted: {', '.join(bad)}")
 
 
-def _programmed(translated: TranslatedGateway, rejected: Condition | None) -> Condition:
+def _programmed_condition(translated: TranslatedGateway, rejected: Condition | None) -> Condition:
     if rejected is not None or not any(listener.is_served for listener in translated.listeners):
         return Condition("Programmed", False, "Invalid", "no listener can be served")
     if not translated.binding or not translated.binding.addresses:

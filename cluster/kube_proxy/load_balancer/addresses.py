@@ -24,7 +24,7 @@ class LoadBalancerAddresses:
         self._services, self._slices_of, self._on_addresses = services, slices_of, on_addresses
         self._of: dict[Key, tuple[str, ...]] = {}
         self._first = asyncio.Event()
-        services.add_handler(self._changed, lambda _, new: self._changed(new), self._deleted)
+        services.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_delete)
 
     def __bool__(self) -> bool:
         return bool(self._of)
@@ -53,7 +53,7 @@ class LoadBalancerAddresses:
                 found |= candidates(service, self._slices_of(key), eligible)
         return found
 
-    def _changed(self, service: Object) -> None:
+    def _on_change(self, service: Object) -> None:
         addresses = balanced_addresses(service)
         if addresses != self._of.get(key_of(service), ()):
             self._of.pop(key_of(service), None)
@@ -61,7 +61,7 @@ class LoadBalancerAddresses:
                 self._of[key_of(service)] = addresses
             self._notify()
 
-    def _deleted(self, service: Object) -> None:
+    def _on_delete(self, service: Object) -> None:
         if self._of.pop(key_of(service), None):
             self._notify()
 

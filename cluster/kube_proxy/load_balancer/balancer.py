@@ -57,7 +57,7 @@ HELD = Gauge("hanse_load_balancer_addresses_held", "LoadBalancer IPs held by thi
 
 
 @dataclass(slots=True)
-class _Held:
+class _OwnedAddress:
     since: float
     announced: int = 0
     """Number of announcements sent."""
@@ -85,7 +85,7 @@ class Balancer:
         self._nodes, self._wanted = nodes, wanted
         self._leases = Informer(client, resources.LEASES, namespace=NAMESPACE, label_selector=LABEL)
         self._interface = ""
-        self._held: dict[str, _Held] = {}
+        self._held: dict[str, _OwnedAddress] = {}
         self._free_since: dict[str, float] = {}
         self._heartbeats = Heartbeats()
         self._renewed_at = 0.0
@@ -107,9 +107,9 @@ class Balancer:
                 await asyncio.sleep(REFRESH)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._leases.run(), name="watch balancers")
-            tasks.create_task(self._listen(claims_of_others), name="claims of addresses")
+            tasks.create_task(self._watch_claims(claims_of_others), name="claims of addresses")
             if self._has_ipv6:
-                tasks.create_task(self._listen(ipv6_claims_of_others), name="claims of IPv6 addresses")
+                tasks.create_task(self._watch_claims(ipv6_claims_of_others), name="claims of IPv6 addresses")
             tasks.create_task(self._heartbeat_loop(), name="balancer's heartbeat")
             tasks.create_task(self._serve(), name="announcements of addresses")
             await self._leases.wait_synced()
@@ -243,10 +243,10 @@ class Balancer:
             HELD.set(len(self._held))
             await asyncio.sleep(POLL_INTERVAL)
 
-    async def _listen(self, claims: Callable[[str, Callable[[str, str], None]], Awaitable[None]]) -> None:
+    async def _watch_claims(self, claims: Callable[[str, Callable[[str, str], None]], Awaitable[None]]) -> None:
         while True:
             try:
-                await claims(self._interface, self._claimed)
+                await claims(self._interface, self._on_foreign_claim)
             except OSError as error:
                 log.warning("cannot listen for address announcements on %s: %s", self._interface, error)
             await asyncio.sleep(RETRY)
@@ -256,7 +256,7 @@ class Balancer:
 
     async def _take(self, address: str) -> None:
         await asyncio.to_thread(put, self._on_link(address))
-        self._held[address] = _Held(time.monotonic())
+        self._held[address] = _OwnedAddress(time.monotonic())
         log.info("acquired %s", self._on_link(address))
 
     async def _drop(self, address: str) -> None:
@@ -280,7 +280,7 @@ class Balancer:
         except OSError as error:
             log.warning("cannot announce %s, will retry: %s", address, error)
 
-    def _claimed(self, address: str, mac: str) -> None:
+    def _on_foreign_claim(self, address: str, mac: str) -> None:
         """Handle another host's announcement of an address."""
         held = self._held.get(address)
         if held is None or held.until or time.monotonic() - held.since < 2 * LINGER:

@@ -45,7 +45,7 @@ class RoutedAddresses:
                     if not checked_at:  # remove addresses left from layer 2 mode
                         await asyncio.to_thread(remove_all, [*self._wanted.by_address()], but_on=DEVICE)
                     checked_at = time.monotonic()
-                desired = self._desired()
+                desired = self._desired_addresses()
                 if desired != held:
                     await asyncio.to_thread(_change, held, desired)
                     held = desired
@@ -55,7 +55,7 @@ class RoutedAddresses:
                 await asyncio.sleep(RETRY)
             await asyncio.sleep(POLL_INTERVAL)
 
-    def _desired(self) -> set[str]:
+    def _desired_addresses(self) -> set[str]:
         eligible = eligible_nodes(self._nodes.list())
         # If no node is schedulable, all nodes keep serving.
         eligible = eligible or frozenset(node["metadata"]["name"] for node in self._nodes.list())

@@ -98,10 +98,12 @@ class PodNetworkAgent:
         else:
             mtu = links.parent_of(self._addresses[0])[1]
             links.remove_device()
-        peers = {family: peers_of(nodes, self._name, family, self._reached_by(family)) for family in self._networks}
+        peers = {
+            family: peers_of(nodes, self._name, family, self._transport_family(family)) for family in self._networks
+        }
         count = max(map(len, peers.values()))
         PEERS.set(count)
-        wanted = reduce(or_, (self._wanted(family, peers[family]) for family in self._networks))
+        wanted = reduce(or_, (self._desired_state(family, peers[family]) for family in self._networks))
         observed = reduce(or_, (links.observe(self._mode, family) for family in self._networks))
         changes = plan_changes(self._mode, wanted, observed)
         links.apply(changes)
@@ -113,11 +115,11 @@ class PodNetworkAgent:
         self._cni_ready = True
         return bool(changes) or written
 
-    def _reached_by(self, family: Family) -> Family:
+    def _transport_family(self, family: Family) -> Family:
         """Return the IP family of the node addresses that carry pod traffic of `family`."""
         return family_of(self._addresses[0]) if self._mode is Mode.VXLAN else family
 
-    def _wanted(self, family: Family, peers: Sequence[Peer]) -> Observed:
+    def _desired_state(self, family: Family, peers: Sequence[Peer]) -> Observed:
         pods, services = self._networks[family]
         wanted = desired(self._mode, peers, pods)
         if family is IPV6:

@@ -104,13 +104,13 @@ def ensure_device(address: str, cidrs: Sequence[str]) -> int:
     elif link is not None and link.get("mtu") != mtu:
         _run(["ip", "link", "set", DEVICE, "mtu", str(mtu)])
     for cidr in cidrs:
-        _hold(device_address(cidr))
+        _set_only_address(device_address(cidr))
     if link is None or not fits or "UP" not in link.get("flags", ()):
         _run(["ip", "link", "set", DEVICE, "up"])
     return mtu
 
 
-def _hold(address: str) -> None:
+def _set_only_address(address: str) -> None:
     """Make this the device's only address in its IP family, apart from the link-local one."""
     family = family_of(address)
     own = f"{address}/{family.bits}"

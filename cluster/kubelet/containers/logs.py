@@ -120,7 +120,7 @@ async def read_log(path: Path, options: LogOptions, is_running: Callable[[], boo
                 continue
             replaced = False
             *lines, rest = (rest + block).split(b"\n")
-            out = b"".join(filter(None, (_shown(line, options) for line in lines)))
+            out = b"".join(filter(None, (_format_line(line, options) for line in lines)))
             if left is not None:
                 out, left = out[:left], left - len(out)
             if out:
@@ -138,7 +138,7 @@ def _is_replaced(descriptor: int, path: Path) -> bool:
         return False
 
 
-def _shown(raw: bytes, options: LogOptions) -> bytes:
+def _format_line(raw: bytes, options: LogOptions) -> bytes:
     line = parse_line(raw)
     if line is None or (options.stream and line.stream != options.stream):
         return b""

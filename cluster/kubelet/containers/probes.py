@@ -46,7 +46,7 @@ class PodProbes:
         for known in (self._started, self._ready):
             known.intersection_update(running)
         self._failed = {key: why for key, why in self._failed.items() if key in running}
-        before = _reported(pod)
+        before = _reported_probe_results(pod)
         for item in all_containers(pod):
             run = observed.latest(item.name)
             if run is None or run.id not in running or run.id in self._tasks:
@@ -174,7 +174,7 @@ class PodProbes:
         return True
 
 
-def _reported(pod: Object) -> dict[str, tuple[bool, bool]]:
+def _reported_probe_results(pod: Object) -> dict[str, tuple[bool, bool]]:
     """Return container ID -> (started, ready) from the pod's status."""
     status = pod.get("status") or {}
     return {

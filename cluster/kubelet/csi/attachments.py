@@ -50,7 +50,10 @@ class Attachments:
         """Restore volumesInUse whenever the Node differs, for example after it was recreated. Runs until cancelled."""
         while True:
             node = known_node()
-            if node is not None and sorted((node.get("status") or {}).get("volumesInUse") or ()) != self._sorted():
+            if (
+                node is not None
+                and sorted((node.get("status") or {}).get("volumesInUse") or ()) != self._volumes_in_use()
+            ):
                 try:
                     async with self._lock:
                         await self._report()
@@ -66,7 +69,7 @@ class Attachments:
         """
         async with self._lock:
             self._in_use.add(name_on_node(driver, handle))
-            if self._reported != self._sorted():
+            if self._reported != self._volumes_in_use():
                 await self._report()
         pause, fault = FIRST_PAUSE, ""
         try:
@@ -113,10 +116,10 @@ class Attachments:
             return {}, "the Node's status does not list it as attached"
         return status, ""
 
-    def _sorted(self) -> list[str]:
+    def _volumes_in_use(self) -> list[str]:
         return sorted(self._in_use)
 
     async def _report(self) -> None:
-        names, self._reported = self._sorted(), None
+        names, self._reported = self._volumes_in_use(), None
         await self._client.patch(resources.NODES, self._node, {"status": {"volumesInUse": names}}, subresource="status")
         self._reported = names

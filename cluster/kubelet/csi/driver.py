@@ -92,7 +92,7 @@ class CsiDriver:
         """Call NodeExpandVolume and return the new size in bytes, or 0 if not reported. Raises CsiError."""
         method = "NodeExpandVolume"
         response = await self._call(method, request.volume_id, request)
-        return int(self._parsed(method, response, api.ExpandResponse).capacity_bytes)
+        return int(self._parse_response(method, response, api.ExpandResponse).capacity_bytes)
 
     async def _call(self, method: str, volume: str, request: Message) -> bytes:
         """
@@ -102,25 +102,25 @@ class CsiDriver:
         """
         while (busy := self._busy.get(volume)) is not None:
             await asyncio.wait({busy})
-        task = self._busy[volume] = asyncio.create_task(self._sent(method, request.SerializeToString()))
-        task.add_done_callback(partial(self._ended, volume))
+        task = self._busy[volume] = asyncio.create_task(self._send_request(method, request.SerializeToString()))
+        task.add_done_callback(partial(self._on_task_done, volume))
         return await asyncio.shield(task)
 
-    def _ended(self, volume: str, task: asyncio.Task[bytes]) -> None:
+    def _on_task_done(self, volume: str, task: asyncio.Task[bytes]) -> None:
         del self._busy[volume]
         if not task.cancelled():
             task.exception()  # mark as retrieved, because the caller may have been cancelled
 
     async def _query(self, method: str, request: bytes, kind: type[Parsed]) -> Parsed:
-        return self._parsed(method, await self._sent(method, request), kind)
+        return self._parse_response(method, await self._send_request(method, request), kind)
 
-    def _parsed(self, method: str, response: bytes, kind: type[Parsed]) -> Parsed:
+    def _parse_response(self, method: str, response: bytes, kind: type[Parsed]) -> Parsed:
         try:
             return kind.FromString(response)
         except DecodeError as error:
             raise CsiError(f"driver {self.name} sent an invalid {method} response: {error}", is_final=True) from error
 
-    async def _sent(self, method: str, request: bytes) -> bytes:
+    async def _send_request(self, method: str, request: bytes) -> bytes:
         try:
             return await self._channel.unary(f"{_SERVICE}{method}", request, CALL_SECONDS)
         except GrpcError as error:

@@ -36,7 +36,7 @@ class CsiNodeObjects:
         """Add a driver to the CSINode and the Node. Raises ApiError or TopologyCollision."""
         topology = dict(info.accessible_topology.segments)
         known: Object = {"name": driver, "nodeID": info.node_id, "topologyKeys": sorted(topology)}
-        entry = _limited(known, info.max_volumes_per_node)
+        entry = _with_volume_limit(known, info.max_volumes_per_node)
         await self._update_node(driver, info.node_id, topology)
         # Only an entry's limit is mutable, so an entry that differs otherwise is removed first.
         await self._change(lambda drivers: [d for d in drivers if d["name"] != driver or _is_same(d, entry)])
@@ -44,7 +44,9 @@ class CsiNodeObjects:
 
     async def limit(self, driver: str, max_volumes: int) -> None:
         """Set the driver's volume limit; 0 means unlimited. Raises ApiError."""
-        await self._change(lambda drivers: [_limited(d, max_volumes) if d["name"] == driver else d for d in drivers])
+        await self._change(
+            lambda drivers: [_with_volume_limit(d, max_volumes) if d["name"] == driver else d for d in drivers]
+        )
 
     async def remove(self, driver: str) -> None:
         """Remove a driver from the CSINode and the Node. Raises ApiError."""
@@ -100,7 +102,7 @@ class CsiNodeObjects:
             await self._client.patch(resources.NODES, self._name, patch)
 
 
-def _limited(entry: Object, max_volumes: int) -> Object:
+def _with_volume_limit(entry: Object, max_volumes: int) -> Object:
     kept = {field: value for field, value in entry.items() if field != "allocatable"}
     return {**kept, "allocatable": {"count": max_volumes}} if max_volumes > 0 else kept
 

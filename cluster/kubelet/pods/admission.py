@@ -45,11 +45,11 @@ class PodAdmission:
         async with self._lock:
             if rejected := self._pressure(pod) or capability_refusal(pod, self._abilities()):
                 return rejected
-            found = self._refusals(pod, self._node())
+            found = self._rejection_reasons(pod, self._node())
             if found and not is_static(pod):
                 # Rejection is final, so recheck with a fresh Node: the scheduler may have seen a newer label or
                 # resource.
-                found = self._refusals(pod, await self._ask_node())
+                found = self._rejection_reasons(pod, await self._ask_node())
             return found[0] if found else await self._allocate(pod)
 
     async def _allocate(self, pod: Object) -> Refusal | None:
@@ -63,7 +63,7 @@ class PodAdmission:
             return Refusal("UnexpectedAdmissionError", f"Allocate failed due to {error}, which is unexpected")
         return None
 
-    def _refusals(self, pod: Object, node: Object) -> list[Refusal]:
+    def _rejection_reasons(self, pod: Object, node: Object) -> list[Refusal]:
         # A running pod keeps its devices even if their plugin has not registered again yet.
         held = {f"OutOf{resource}" for resource in self._devices.holds(pod)}
         found = [r for r in refusals(pod, list(self._others(pod)), node) if r.reason not in held]

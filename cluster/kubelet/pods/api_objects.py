@@ -33,7 +33,7 @@ def references(pod: Object) -> set[Reference]:
     namespace = pod["metadata"]["namespace"]
     found = {
         Reference(resources.CONFIG_MAPS if "onfigMap" in field else resources.SECRETS, namespace, name)
-        for field, name in _named(pod)
+        for field, name in _referenced_names(pod)
         if name
     }
     for secret in pod["spec"].get("imagePullSecrets") or ():
@@ -42,7 +42,7 @@ def references(pod: Object) -> set[Reference]:
     return found
 
 
-def _named(pod: Object) -> Iterator[tuple[str, str]]:
+def _referenced_names(pod: Object) -> Iterator[tuple[str, str]]:
     for container in all_containers(pod):
         for source in container.spec.get("envFrom") or ():
             for field in ("configMapRef", "secretRef"):

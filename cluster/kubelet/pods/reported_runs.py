@@ -34,7 +34,7 @@ def with_remembered(pod: Object, observed: Observation, forgotten: Collection[st
         for entry in status.get(field) or ():
             terminated = (entry.get("state") or {}).get("terminated")
             if terminated and observed.latest(entry["name"]) is None and _id(terminated) not in forgotten:
-                extra.append(_exited(entry, terminated))
+                extra.append(_exited_container(entry, terminated))
     return dataclasses.replace(observed, containers=(*observed.containers, *extra)) if extra else observed
 
 
@@ -42,7 +42,7 @@ def _id(terminated: Object) -> str:
     return str(terminated.get("containerID") or "").rpartition("//")[2]
 
 
-def _exited(entry: Object, terminated: Object) -> Container:
+def _exited_container(entry: Object, terminated: Object) -> Container:
     return Container(
         id=_id(terminated),
         sandbox_id="",

@@ -127,7 +127,7 @@ def _addresses(pod: Object, old: Object, observed: Observation, inputs: StatusIn
     return {**host, "podIP": ips[0], "podIPs": [{"ip": ip} for ip in ips]} if ips else host
 
 
-def _terminated(run: Container, messages: Mapping[str, str], longest: int) -> Object:
+def _terminated_state(run: Container, messages: Mapping[str, str], longest: int) -> Object:
     reason = run.reason or ("Completed" if run.exit_code == 0 else "Error")
     message = ": ".join(filter(None, (run.message, messages.get(run.id))))[:longest]
     return {
@@ -148,14 +148,14 @@ def _account_for_lost(pod: Object, inits: Sequence[Object], apps: Sequence[Objec
     """
     begun = [s for s in inits if not _is_untouched(s)]
     started = inits[: inits.index(begun[-1]) + 1] if begun else inits[:1]
-    initialized = not inits or any(not _is_untouched(s) for s in apps) or _completed(inits[-1])
+    initialized = not inits or any(not _is_untouched(s) for s in apps) or _has_completed(inits[-1])
     for status in (*started, *(apps if initialized else ())):
         if "terminated" not in status["state"]:
             status["state"] = {"terminated": dict(LOST)}
             status["started"] = status["ready"] = False
 
 
-def _completed(status: Object) -> bool:
+def _has_completed(status: Object) -> bool:
     terminated = status["state"].get("terminated") or status["lastState"].get("terminated")
     return bool(terminated and terminated["exitCode"] == 0)
 
@@ -164,7 +164,7 @@ def _default_waiting(pod: Object) -> Waiting:
     return Waiting("PodInitializing" if init_containers(pod) else "ContainerCreating")
 
 
-def _waiting(waiting: Waiting) -> Object:
+def _waiting_state(waiting: Waiting) -> Object:
     return {"waiting": {"reason": waiting.reason, **({"message": waiting.message} if waiting.message else {})}}
 
 
@@ -173,21 +173,21 @@ def _container_status(pod: Object, container: PodContainer, observed: Observatio
     old = _old_entry(pod, container.name) if may_restart_all(pod) else {}
     longest = MAX_MESSAGES // max(1, sum(1 for _ in all_containers(pod)))
     state: Object
-    last: Object = {"terminated": _terminated(before, inputs.messages, longest)} if before is not None else {}
+    last: Object = {"terminated": _terminated_state(before, inputs.messages, longest)} if before is not None else {}
     if not last and (shown := _before_reset(old, run)):
         last = {"terminated": shown}
     running = run is not None and run.state is ContainerState.RUNNING
     wait = inputs.waiting.get(container.name)
     if run is None or run.state in (ContainerState.CREATED, ContainerState.UNKNOWN):
-        state = _waiting(wait or _default_waiting(pod))
+        state = _waiting_state(wait or _default_waiting(pod))
         if run is not None and run.state is ContainerState.UNKNOWN:
             state = {"terminated": dict(LOST)}
     elif running:
         state = {"running": {"startedAt": timestamp(run.started_at)}}
     elif wait is not None:
-        state, last = _waiting(wait), {"terminated": _terminated(run, inputs.messages, longest)}
+        state, last = _waiting_state(wait), {"terminated": _terminated_state(run, inputs.messages, longest)}
     else:
-        state = {"terminated": _terminated(run, inputs.messages, longest)}
+        state = {"terminated": _terminated_state(run, inputs.messages, longest)}
     started = running and run is not None and run.id in inputs.probes.started
     ready = started and run is not None and run.id in inputs.probes.ready
     if container.kind is ContainerKind.INIT:
@@ -205,7 +205,7 @@ def _container_status(pod: Object, container: PodContainer, observed: Observatio
     if run is not None and run.id:
         entry["containerID"] = f"containerd://{run.id}"
     if mounts := container.spec.get("volumeMounts"):
-        entry["volumeMounts"] = [_mounted(mount, inputs.recursive_read_only) for mount in mounts]
+        entry["volumeMounts"] = [_mount_status(mount, inputs.recursive_read_only) for mount in mounts]
     if container.kind is not ContainerKind.EPHEMERAL:
         allocated = container.spec.get("resources") or {}
         entry["resources"] = inputs.actuated.get(container.name, allocated) if running else allocated
@@ -214,7 +214,7 @@ def _container_status(pod: Object, container: PodContainer, observed: Observatio
     return entry
 
 
-def _mounted(mount: Object, can_be_recursive: bool) -> Object:
+def _mount_status(mount: Object, can_be_recursive: bool) -> Object:
     shown = {"name": mount["name"], "mountPath": mount["mountPath"]}
     if not mount.get("readOnly"):
         return shown
@@ -315,7 +315,7 @@ def _conditions(
     else:
         text = f"containers with unready status: [{' '.join(unready)}]"
         wanted["ContainersReady"] = (False, "ContainersNotReady", text) if unready else (True, "", "")
-        wanted["Ready"] = _gated(pod, old, wanted["ContainersReady"])
+        wanted["Ready"] = _apply_readiness_gates(pod, old, wanted["ContainersReady"])
     merged = {c["type"]: c for c in old.get("conditions") or () if c["type"] not in RESIZE_CONDITIONS}
     merged |= {c["type"]: c for c in inputs.resizes}
     generation = pod["metadata"].get("generation")
@@ -331,7 +331,7 @@ def _conditions(
     return list(merged.values())
 
 
-def _gated(pod: Object, old: Object, containers: tuple[bool, str, str]) -> tuple[bool, str, str]:
+def _apply_readiness_gates(pod: Object, old: Object, containers: tuple[bool, str, str]) -> tuple[bool, str, str]:
     gates = [g["conditionType"] for g in pod["spec"].get("readinessGates") or ()]
     if not containers[0] or not gates:
         return containers

@@ -23,13 +23,13 @@ OWNED_CONDITIONS = frozenset({"PodReadyToStartContainers", "Initialized", "Ready
 
 
 @dataclass(slots=True)
-class _Wanted:
+class _DesiredStatus:
     pod: Object
     status: Object
 
 
 @dataclass(slots=True)
-class _Sent:
+class _SentStatus:
     status: Object
     version: int = 0
     """The Pod's resourceVersion after this write; 0 until the API responds."""
@@ -61,9 +61,9 @@ class StatusWriter:
         `object_in_api` returns the API object for a pod: for a static pod its mirror, or None if there is none yet.
         """
         self._client, self._object_in_api = client, object_in_api
-        self._wanted: dict[str, _Wanted] = {}
+        self._wanted: dict[str, _DesiredStatus] = {}
         self._queue: asyncio.Queue[str] = asyncio.Queue()
-        self._sent: dict[str, _Sent] = {}
+        self._sent: dict[str, _SentStatus] = {}
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
         """One lock per pod UID, because concurrent writes could arrive in either order."""
 
@@ -72,7 +72,7 @@ class StatusWriter:
         if (
             self._client is None
             or self._has_sent(uid, status)
-            or (uid not in self._sent and uid not in self._wanted and _same(pod.get("status"), status))
+            or (uid not in self._sent and uid not in self._wanted and _fields_match(pod.get("status"), status))
         ):
             self._wanted.pop(uid, None)
             return
@@ -97,7 +97,7 @@ class StatusWriter:
 
     def _want(self, uid: str, pod: Object, status: Object) -> None:
         fresh = uid not in self._wanted
-        self._wanted[uid] = _Wanted(pod, status)
+        self._wanted[uid] = _DesiredStatus(pod, status)
         if fresh:
             self._queue.put_nowait(uid)
 
@@ -157,7 +157,7 @@ class StatusWriter:
         if self._client is None or target is None:
             return
         metadata = target["metadata"]
-        self._sent[uid_of(pod)] = sent = _Sent(status)
+        self._sent[uid_of(pod)] = sent = _SentStatus(status)
         try:
             written = await self._client.patch(
                 resources.PODS,
@@ -191,6 +191,6 @@ def _same_owned_fields(actual: Object | None, desired: Object) -> bool:
     return all(found.get(kind) == status for kind, status in wanted.items() if kind in OWNED_CONDITIONS)
 
 
-def _same(actual: Object | None, desired: Object) -> bool:
+def _fields_match(actual: Object | None, desired: Object) -> bool:
     actual = actual or {}
     return all(actual.get(key) == value for key, value in desired.items())

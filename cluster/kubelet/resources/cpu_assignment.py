@@ -31,25 +31,25 @@ def take(topology: Topology, available: CpuSet, count: int) -> CpuSet:
     steps: tuple[Callable[[Cpu], int], ...] = (outer, inner, lambda cpu: cpu.core)
     for part_of in steps:  # take completely free units while they fit
         size = Counter(map(part_of, topology.values()))
-        free = _free_by(topology, available - taken, part_of)
-        for part in _in_order(topology, available - taken, outer, inner, part_of):
+        free = _free_cpus_by_unit(topology, available - taken, part_of)
+        for part in _units_most_used_first(topology, available - taken, outer, inner, part_of):
             if len(free[part]) == size[part] <= count - len(taken):
                 taken |= free[part]
     rest = available - taken
-    for core in _in_order(topology, rest, outer, inner, lambda cpu: cpu.core):
+    for core in _units_most_used_first(topology, rest, outer, inner, lambda cpu: cpu.core):
         threads = sorted(cpu for cpu in rest if topology[cpu].core == core)
         taken.update(threads[: count - len(taken)])
     return frozenset(taken)
 
 
-def _free_by(topology: Topology, free: CpuSet, part_of: Callable[[Cpu], int]) -> dict[int, set[int]]:
+def _free_cpus_by_unit(topology: Topology, free: CpuSet, part_of: Callable[[Cpu], int]) -> dict[int, set[int]]:
     found: dict[int, set[int]] = defaultdict(set)
     for cpu in free:
         found[part_of(topology[cpu])].add(cpu)
     return found
 
 
-def _in_order(
+def _units_most_used_first(
     topology: Topology,
     free: CpuSet,
     outer: Callable[[Cpu], int],

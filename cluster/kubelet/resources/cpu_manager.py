@@ -66,10 +66,10 @@ class CpuManager:
     @property
     def shared(self) -> CpuSet:
         """The shared pool, for containers without exclusive CPUs."""
-        return frozenset(self.topology) - self._taken - (self.reserved if self.strict else NO_CPUS)
+        return frozenset(self.topology) - self._assigned_cpus - (self.reserved if self.strict else NO_CPUS)
 
     @property
-    def _taken(self) -> CpuSet:
+    def _assigned_cpus(self) -> CpuSet:
         return NO_CPUS.union(*(cpus for containers in self._assignments.values() for cpus in containers.values()))
 
     def of(self, uid: str, container: str) -> CpuSet:
@@ -90,7 +90,7 @@ class CpuManager:
         if self.full_cores:
             cores = {self.topology[cpu].core for cpu in self.reserved}
             barred = frozenset(cpu.id for cpu in self.topology.values() if cpu.core in cores)
-        return (frozenset(self.topology) - self._taken - barred) | self._reusable(pod)
+        return (frozenset(self.topology) - self._assigned_cpus - barred) | self._reusable(pod)
 
     def hints(self, pod: Object, item: PodContainer) -> list[Hint] | None:
         count = exclusive_cpu_count(pod, item.spec)
@@ -163,7 +163,7 @@ class CpuManager:
         if policy != POLICY:
             raise StateUnusable(f'{self.file} was written for policy "{policy}", not "{POLICY}"')
         self._assignments = given
-        if known | self._taken | (self.reserved if self.strict else NO_CPUS) != frozenset(self.topology):
+        if known | self._assigned_cpus | (self.reserved if self.strict else NO_CPUS) != frozenset(self.topology):
             raise StateUnusable(
                 f'current set of available CPUs "{cpu_list(self.topology)}" doesn\'t match with CPUs in {self.file}'
             )

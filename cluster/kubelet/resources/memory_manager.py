@@ -36,12 +36,12 @@ class MemoryManager:
     file: Path
     _assignments: dict[str, dict[str, Block]] = field(default_factory=dict)
 
-    def _wanted(self, pod: Object, container: Object) -> int:
+    def _requested_memory(self, pod: Object, container: Object) -> int:
         if qos_class(pod) != "Guaranteed" or pod["spec"].get("resources"):
             return 0
         return requests_of(container).get("memory", 0)
 
-    def _used(self, nodes: Nodes, but: str = "") -> int:
+    def _assigned_memory(self, nodes: Nodes, but: str = "") -> int:
         used = 0
         for uid, blocks in self._assignments.items():
             here = [block for block in blocks.values() if block.nodes == nodes and uid != but]
@@ -57,10 +57,10 @@ class MemoryManager:
         first = max((block.size for block in own if block.is_init), default=0)
         rest = sum(block.size for block in own if not block.is_init)
         then = max(first, size) if is_init else max(first, rest + size)
-        return sum(self.capacity[node] for node in nodes) - self._used(nodes, but=uid) >= max(then, rest)
+        return sum(self.capacity[node] for node in nodes) - self._assigned_memory(nodes, but=uid) >= max(then, rest)
 
     def hints(self, pod: Object, item: PodContainer) -> list[Hint] | None:
-        size, uid = self._wanted(pod, item.spec), uid_of(pod)
+        size, uid = self._requested_memory(pod, item.spec), uid_of(pod)
         if not size:
             return None
         has, is_init = self._assignments.get(uid, {}).get(item.name), item.kind is ContainerKind.INIT
@@ -73,7 +73,7 @@ class MemoryManager:
 
     def allocate(self, pod: Object, item: PodContainer, nodes: Nodes | None) -> None:
         """Assign a container's memory to NUMA nodes that include `nodes`. Raises ResourcesRefused or OSError."""
-        size, uid = self._wanted(pod, item.spec), uid_of(pod)
+        size, uid = self._requested_memory(pod, item.spec), uid_of(pod)
         if not size or item.name in self._assignments.get(uid, {}):
             return
         is_init = item.kind is ContainerKind.INIT

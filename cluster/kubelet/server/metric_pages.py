@@ -30,7 +30,7 @@ class MetricPages:
         """Render a metrics page, or return None for an unknown path. Raises ContainerRuntimeError or OSError."""
         match parts:
             case []:
-                return await self._own()
+                return await self._kubelet_metrics()
             case ["probes"]:
                 return exposition()
             case ["resource"]:
@@ -50,7 +50,7 @@ class MetricPages:
             if run.state is ContainerState.RUNNING
         ]
 
-    async def _own(self) -> str:
+    async def _kubelet_metrics(self) -> str:
         workers = self._kubelet.workers.values()
         series.RUNNING_PODS.set(sum(w.observed.sandbox is not None and w.observed.sandbox.ready for w in workers))
         states = [run.state for worker in workers for run in worker.observed.containers]

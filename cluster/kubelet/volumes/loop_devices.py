@@ -54,13 +54,13 @@ def attach(file: Path) -> Path:
 def detach(file: Path) -> None:
     """Detach the file's loop device, if any. Raises OSError."""
     if file.exists() and (device := device_of(file)) is not None:
-        with _opened(device) as opened:
+        with _open_descriptor(device) as opened:
             fcntl.ioctl(opened, _CLEAR)
 
 
 def fit(device: Path) -> None:
     """Update the device's size after its file has grown. Raises OSError."""
-    with _opened(device) as opened:
+    with _open_descriptor(device) as opened:
         fcntl.ioctl(opened, _RESIZE)
 
 
@@ -70,17 +70,17 @@ def _attach(file: Path, flags: int) -> tuple[Path, int]:
     for _ in range(_TRIES):
         if (device := device_of(file)) is not None:
             opened = os.open(device, os.O_RDWR | os.O_CLOEXEC)
-            if _backing(opened) == (wanted.st_dev, wanted.st_ino):
+            if _backing_file(opened) == (wanted.st_dev, wanted.st_ino):
                 return device, opened
             os.close(opened)  # it was detached while being opened
             continue
         if not _CONTROL.exists():
             os.mknod(_CONTROL, stat.S_IFCHR | 0o600, _CONTROL_NUMBER)
-        with _opened(_CONTROL) as control:
+        with _open_descriptor(_CONTROL) as control:
             device = _node(fcntl.ioctl(control, _FREE))
         opened = os.open(device, os.O_RDWR | os.O_CLOEXEC)
         try:
-            with _opened(file) as backing:
+            with _open_descriptor(file) as backing:
                 name = os.fsencode(file)[-63:]
                 info = _INFO.pack(0, 0, 0, 0, 0, 0, 0, 0, flags, name, b"", b"", 0, 0)
                 fcntl.ioctl(opened, _CONFIGURE, _CONFIGURATION.pack(backing, 0, info))
@@ -102,11 +102,11 @@ def _node(number: int) -> Path:
 
 
 def _is_backed_by(device: Path, file: os.stat_result) -> bool:
-    with _opened(device) as opened:
-        return _backing(opened) == (file.st_dev, file.st_ino)
+    with _open_descriptor(device) as opened:
+        return _backing_file(opened) == (file.st_dev, file.st_ino)
 
 
-def _backing(opened: int) -> tuple[int, int] | None:
+def _backing_file(opened: int) -> tuple[int, int] | None:
     """Return the (device, inode) of the backing file, or None if the loop device is free."""
     buffer = bytearray(_INFO.size)
     try:
@@ -120,7 +120,7 @@ def _backing(opened: int) -> tuple[int, int] | None:
 
 
 @contextlib.contextmanager
-def _opened(path: Path) -> Iterator[int]:
+def _open_descriptor(path: Path) -> Iterator[int]:
     descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     try:
         yield descriptor

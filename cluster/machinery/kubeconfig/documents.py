@@ -39,7 +39,7 @@ class Document:
 
 def read_document(text: bytes, source: str, base: Path) -> Document:
     """Parse one kubeconfig file. Raises KubeconfigError."""
-    found = _composed(text, source)
+    found = _parse_yaml(text, source)
     if found is None:
         raise KubeconfigError(f"{source}: the file is empty. Regenerate the kubeconfig.")
     if not isinstance(found, dict):
@@ -47,7 +47,7 @@ def read_document(text: bytes, source: str, base: Path) -> Document:
     return Document(found, source, base)
 
 
-def _composed(data: bytes, source: str) -> Any:
+def _parse_yaml(data: bytes, source: str) -> Any:
     """Parse YAML after a scan of its events: neither deep nesting nor aliases reach the composer."""
     if len(data) > MAX_KUBECONFIG_BYTES:
         raise KubeconfigError(

@@ -9,7 +9,7 @@ from cluster.machinery.status_errors import BadRequest
 
 def apply(doc: Object, patch: Any) -> Object:
     """Return the patched document, which shares parts with both unmodified arguments. Raises BadRequest."""
-    return _merged(doc, require_map(patch))
+    return _merge(doc, require_map(patch))
 
 
 def require_map(patch: Any) -> Object:
@@ -20,13 +20,13 @@ def require_map(patch: Any) -> Object:
     return patch
 
 
-def _merged(doc: Any, patch: Object) -> Object:
+def _merge(doc: Any, patch: Object) -> Object:
     merged = dict(doc) if isinstance(doc, dict) else {}
     for key, value in patch.items():
         if value is None:
             merged.pop(key, None)
         elif isinstance(value, dict):
-            merged[key] = _merged(merged.get(key), value)
+            merged[key] = _merge(merged.get(key), value)
         else:
             merged[key] = value
     return merged

@@ -37,21 +37,21 @@ def touched_by(patch: Any) -> Touched:
 
 def as_json(shape: Shape, obj: Any, patch: Any) -> str:
     """The object in one line, `<`, `>` and `&` escaped as Go does."""
-    text = orjson.dumps(_ordered(shape, obj, touched_by(patch))).decode()
+    text = orjson.dumps(_reorder_keys(shape, obj, touched_by(patch))).decode()
     return text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
 
 
-def _ordered(shape: Shape, value: Any, touched: Touched | None) -> Any:
+def _reorder_keys(shape: Shape, value: Any, touched: Touched | None) -> Any:
     if isinstance(value, list):
         element = shape.element if shape.kind == "list" else ANY
-        return [_ordered(element, item, _below(touched, str(index))) for index, item in enumerate(value)]
+        return [_reorder_keys(element, item, _below(touched, str(index))) for index, item in enumerate(value)]
     if not isinstance(value, dict):
         return value
     keys = sorted(value)
     if touched is None and shape.kind == "object":
         ranks = {name: rank for rank, name in enumerate(shape.fields)}
         keys.sort(key=lambda name: ranks.get(name, len(ranks)))
-    return {key: _ordered(shape.child(key), value[key], _below(touched, key)) for key in keys}
+    return {key: _reorder_keys(shape.child(key), value[key], _below(touched, key)) for key in keys}
 
 
 def _below(touched: Touched | None, key: str) -> Touched | None:

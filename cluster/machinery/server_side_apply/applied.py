@@ -21,7 +21,9 @@ def require_typed(resource: Shaped, applied: Object) -> None:
     _check(resource.shape, applied, "", errors)
     if errors:
         listed = errors[0] if len(errors) == 1 else "errors:" + "".join(f"\n  {error}" for error in errors)
-        raise ApiError(f"failed to create typed patch object ({_named(resource, applied)}): {listed}", reason="")
+        raise ApiError(
+            f"failed to create typed patch object ({_describe_object(resource, applied)}): {listed}", reason=""
+        )
 
 
 def untyped_live(resource: Shaped, live: Object, error: field_sets.UnkeyedItemError) -> ApiError:
@@ -29,11 +31,11 @@ def untyped_live(resource: Shaped, live: Object, error: field_sets.UnkeyedItemEr
     errors: list[str] = []
     _check(resource.shape, live, "", errors)
     fault = next((fault for fault in errors if str(error) in fault), str(error))
-    what = f"failed to convert new object ({_named(resource, live)}) to smd typed: {fault}"
+    what = f"failed to convert new object ({_describe_object(resource, live)}) to smd typed: {fault}"
     return ApiError(f"failed to create manager for existing fields: {what}", reason="")
 
 
-def _named(resource: Shaped, obj: Object) -> str:
+def _describe_object(resource: Shaped, obj: Object) -> str:
     metadata = obj.get("metadata") if isinstance(obj.get("metadata"), dict) else {}
     where = f"{(metadata or {}).get('namespace') or ''}/{(metadata or {}).get('name') or ''}"
     group = resource.api_version if "/" in resource.api_version else f"/{resource.api_version}"
@@ -46,7 +48,7 @@ def _check(shape: Shape, value: Any, path: str, errors: list[str]) -> None:
     match shape.kind:
         case "object" | "map":
             if not isinstance(value, dict):
-                errors.append(f"{path}: expected map, got {_shown(value)}")
+                errors.append(f"{path}: expected map, got {_format_value(value)}")
                 return
             for name, child in value.items():
                 if shape.kind == "object" and name not in shape.fields:
@@ -58,20 +60,22 @@ def _check(shape: Shape, value: Any, path: str, errors: list[str]) -> None:
             _check_list(shape, value, path, errors)
         case "string" | "time" | "micro-time" | "bytes":
             if not isinstance(value, str):
-                errors.append(f"{path}: expected string, got &value.valueUnstructured{{Value:{_in_go(value)}}}")
+                errors.append(
+                    f"{path}: expected string, got &value.valueUnstructured{{Value:{_format_go_value(value)}}}"
+                )
         case "integer" | "number":
             if isinstance(value, bool) or not isinstance(value, (int, float)):
                 errors.append(f"{path}: expected numeric (int or float), got {_go_type(value)}")
         case "boolean":
             if not isinstance(value, bool):
-                errors.append(f"{path}: expected boolean, got {_shown(value)}")
+                errors.append(f"{path}: expected boolean, got {_format_value(value)}")
         case _:
             pass
 
 
 def _check_list(shape: Shape, value: Any, path: str, errors: list[str]) -> None:
     if not isinstance(value, list):
-        got = f"&{{{format_go_value(value)}}}" if isinstance(value, dict) else _shown(value)
+        got = f"&{{{format_go_value(value)}}}" if isinstance(value, dict) else _format_value(value)
         errors.append(f"{path}: expected list, got {got}")
         return
     seen: set[str] = set()
@@ -91,14 +95,14 @@ def _check_list(shape: Shape, value: Any, path: str, errors: list[str]) -> None:
         _check(shape.element, item, location, errors)
 
 
-def _in_go(value: Any) -> str:
+def _format_go_value(value: Any) -> str:
     """Format a value in Go syntax."""
     match value:
         case dict():
-            inner = ", ".join(f"{quoted(key)}:{_in_go(value[key])}" for key in sorted(value))
+            inner = ", ".join(f"{quoted(key)}:{_format_go_value(value[key])}" for key in sorted(value))
             return f"map[string]interface {{}}{{{inner}}}"
         case list():
-            return f"[]interface {{}}{{{', '.join(map(_in_go, value))}}}"
+            return f"[]interface {{}}{{{', '.join(map(_format_go_value, value))}}}"
         case str():
             return quoted(value)
         case None:
@@ -107,7 +111,7 @@ def _in_go(value: Any) -> str:
             return str(value).lower()
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, str):
         return quoted(value)
     if isinstance(value, bool):

@@ -126,23 +126,23 @@ def paths(fields: FieldSet, prefix: str = "") -> Iterator[str]:
     for key, node in sorted(fields.items()):
         if key == MEMBER:
             continue
-        shown = prefix + _shown(key)
+        shown = prefix + _format_key(key)
         if is_member(node):
             yield shown
         yield from paths(node, shown)
 
 
-def _shown(key: str) -> str:
+def _format_key(key: str) -> str:
     kind, text = key[:2], key[2:]
     if kind == "f:":
         return f".{text}"
     if kind == "k:":
         keys = orjson.loads(text)
-        return "[" + ",".join(f"{name}={_shown_value(value)}" for name, value in keys.items()) + "]"
-    return f"[={_shown_value(orjson.loads(text))}]" if kind == "v:" else f"[{text}]"
+        return "[" + ",".join(f"{name}={_format_value(value)}" for name, value in keys.items()) + "]"
+    return f"[={_format_value(orjson.loads(text))}]" if kind == "v:" else f"[{text}]"
 
 
-def _shown_value(value: Any) -> str:
+def _format_value(value: Any) -> str:
     return quoted(value) if isinstance(value, str) else orjson.dumps(value).decode()
 
 
@@ -267,19 +267,19 @@ def _compare_members(shape: Shape, old: Any, new: Any, result: Comparison) -> No
     for key, value in after.items():
         previous = before.get(key, _MISSING)
         if previous is _MISSING:
-            result.added[key] = _everything(descend(shape, key), value)
+            result.added[key] = _full_field_set(descend(shape, key), value)
         elif previous != value or type(previous) is not type(value):
             _compare_changed(descend(shape, key), key, previous, value, result)
     for key, value in before.items():
         if key not in after:
-            result.removed[key] = _everything(descend(shape, key), value)
+            result.removed[key] = _full_field_set(descend(shape, key), value)
 
 
 def _compare_changed(shape: Shape, key: str, old: Any, new: Any, result: Comparison) -> None:
     """Compare a path element that exists in both objects with different values."""
     if (type(old) is Repeated) != (type(new) is Repeated):
         result.modified[key] = _LEAF
-        parts = {name: part for name, part in _everything(shape, old).items() if name != MEMBER}
+        parts = {name: part for name, part in _full_field_set(shape, old).items() if name != MEMBER}
         if parts and type(new) is Repeated:
             result.removed[key] = parts  # items with duplicate keys are owned as a unit
         return
@@ -294,7 +294,7 @@ def _compare_changed(shape: Shape, key: str, old: Any, new: Any, result: Compari
             own[key] = foreign
 
 
-def _everything(shape: Shape, value: Any) -> FieldSet:
+def _full_field_set(shape: Shape, value: Any) -> FieldSet:
     """Return the node for an added or removed value: the value itself and all its descendants."""
     if not value or not is_granular(shape, value):
         return _LEAF
@@ -302,12 +302,12 @@ def _everything(shape: Shape, value: Any) -> FieldSet:
     if type(value) is list:
         element = shape.element
         for key, item in items_by_key(shape, value).items():
-            node[key] = _everything(element, item)
+            node[key] = _full_field_set(element, item)
         return node
     for name, child in value.items():
         # Most children are scalars (about 200 in a Pod), so avoid a function call for each.
         is_leaf = type(child) is not dict and type(child) is not list
-        node[f"f:{name}"] = _LEAF if is_leaf else _everything(shape.child(name), child)
+        node[f"f:{name}"] = _LEAF if is_leaf else _full_field_set(shape.child(name), child)
     return node
 
 
@@ -349,7 +349,7 @@ def created(shape: Shape, new: Object, left_out: FieldSet, prefixes: FieldSet) -
 def _created_part(shape: Shape, zero: Any, value: Any) -> Node:
     """Return the node for a field, or None if the field equals the kind's zero value."""
     if zero is _MISSING:
-        return _all_of(shape, value)
+        return _sorted_full_field_set(shape, value)
     if zero == value and type(zero) is type(value):
         return None
     existing = [each for each in (zero, value) if each is not None]
@@ -364,23 +364,23 @@ def _created_part(shape: Shape, zero: Any, value: Any) -> Node:
         }
         return parts or None
     items = items_by_key(shape, value or [])  # zero values never contain list items
-    return {key: _all_of(shape.element, items[key]) for key in sorted(items)} or None
+    return {key: _sorted_full_field_set(shape.element, items[key]) for key in sorted(items)} or None
 
 
-def _all_of(shape: Shape, value: Any) -> FieldSet:
-    """`_everything`, sorted and not shared."""
+def _sorted_full_field_set(shape: Shape, value: Any) -> FieldSet:
+    """`_full_field_set`, sorted and not shared."""
     if not value or not is_granular(shape, value):
         return {}
     node: FieldSet = {MEMBER: {}}
     if type(value) is list:
         items = items_by_key(shape, value)
         for key in sorted(items):
-            node[key] = _all_of(shape.element, items[key])
+            node[key] = _sorted_full_field_set(shape.element, items[key])
         return node
     for name in sorted(value):
         child = value[name]
         is_leaf = type(child) is not dict and type(child) is not list
-        node[f"f:{name}"] = {} if is_leaf else _all_of(shape.child(name), child)
+        node[f"f:{name}"] = {} if is_leaf else _sorted_full_field_set(shape.child(name), child)
     return node
 
 

@@ -181,10 +181,10 @@ class StreamCall(Call):
         self._fault: GrpcError | None = None
         self._over = False
         self._waiter: asyncio.Future[None] | None = None
-        self.send: Callable[[bytes], None] = _unopened
+        self.send: Callable[[bytes], None] = _raise_not_opened
         """Sends another message. After the stream has ended, the message is dropped."""
-        self.cancel: Callable[[], None] = _unopened
-        self.return_window: Callable[[int], None] = _unopened
+        self.cancel: Callable[[], None] = _raise_not_opened
+        self.return_window: Callable[[int], None] = _raise_not_opened
 
     def received(self, data: bytes) -> int:
         super().received(data)
@@ -227,7 +227,7 @@ class StreamCall(Call):
         return message
 
 
-def _unopened(*_: object) -> None:
+def _raise_not_opened(*_: object) -> None:
     raise RuntimeError("the stream was not opened by a connection")
 
 

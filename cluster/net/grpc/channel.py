@@ -85,7 +85,7 @@ class Channel:
         deadline = loop.time() + seconds if seconds is not None else 0.0
         while True:
             known = self._connection
-            connection = known or await self._connected(deadline)
+            connection = known or await self._get_connection(deadline)
             call = UnaryCall(self._block(path, metadata), request, deadline, self._max_message, loop)
             connection.start(call)
             try:
@@ -106,7 +106,7 @@ class Channel:
 
         `seconds` limits only connecting; the stream has no deadline. With `ends`, `request` is the only message.
         """
-        connection = self._connection or await self._connected(asyncio.get_running_loop().time() + seconds)
+        connection = self._connection or await self._get_connection(asyncio.get_running_loop().time() + seconds)
         call = StreamCall(self._block(path, metadata), request, self._max_message, ends=ends)
         connection.start(call)
         return call
@@ -119,7 +119,7 @@ class Channel:
                 self._blocks[path] = block
         return block
 
-    async def _connected(self, deadline: float) -> Connection:
+    async def _get_connection(self, deadline: float) -> Connection:
         """Return a connection, connecting if necessary. Raises GrpcError."""
         while self._connection is None:
             if self._closed:
@@ -152,7 +152,7 @@ class Channel:
                 await connection.settled
         except (OSError, GrpcError, TimeoutError) as error:
             connection.abort()
-            self._failed(_reason(error))
+            self._record_failure(_reason(error))
         except asyncio.CancelledError:
             connection.abort()
             raise
@@ -161,11 +161,11 @@ class Channel:
                 self._last_error, self._pause, self._retry_at = "", 0.0, 0.0
                 self._connection = connection
             else:
-                self._failed("the server accepts no new calls")
+                self._record_failure("the server accepts no new calls")
         finally:
             self._connecting = None
 
-    def _failed(self, why: str) -> None:
+    def _record_failure(self, why: str) -> None:
         self._last_error = why
         self._pause = min(max(self._pause * 2, FIRST_PAUSE), LONGEST_PAUSE)
         self._retry_at = asyncio.get_running_loop().time() + self._pause * random.uniform(0.8, 1.2)  # noqa: S311

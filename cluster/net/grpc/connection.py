@@ -82,10 +82,10 @@ class Connection(asyncio.Protocol):
             return
         if self._keepalive and not len(self._calls):
             self._received_at = self._loop.time()  # the connection may have been idle; count from now
-            self._wake_at(self._received_at + self._keepalive)
+            self._schedule_timer(self._received_at + self._keepalive)
         self._calls.start(call)
         if call.deadline:
-            self._wake_at(call.deadline)
+            self._schedule_timer(call.deadline)
         if self._calls.exhausted:
             self._retire()
 
@@ -108,7 +108,7 @@ class Connection(asyncio.Protocol):
 
     def close(self, why: str) -> None:
         """Close the connection and fail all its calls."""
-        self._end_all(why)
+        self._fail_all_calls(why)
         self._close()
 
     def abort(self) -> None:
@@ -132,9 +132,9 @@ class Connection(asyncio.Protocol):
             transport.write(frames.go_away(error_code, why))
             # close() would wait for the write buffer to drain, and this peer may never read.
             transport.abort()
-        self._end_all(f"the connection to {self._name} ended: {why}")
+        self._fail_all_calls(f"the connection to {self._name} ended: {why}")
 
-    def _end_all(self, why: str) -> None:
+    def _fail_all_calls(self, why: str) -> None:
         self._retire()
         self._calls.finish_all(GrpcError("UNAVAILABLE", why))
         if not self.settled.done():
@@ -155,7 +155,7 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
         self._outbox.connect(None)
-        self._end_all(f"the connection to {self._name} was lost: {exc or 'the peer closed it'}")
+        self._fail_all_calls(f"the connection to {self._name} was lost: {exc or 'the peer closed it'}")
         if not self.closed.done():
             self.closed.set_result(None)
 
@@ -177,7 +177,7 @@ class Connection(asyncio.Protocol):
 
     # Timers.
 
-    def _wake_at(self, when: float) -> None:
+    def _schedule_timer(self, when: float) -> None:
         timer = self._timer
         if timer is None or timer.when() > when:
             if timer is not None:
@@ -204,7 +204,7 @@ class Connection(asyncio.Protocol):
                 self._outbox.send(frames.frame(frames.PING, 0, 0, b"hanse-up"))
             due.append(self._pinged + KEEPALIVE_TIMEOUT if self._pinged else self._received_at + self._keepalive)
         if due and self._transport is not None:
-            self._wake_at(min(due))
+            self._schedule_timer(min(due))
 
     # Incoming frames.
 

@@ -61,7 +61,7 @@ def _huffman_codes() -> dict[tuple[int, int], int]:
 _HUFFMAN = _huffman_codes()
 
 
-def _broken(why: str) -> ProtocolError:
+def _compression_error(why: str) -> ProtocolError:
     return ProtocolError(_COMPRESSION_ERROR, f"a header block is not valid: {why}")
 
 
@@ -77,21 +77,21 @@ def _from_huffman(data: bytes) -> bytes:
             found = _HUFFMAN.get((length, code))
             if found is not None:
                 if found == _END_OF_STRING:
-                    raise _broken("it contains the end-of-string code")
+                    raise _compression_error("it contains the end-of-string code")
                 text.append(found)
                 length = code = 0
             elif length > 30:
-                raise _broken("it contains an unknown code")
+                raise _compression_error("it contains an unknown code")
     # What is left over is padding: the first bits of the end-of-string code, which are ones.
     if length > 7 or code != (1 << length) - 1:
-        raise _broken("its padding is wrong")
+        raise _compression_error("its padding is wrong")
     return bytes(text)
 
 
 def _integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
     """Decode an integer with a `bits`-bit prefix at `at`. Return it and the offset after it."""
     if at >= len(block):
-        raise _broken("it ends too early")
+        raise _compression_error("it ends too early")
     most = (1 << bits) - 1
     value = block[at] & most
     at += 1
@@ -99,20 +99,20 @@ def _integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
         return value, at
     for shift in range(0, 28, 7):
         if at >= len(block):
-            raise _broken("it ends inside a number")
+            raise _compression_error("it ends inside a number")
         octet = block[at]
         at += 1
         value += (octet & 0x7F) << shift
         if not octet & 0x80:
             return value, at
-    raise _broken("a number is too large")
+    raise _compression_error("a number is too large")
 
 
 def _string(block: bytes, at: int) -> tuple[str, int]:
     length, start = _integer(block, at, 7)
     stop = start + length
     if stop > len(block):
-        raise _broken("it ends inside a string")
+        raise _compression_error("it ends inside a string")
     raw = block[start:stop]
     # Not all values are ASCII: a status message may contain any octet, and must not be dropped for that.
     return (_from_huffman(raw) if block[at] & 0x80 else raw).decode("utf-8", "replace"), stop
@@ -120,14 +120,14 @@ def _string(block: bytes, at: int) -> tuple[str, int]:
 
 def _static(index: int) -> tuple[str, str]:
     if not 0 < index < len(_STATIC):
-        raise _broken(f"it names entry {index}, and there is no dynamic table")
+        raise _compression_error(f"it names entry {index}, and there is no dynamic table")
     return _STATIC[index]
 
 
 def decode(block: bytes) -> Headers:
     """Decode a header block. For a repeated name, the last value wins. Raises ProtocolError."""
     if len(block) > MAX_BLOCK:
-        raise _broken(f"its {len(block)} bytes are more than {MAX_BLOCK}")
+        raise _compression_error(f"its {len(block)} bytes are more than {MAX_BLOCK}")
     headers: Headers = {}
     at, size = 0, 0
     while at < len(block):
@@ -137,10 +137,10 @@ def decode(block: bytes) -> Headers:
             name, value = _static(index)
         elif first & 0x60 == 0x20:
             if headers:
-                raise _broken("it changes the table's size in its middle")
+                raise _compression_error("it changes the table's size in its middle")
             table, at = _integer(block, at, 5)
             if table:
-                raise _broken(f"it requests a table of {table} bytes, and none is allowed")
+                raise _compression_error(f"it requests a table of {table} bytes, and none is allowed")
             continue
         else:
             # A literal, with or without indexing. A table of size zero never stores it.
@@ -152,7 +152,7 @@ def decode(block: bytes) -> Headers:
             value, at = _string(block, at)
         size += len(name) + len(value) + 32
         if size > MAX_BLOCK:
-            raise _broken(f"it expands to more than {MAX_BLOCK} bytes")
+            raise _compression_error(f"it expands to more than {MAX_BLOCK} bytes")
         headers[name] = value
     return headers
 

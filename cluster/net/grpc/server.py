@@ -140,16 +140,16 @@ class ServerConnection(asyncio.Protocol):
             self._write(
                 frames.frame(frames.HEADERS, frames.END_HEADERS, stream, _RESPONSE_HEADERS)
                 + frames.frame(frames.DATA, 0, stream, framed(response))
-                + self._end(stream, response_block((("grpc-status", "0"),)))
+                + self._trailers_frame(stream, response_block((("grpc-status", "0"),)))
             )
 
     def _refuse(self, stream: int, error: GrpcError) -> None:
         if self._streams.pop(stream, None) is not None:
             rows = (("grpc-status", str(CODES.index(error.code))), ("grpc-message", quote(error.details, safe=" :/")))
             self._write(frames.frame(frames.HEADERS, frames.END_HEADERS, stream, _RESPONSE_HEADERS))
-            self._write(self._end(stream, response_block(rows)))
+            self._write(self._trailers_frame(stream, response_block(rows)))
 
-    def _end(self, stream: int, block: bytes) -> bytes:
+    def _trailers_frame(self, stream: int, block: bytes) -> bytes:
         return frames.frame(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, stream, block)
 
 

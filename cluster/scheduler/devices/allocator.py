@@ -69,7 +69,7 @@ def _alternative(name: str, spec: Object, device_class: Callable[[str], Object |
 
 
 @dataclass(slots=True)
-class _Taken:
+class _AllocatedDevice:
     claim: int
     alternative: Alternative
     device: Device
@@ -86,7 +86,7 @@ class Search:
     near: Sequence[tuple[Pool, Sequence[Device]]]
     in_use: Set[DeviceId]
     selects: Selects
-    taken: list[_Taken] = field(default_factory=list)
+    taken: list[_AllocatedDevice] = field(default_factory=list)
     _left: dict[tuple[str, str], dict[CounterName, int]] = field(default_factory=dict)
     _steps: int = 0
 
@@ -146,7 +146,7 @@ class Search:
             pool, device = candidates[at]
             if not self._may_take(claim, alternative, pool, device):
                 continue
-            self.taken.append(_Taken(claim, alternative, device, pool))
+            self.taken.append(_AllocatedDevice(claim, alternative, device, pool))
             self._count(pool, device, alternative, -1)
             if self._devices(claim, request, alternative, candidates[at + 1 :], missing - 1):
                 return True

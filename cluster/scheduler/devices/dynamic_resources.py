@@ -153,14 +153,14 @@ class DynamicResources:
         assumed = {device for _, one in self._assumed.values() for device in allocated_devices(_with(one))}
         in_use = self._in_use.keys() | assumed
         location = (node.name, node.labels)
-        return solve(plan.waiting, plan.wanted, self._current_inventory(), in_use, self._selects, location)
+        return solve(plan.waiting, plan.wanted, self._current_inventory(), in_use, self._matches_selector, location)
 
     def _current_inventory(self) -> Inventory:
         if self._inventory is None:
             self._inventory = Inventory(self._slices())
         return self._inventory
 
-    def _selects(self, expression: str, device: Device) -> bool:
+    def _matches_selector(self, expression: str, device: Device) -> bool:
         """Evaluate a CEL selector for a device, with caching. Raises CannotAllocate."""
         key = (expression, device.id)
         if key not in self._selector_results:

@@ -76,7 +76,7 @@ def _node_affinity(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     return {"added_nodes": terms, "added_preferred_nodes": preferred_terms}
 
 
-def _fit(reading: ConfigReader, args: Fields, path: str) -> Arguments:
+def _parse_fit_args(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "ignoredResources", "ignoredResourceGroups", "scoringStrategy"))
     resources = reading.strings(args.get("ignoredResources"), f"{path}.ignoredResources")
     groups = reading.strings(args.get("ignoredResourceGroups"), f"{path}.ignoredResourceGroups")
@@ -144,7 +144,7 @@ def _resources(reading: ConfigReader, value: Any, path: str, *, most: int) -> tu
     return tuple(found.items())
 
 
-def _balanced(reading: ConfigReader, args: Fields, path: str) -> Arguments:
+def _parse_balanced_args(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "resources"))
     resources = _resources(reading, args.get("resources"), f"{path}.resources", most=1)
     return {"balanced_resources": tuple(name for name, _ in resources)} if resources else {}
@@ -194,12 +194,12 @@ def _default_spread(reading: ConfigReader, constraint: Fields, path: str) -> Def
     return DefaultSpread(key, skew, action == "DoNotSchedule")
 
 
-def _volumes(reading: ConfigReader, args: Fields, path: str) -> Arguments:
+def _parse_volume_args(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "bindTimeoutSeconds"))
     return {"bind_timeout": _within(reading, args, path, "bindTimeoutSeconds", 600, 0, None)}
 
 
-def _devices(reading: ConfigReader, args: Fields, path: str) -> Arguments:
+def _parse_device_args(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "filterTimeout", "bindingTimeout"))
     return {}
 
@@ -218,9 +218,9 @@ _READERS: Mapping[str, Callable[[ConfigReader, Fields, str], Arguments]] = {
     "DefaultPreemption": _preemption,
     "InterPodAffinity": _pod_affinity,
     "NodeAffinity": _node_affinity,
-    "NodeResourcesFit": _fit,
-    "NodeResourcesBalancedAllocation": _balanced,
+    "NodeResourcesFit": _parse_fit_args,
+    "NodeResourcesBalancedAllocation": _parse_balanced_args,
     "PodTopologySpread": _spread,
-    "VolumeBinding": _volumes,
-    "DynamicResources": _devices,
+    "VolumeBinding": _parse_volume_args,
+    "DynamicResources": _parse_device_args,
 }

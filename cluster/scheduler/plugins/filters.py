@@ -74,7 +74,7 @@ def _fits_resources(shape: PodShape, node: NodeInfo, profile: Profile) -> Reject
     if not short and not full:
         return None
     if profile.ignored_resources or profile.ignored_resource_groups:
-        short = [name for name in short if not _ignored(name, profile)]
+        short = [name for name in short if not _is_ignored_resource(name, profile)]
         if not short and not full:
             return None
     reasons = ([_TOO_MANY_PODS] if full else []) + [f"Insufficient {name}" for name in short]
@@ -82,7 +82,7 @@ def _fits_resources(shape: PodShape, node: NodeInfo, profile: Profile) -> Reject
     return Rejection("NodeResourcesFit", tuple(reasons), final)
 
 
-def _ignored(resource: str, profile: Profile) -> bool:
+def _is_ignored_resource(resource: str, profile: Profile) -> bool:
     """Return whether the profile ignores a resource. Only extended resources can be ignored."""
     group, slash, _ = resource.partition("/")
     if resource in _NATIVE or not slash or group.endswith("kubernetes.io"):

@@ -58,16 +58,16 @@ class Binding:
     def __init__(self, claims: PodClaims, supply: Supply) -> None:
         self._supply = supply
         self._bound = [_reach(supply.volume(Key("", claim["spec"]["volumeName"]))) for claim in claims.bound]
-        self._late = [_late(claim, supply) for claim in claims.late]
+        self._delayed_claim = [_delayed_claim(claim, supply) for claim in claims.late]
 
     @property
     def matters(self) -> bool:
         """Whether the filter can reject any Node."""
-        return bool(self._late) or any(terms is None or terms for terms in self._bound)
+        return bool(self._delayed_claim) or any(terms is None or terms for terms in self._bound)
 
     def refusal(self, node: NodeInfo, _: Collection[str] = ()) -> Rejection | None:
         reasons = self._bound_misfit(node)
-        if self._late:
+        if self._delayed_claim:
             chosen = self.choices(node)
             if isinstance(chosen, str):
                 reasons = (*reasons, chosen)
@@ -83,11 +83,11 @@ class Binding:
 
     def choices(self, node: NodeInfo) -> list[tuple[Object, Object | None]] | str:
         """Return each delayed claim with its volume on this Node (None to provision one), or a rejection reason."""
-        if any(late.selected_node not in (None, node.name) for late in self._late):
+        if any(late.selected_node not in (None, node.name) for late in self._delayed_claim):
             return _NO_VOLUME
         found: list[tuple[Object, Object | None]] = []
         taken: set[str] = set()
-        for late in self._late:
+        for late in self._delayed_claim:
             volume = None
             if late.candidates and late.selected_node is None:
                 volume = find_matching_volume(
@@ -122,7 +122,7 @@ def _reach(volume: Object | None) -> tuple[NodeTerm, ...] | None:
     return tuple(map(node_term, required.get("nodeSelectorTerms") or ()))
 
 
-def _late(claim: Object, supply: Supply) -> DelayedClaim:
+def _delayed_claim(claim: Object, supply: Supply) -> DelayedClaim:
     storage_class = supply.storage_class(Key("", class_of_claim(claim))) or {}
     provisioner = str(storage_class.get("provisioner") or "")
     driver = supply.driver(Key("", provisioner))

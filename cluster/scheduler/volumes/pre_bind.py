@@ -92,7 +92,9 @@ class VolumeBinder:
         try:
             async with slot:
                 if volume is not None:
-                    response = await self._client.patch(VOLUMES, volume["metadata"]["name"], _claimed(volume, claim))
+                    response = await self._client.patch(
+                        VOLUMES, volume["metadata"]["name"], _claim_ref_patch(volume, claim)
+                    )
                 else:
                     # No resourceVersion precondition: an unsuitable volume is detected later.
                     annotations = {SELECTED_NODE: promise.node_name}
@@ -140,7 +142,7 @@ def _version(obj: Object) -> int:
     return int(obj["metadata"]["resourceVersion"])
 
 
-def _claimed(volume: Object, claim: Object) -> Object:
+def _claim_ref_patch(volume: Object, claim: Object) -> Object:
     """Return the patch that binds a volume. A volume pre-bound by its user is not marked bound-by-controller."""
     chosen = {} if is_claimed_by(volume, claim) else {"annotations": {BOUND_BY_CONTROLLER: "yes"}}
     unchanged = {name: volume["metadata"][name] for name in ("uid", "resourceVersion")}

@@ -47,13 +47,18 @@ _PURGE_ROWS = 4000
 _PURGE_BYTES = 1024 * 1024
 
 
-def _bounded(query: str, row: str = _ROW) -> tuple[str, str]:
+def _query_variants(query: str, row: str = _ROW) -> tuple[str, str]:
     """Return the query with and without an upper key bound."""
     query = query.replace("{row}", row)
     return query.replace("{bounds}", "key >= :key AND key < :end"), query.replace("{bounds}", "key >= :key")
 
 
-_ROWS, _KEYS, _COUNTS, _CHANGES = _bounded(_NEWEST), _bounded(_NEWEST, _KEYS_ROW), _bounded(_COUNT), _bounded(_EVENTS)
+_ROWS, _KEYS, _COUNTS, _CHANGES = (
+    _query_variants(_NEWEST),
+    _query_variants(_NEWEST, _KEYS_ROW),
+    _query_variants(_COUNT),
+    _query_variants(_EVENTS),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +153,7 @@ class Database:
                 response.response_delete_range.deleted = self._delete(operation.request_delete_range)
             else:
                 wanted = operation.request_range
-                response.response_range.CopyFrom(self._range(wanted, wanted.revision or self._writing))
+                response.response_range.CopyFrom(self._range(wanted, wanted.revision or self._transaction_revision))
         self._end_write()
         answer.header.CopyFrom(self.header())
         return answer
@@ -270,7 +275,7 @@ class Database:
         return self._position > 0
 
     @property
-    def _writing(self) -> int:
+    def _transaction_revision(self) -> int:
         """The revision that the current store transaction reads at: the next one once it has written."""
         return self.revision + 1 if self._position else self.revision
 
@@ -296,7 +301,7 @@ class Database:
 
     def _delete(self, request: Any) -> int:
         found = self._range(
-            pb.RangeRequest(key=request.key, range_end=request.range_end, keys_only=True), self._writing
+            pb.RangeRequest(key=request.key, range_end=request.range_end, keys_only=True), self._transaction_revision
         )
         if self._position + len(found.kvs) > _MAX_CHANGES:
             raise StoreError(f"one transaction changes at most {_MAX_CHANGES} keys, this one {len(found.kvs)}")

@@ -148,7 +148,7 @@ class Reserve:
         """Try to allocate the full reserve, and return whether it is intact."""
         if self.intact or self._path is None:
             return True
-        had = self._left()
+        had = self._remaining_bytes()
         try:
             handle = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             try:
@@ -162,12 +162,12 @@ class Reserve:
 
     def release_slice(self) -> bool:
         """Release one slice. Return False if nothing was left."""
-        left = self._left()
+        left = self._remaining_bytes()
         self.intact = self._path is None
         self._cut(max(0, left - self.SLICE))
         return left > 0
 
-    def _left(self) -> int:
+    def _remaining_bytes(self) -> int:
         """Return the remaining size in bytes."""
         return self._path.stat().st_size if self._path is not None and self._path.exists() else 0
 

@@ -112,7 +112,7 @@ class EmbeddedStore:
             while True:
                 if watch.error:
                     raise StoreError(watch.error)
-                events = watch.take() if watch.live else await self._missed(watch)
+                events = watch.take() if watch.live else await self._catch_up(watch)
                 if events:
                     yield pb.WatchResponse(header=self._header(), events=events)
                 elif watch.live and watch.progress_requested:
@@ -124,7 +124,7 @@ class EmbeddedStore:
         finally:
             self._watches.discard(watch)
 
-    async def _missed(self, watch: "_Watch") -> list[Any]:
+    async def _catch_up(self, watch: "_Watch") -> list[Any]:
         """Return the next events of a lagging watch, and switch it to live delivery once it has caught up."""
         if watch.next > self._revision:
             watch.live = True

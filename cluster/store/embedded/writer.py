@@ -97,7 +97,7 @@ class Writer:
             self._hand_over(self._execute(jobs))
         self._database.close()
         if self._closed is not None:
-            self._in_loop(_settle, self._closed)
+            self._call_in_loop(_settle, self._closed)
 
     def _next_jobs(self) -> tuple[list[Job], bool]:
         """Wait for a job or a lease expiry. Return the pending jobs, and False if the writer is closing."""
@@ -117,7 +117,7 @@ class Writer:
         now = time.monotonic()
         for lease in [lease for lease, end in self._lease_deadlines.items() if end <= now]:
             self._lease_deadlines[lease] = now + _LEASE_PAUSE
-            jobs.append(Job(_ending(lease)))
+            jobs.append(Job(_revoke_lease_job(lease)))
         return jobs, True
 
     def _execute(self, jobs: Sequence[Job]) -> list[Done]:
@@ -190,10 +190,10 @@ class Writer:
         for done in results:
             for job in done.jobs:
                 if isinstance(job.answer, Purge):
-                    self._jobs.put(Job(_purging(job.answer)))
+                    self._jobs.put(Job(_purge_job(job.answer)))
                 if job.fault is not None and job.fault.full:
                     self._compact_for_space(now)
-        self._in_loop(self._delivered, results)
+        self._call_in_loop(self._deliver_results, results)
 
     def _compact_for_space(self, now: float) -> None:
         """Free space by compacting the history."""
@@ -201,7 +201,7 @@ class Writer:
             self._compacted_for_space = now
             self._jobs.put(Job(Database.compact_all))
 
-    def _in_loop(self, call: Callable[..., None], *args: Any) -> None:
+    def _call_in_loop(self, call: Callable[..., None], *args: Any) -> None:
         loop = self._loop
         if loop is None or loop.is_closed():
             return
@@ -212,7 +212,7 @@ class Writer:
 
     # In the event loop again.
 
-    def _delivered(self, results: Sequence[Done]) -> None:
+    def _deliver_results(self, results: Sequence[Done]) -> None:
         for done in results:
             self._deliver(done)
             for job in done.jobs:
@@ -251,9 +251,9 @@ def _settle(future: "asyncio.Future[None]") -> None:
         future.set_result(None)
 
 
-def _ending(lease: int) -> Work:
+def _revoke_lease_job(lease: int) -> Work:
     return lambda database: database.end_lease(lease)
 
 
-def _purging(purge: Purge) -> Work:
+def _purge_job(purge: Purge) -> Work:
     return lambda database: database.purge(purge)

@@ -48,15 +48,15 @@ async def get_from_member(member: Member, path: str, params: Mapping[str, str], 
         raise UnansweredError(member.name, why(error)) from error
     except ApiError as error:
         raise UnansweredError(member.name, error.message) from error
-    return _decoded(member.name, path, status, body)
+    return _decode_response(member.name, path, status, body)
 
 
-def _decoded(name: str, path: str, status: int, body: bytes) -> Object:
+def _decode_response(name: str, path: str, status: int, body: bytes) -> Object:
     try:
         found = orjson.loads(body)
     except orjson.JSONDecodeError:
         if status == HTTPStatus.NOT_FOUND:  # a plain-text 404 means that the path is not served
-            raise UnansweredError(name, _not_served(path)) from None
+            raise UnansweredError(name, _not_served_message(path)) from None
         raise UnansweredError(name, f"it returned status {status} with a body that is not JSON") from None
     if status >= 400:
         raise from_status(found, status)
@@ -65,7 +65,7 @@ def _decoded(name: str, path: str, status: int, body: bytes) -> Object:
     return found
 
 
-def _not_served(path: str) -> str:
+def _not_served_message(path: str) -> str:
     if path.startswith("/apis/metrics.k8s.io/"):
         return "it has no metrics API (metrics-server)"
     return f"it does not serve {path}"

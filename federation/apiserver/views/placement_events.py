@@ -37,9 +37,9 @@ def placement_events_for(
         for placement in (found for key in keys for found in placements(kind, key))
         for event in events(placement)
         if namespace in ("", event["metadata"]["namespace"])
-        and all(_fits(event, term.field, term.value) is term.equal for term in selector.terms)
+        and all(_matches_field(event, term.field, term.value) is term.equal for term in selector.terms)
     ]
-    return _shaped(kept, resource, view) if kept else None
+    return _format_for_view(kept, resource, view) if kept else None
 
 
 def _about(fields: str, namespace: str) -> tuple[str, list[Key]] | None:
@@ -54,7 +54,7 @@ def _about(fields: str, namespace: str) -> tuple[str, list[Key]] | None:
     return None
 
 
-def _fits(event: Object, field: str, value: str) -> bool:
+def _matches_field(event: Object, field: str, value: str) -> bool:
     path = field.split(".")
     path[0] = {"regarding": "involvedObject", "reportingController": "reportingComponent"}.get(path[0], path[0])
     found: object = event
@@ -63,9 +63,9 @@ def _fits(event: Object, field: str, value: str) -> bool:
     return str(found or "") == value
 
 
-def _shaped(found: list[Object], resource: Resource, view: View) -> Object:
+def _format_for_view(found: list[Object], resource: Resource, view: View) -> Object:
     if view.shape == OBJECT:
-        return {"items": [_versioned(event, resource) for event in found]}
+        return {"items": [_convert_event(event, resource) for event in found]}
     if view.shape == PARTIAL:
         return {"items": [{"metadata": event["metadata"]} for event in found]}
     columns = [{"name": name, "type": "string", "format": "", "description": "", "priority": 0} for name in _COLUMNS]
@@ -73,7 +73,7 @@ def _shaped(found: list[Object], resource: Resource, view: View) -> Object:
     return {"columnDefinitions": columns, "rows": rows}
 
 
-def _versioned(event: Object, resource: Resource) -> Object:
+def _convert_event(event: Object, resource: Resource) -> Object:
     if not resource.group:
         return event
     return {_SIMPLE.get(name, name): value for name, value in event.items()}

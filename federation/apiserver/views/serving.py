@@ -314,7 +314,7 @@ class MemberViews:
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(stop)
             tasks = [asyncio.create_task(one) for one in (running, changed.wait(), self._stopped.wait())]
-            stack.push_async_callback(_end, tasks)
+            stack.push_async_callback(_cancel_tasks, tasks)
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             if tasks[0].done():
                 tasks[0].result()
@@ -322,7 +322,7 @@ class MemberViews:
             await merged.error(Gone("members of the federation have changed; list again"))
 
 
-async def _end(tasks: Sequence["asyncio.Task[Any]"]) -> None:
+async def _cancel_tasks(tasks: Sequence["asyncio.Task[Any]"]) -> None:
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)

@@ -44,7 +44,7 @@ def parse_view_request(route: Route, members: Collection[str]) -> ViewRequest:
     selector = Selector.parse(route.query.get("labelSelector", ""))
     cluster_requirements = [one for one in selector.requirements if one.key == CLUSTER_LABEL]
     others = tuple(one for one in selector.requirements if one.key != CLUSTER_LABEL)
-    chosen = {one for one in chosen if _selected(one, cluster_requirements)}
+    chosen = {one for one in chosen if _cluster_matches(one, cluster_requirements)}
     fields, prefixes = _fields(route.query.get("fieldSelector", ""))
     prefix, name = split(route.name)
     for one in [*prefixes, *([prefix] if prefix else [])]:
@@ -59,7 +59,7 @@ def split(name: str) -> tuple[str, str]:
     return (cluster, rest) if colon else ("", name)
 
 
-def _selected(cluster: str, requirements: Sequence[Requirement]) -> bool:
+def _cluster_matches(cluster: str, requirements: Sequence[Requirement]) -> bool:
     return all(one.matches({CLUSTER_LABEL: cluster}) for one in requirements)
 
 

@@ -170,9 +170,9 @@ class MergedWatch:
             token = versions.pack({**self.seen, **({cluster: version} if before is not None else {})})
             if before is not None and version:
                 self.seen[cluster] = version
-            await self._send(kind, self._shown(cluster, obj, token))
+            await self._send(kind, self._with_cluster_metadata(cluster, obj, token))
 
-    def _shown(self, cluster: str, obj: Object, token: str) -> Object:
+    def _with_cluster_metadata(self, cluster: str, obj: Object, token: str) -> Object:
         if self.wanted.view.shape != TABLE:
             cluster_label.mark(obj, cluster)["metadata"]["resourceVersion"] = token
             return obj

@@ -125,7 +125,7 @@ class MemberView:
                 self._nodes_wanted.set()
             if self.nodes_wanted:
                 await self._start_nodes(tasks)
-            self._listen(endpoints)
+            self._add_handlers(endpoints)
             self.synced = True
             self._complete()
             if not self.nodes_wanted:
@@ -152,7 +152,7 @@ class MemberView:
             else:
                 return resources.ENDPOINT_SLICES
 
-    def _listen(self, endpoints: Informer) -> None:
+    def _add_handlers(self, endpoints: Informer) -> None:
         def service(obj: Object) -> None:
             self._changed(key_of(obj))
 

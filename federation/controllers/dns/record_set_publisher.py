@@ -139,7 +139,7 @@ class RecordSetPublisher:
         self._brake = (float("-inf"), False)
         """The cached result of the mass-deletion check, as (expiry, result)."""
         self._controller = Controller("publish-dns", self.reconcile, workers=2)
-        self._listen()
+        self._add_handlers()
 
     async def run(self) -> None:
         """Wait for all sources to sync, then reconcile until cancelled."""
@@ -156,9 +156,9 @@ class RecordSetPublisher:
             for obj in informer.list():
                 self._controller.enqueue(obj)
 
-    def _listen(self) -> None:
+    def _add_handlers(self) -> None:
         def placed(obj: Object) -> None:
-            key = _placed(obj)
+            key = _record_set_key(obj)
             if key is not None:
                 self._controller.queue.add(key)
 
@@ -250,10 +250,10 @@ class RecordSetPublisher:
             return False
         now = self._clock()
         if now >= self._brake[0]:
-            self._brake = (now + BRAKE_CACHE_SECONDS, self._brake_is_on())
+            self._brake = (now + BRAKE_CACHE_SECONDS, self._is_deletion_guard_active())
         return self._brake[1]
 
-    def _brake_is_on(self) -> bool:
+    def _is_deletion_guard_active(self) -> bool:
         every = [key_of(one) for one in self._sources.record_sets.list()]
         missing = [one for one in every if self._sources.template(one) is None and one not in self._seen_deleted]
         on = len(missing) > BRAKE_ABOVE and 2 * len(missing) > len(every)
@@ -330,7 +330,7 @@ class RecordSetPublisher:
             self._controller.queue.add(key)
 
 
-def _placed(placement: Object) -> Key | None:
+def _record_set_key(placement: Object) -> Key | None:
     """Return the DNSRecordSet key for a Placement's template, or None if the kind has no DNS names."""
     template = placement["spec"]["template"]
     key = Key(template.get("namespace") or "", template["name"])
@@ -341,7 +341,7 @@ def _placed(placement: Object) -> Key | None:
 
 
 def _placed_index(placement: Object) -> list[str]:
-    key = _placed(placement)
+    key = _record_set_key(placement)
     return [] if key is None else [str(key)]
 
 

@@ -25,7 +25,7 @@ from federation.controllers.member_sync.decide import (
     Wait,
     decide,
 )
-from federation.controllers.member_sync.rendering import rendered_for
+from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.waiting import ForKind, ForObject
 from federation.controllers.member_sync.writes import AdoptionConflict
 from federation.placement.dependencies import dependencies_of
@@ -61,7 +61,7 @@ class Applier:
         member = context.member()
         if member is None:
             return
-        rendered = rendered_for(template, part, member, context.sources.overrides_for(template))
+        rendered = render_for_member(template, part, member, context.sources.overrides_for(template))
         memory = context.memory.get(ref)
         known = context.known(ref)
         action: Action = Fetch()
@@ -102,12 +102,12 @@ class Applier:
             return None
         context.waiting.add(ref, ForKind(ref.group, ref.kind))
         if context.served.known:
-            context.report(ref, part, PENDING, self._not_served(template))
+            context.report(ref, part, PENDING, self._not_served_message(template))
         elif context.served.silent:
             context.report(ref, part, PENDING, "API discovery in the cluster is not responding")
         return None
 
-    def _not_served(self, template: Object) -> str:
+    def _not_served_message(self, template: Object) -> str:
         kind, version = template["kind"], template["apiVersion"]
         group = group_of(version)
         others = [f"{group}/{one}" if group else one for one in self._context.served.versions((group, kind))]
@@ -177,7 +177,7 @@ class Applier:
             )
             context.queue.add_after(ref, before.until - now)
             return False
-        self._drifts[ref] = drift_backoff.corrected(before, where, now)
+        self._drifts[ref] = drift_backoff.after_correction(before, where, now)
         DRIFTS.inc(context.name)
         return True
 

@@ -11,7 +11,7 @@ from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.decide import Missing, ObservedState, SyncedState
 from federation.controllers.member_sync.reports import MemberStatus, Reporter
 from federation.controllers.member_sync.served_kinds import ServedKinds
-from federation.controllers.member_sync.waiting import ForKind, ForObject, Waiting
+from federation.controllers.member_sync.waiting import ForKind, ForObject, WaitingObjects
 from federation.controllers.member_sync.writes import Writer
 from federation.controllers.priority_queue import PriorityQueue
 from federation.placement.members import Member, member_of
@@ -60,7 +60,7 @@ class SyncContext:
         self.name = name
         self.sources, self.queue, self.served, self.writer = sources, queue, served, writer
         self._reporter = reporter
-        self.waiting = Waiting(self._wake)
+        self.waiting = WaitingObjects(self._wake)
         self.memory: dict[Ref, LastSync] = {}
         self.tried: set[Ref] = set()
         """Objects whose first write has completed, successfully or not."""

@@ -78,12 +78,12 @@ def copy_of(obj: Object) -> Copy:
         adopted=annotations.get(ADOPTED) == "true",
         owned=own_fields(obj) is not None or LAST_APPLIED in annotations,
         fingerprint=fingerprint_of(obj),
-        status=_packed(status) if isinstance(status, dict) and status else b"",
-        body=_packed(obj),
+        status=_serialize_compactly(status) if isinstance(status, dict) and status else b"",
+        body=_serialize_compactly(obj),
     )
 
 
-def _packed(obj: Object) -> bytes:
+def _serialize_compactly(obj: Object) -> bytes:
     """Serialize to exactly sized bytes. orjson's result otherwise keeps a buffer of at least 4 KiB."""
     return bytes(memoryview(orjson.dumps(obj)))
 

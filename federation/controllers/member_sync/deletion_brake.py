@@ -22,7 +22,7 @@ HELD, QUARANTINED = "TooMany", "OlderThanMembers"
 """Reasons of that condition."""
 
 
-class Brake:
+class DeletionGuard:
     """The mass-deletion guard for one member."""
 
     def __init__(self, cluster: str, clock: Callable[[], float]) -> None:

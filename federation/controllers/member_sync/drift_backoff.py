@@ -16,7 +16,7 @@ class DriftBackoff:
     """Clock time at which the next correction is allowed."""
 
 
-def corrected(before: DriftBackoff | None, field: str, now: float) -> DriftBackoff:
+def after_correction(before: DriftBackoff | None, field: str, now: float) -> DriftBackoff:
     """Return the backoff state after one more correction."""
     if before is None or before.field != field or now > before.until + RESET_SECONDS:
         return DriftBackoff(field, 1, now)

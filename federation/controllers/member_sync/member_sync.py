@@ -21,7 +21,13 @@ from federation.controllers.assignments import DELETING, FAILED, ClusterAssignme
 from federation.controllers.member_sync.apply import Applier
 from federation.controllers.member_sync.context import SyncContext
 from federation.controllers.member_sync.copies import Copy
-from federation.controllers.member_sync.deletion_brake import DELETIONS_WAIT, HELD, QUARANTINED, Brake, is_confirmed
+from federation.controllers.member_sync.deletion_brake import (
+    DELETIONS_WAIT,
+    HELD,
+    QUARANTINED,
+    DeletionGuard,
+    is_confirmed,
+)
 from federation.controllers.member_sync.failures import Failure, failure_of
 from federation.controllers.member_sync.member_api import MemberApi
 from federation.controllers.member_sync.prune import Pruner
@@ -61,7 +67,7 @@ class MemberSync:
         self._reachability = Reachability(name, client, self._member_returned)
         self._queue: PriorityQueue[Ref] = PriorityQueue(base_backoff=BASE_BACKOFF, max_backoff=MAX_BACKOFF)
         self._context = SyncContext(name, sources, reporter, self._queue, self._served, Writer(self._api))
-        self._brake = Brake(name, time.monotonic)
+        self._brake = DeletionGuard(name, time.monotonic)
         self._applier = Applier(self._context)
         self._pruner = Pruner(self._context, self._brake, lambda: self._quarantine)
         self._quarantine = NOT_SURVEYED
@@ -230,7 +236,7 @@ class MemberSync:
         found = (tombstones_of(one, self.name) for one in self._sources.placements_of(ref))
         self._pruner.expect(ref, [tombstone for some in found for tombstone in some])
 
-    def _parts(self, ref: Ref) -> list[ClusterAssignment]:
+    def _assignments_for(self, ref: Ref) -> list[ClusterAssignment]:
         found = (cluster_assignment(one, self.name) for one in self._sources.placements_of(ref))
         return [part for part in found if not part.empty]
 
@@ -248,7 +254,7 @@ class MemberSync:
             except ApiError as error:
                 if dirty:
                     self._dirty.add(ref)
-                self._failed(ref, failure_of(error), error)
+                self._handle_failure(ref, failure_of(error), error)
             except Exception:
                 log.exception("%s: %s failed, trying again", self.name, ref)
                 self._queue.add_rate_limited(ref)
@@ -263,7 +269,7 @@ class MemberSync:
     async def _sync_object(self, ref: Ref) -> None:
         if self._phase == LEAVING:
             return  # the leave procedure either cleans up or keeps everything
-        parts = self._parts(ref)
+        parts = self._assignments_for(ref)
         if not parts:
             self._context.forget(ref)
             self._applier.forget(ref)
@@ -291,7 +297,7 @@ class MemberSync:
             return RECOVERY_GRACE
         return self._recovered_at + RECOVERY_GRACE - time.monotonic()
 
-    def _failed(self, ref: Ref, failure: Failure, error: ApiError) -> None:
+    def _handle_failure(self, ref: Ref, failure: Failure, error: ApiError) -> None:
         context = self._context
         if failure.without_apply and self._api.applies:
             log.info("cluster %s does not support server-side apply: %s", self.name, error)
@@ -318,7 +324,7 @@ class MemberSync:
             self._queue.add_rate_limited(ref)
 
     def _report_failure(self, ref: Ref, failure: Failure) -> None:
-        for part in self._parts(ref):
+        for part in self._assignments_for(ref):
             if part.tombstones:
                 self._context.report_tombstone(part, DELETING, part.tombstones[0].uid, failure.message)
             elif part.assignment is not None:

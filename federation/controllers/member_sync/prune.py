@@ -14,7 +14,7 @@ from federation.controllers.member_sync.decide import (
     Terminating,
     decide_deletion,
 )
-from federation.controllers.member_sync.deletion_brake import Brake
+from federation.controllers.member_sync.deletion_brake import DeletionGuard
 from federation.controllers.member_sync.deletion_order import DeletionOrder
 from federation.controllers.member_sync.waiting import ForDeletions, ForDeletionsAllowed, ForKind
 
@@ -27,7 +27,7 @@ MAX_REMEMBERED = 10_000
 class Pruner:
     """Processes tombstones for one sync. `quarantine` returns why all deletions are blocked, if they are."""
 
-    def __init__(self, context: SyncContext, brake: Brake, quarantine: Callable[[], str]) -> None:
+    def __init__(self, context: SyncContext, brake: DeletionGuard, quarantine: Callable[[], str]) -> None:
         self._context, self._brake, self._quarantine = context, brake, quarantine
         self._order = DeletionOrder()
         self._gone: dict[tuple[Ref, str], None] = {}

@@ -16,7 +16,7 @@ OWN_ANNOTATIONS = (APPLIED, TEMPLATE_UID, TEMPLATE_GENERATION, ADOPTED, "federat
 OWN_LABELS = (MANAGED,)
 
 
-def rendered_for(
+def render_for_member(
     template: Object | None, part: ClusterAssignment, member: Member, policies: Iterable[OverridePolicy]
 ) -> Rendered | None:
     """Render the object for a member. Return None if the template differs from the one that was planned."""
@@ -43,7 +43,7 @@ def _is_planned(template: Object, part: ClusterAssignment) -> bool:
     return generation is None or part.generation is None or generation == part.generation
 
 
-def marked(obj: Object, *, generation: int | None, adopted: bool, uid: str = "") -> Object:
+def with_tracking_annotations(obj: Object, *, generation: int | None, adopted: bool, uid: str = "") -> Object:
     """
     Add the annotations that are excluded from the hash.
 

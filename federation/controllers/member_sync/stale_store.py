@@ -7,7 +7,7 @@ from federation.api.refs import Ref
 from federation.controllers.member_sync.context import SourceReader
 from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.deletion_brake import CONFIRM
-from federation.wording import counted
+from federation.wording import pluralize
 
 MAX_LISTED = 3
 
@@ -19,7 +19,7 @@ def quarantine_reason(cluster: str, copies: Iterable[tuple[Ref, Copy]], sources:
         return ""
     shown = ", ".join(str(ref) for ref in unknown[:MAX_LISTED]) + (", …" if len(unknown) > MAX_LISTED else "")
     return (
-        f"cluster {cluster} has {counted(len(unknown), 'object')} newer than the federation's records "
+        f"cluster {cluster} has {pluralize(len(unknown), 'object')} newer than the federation's records "
         f"({shown}): the store may have been restored. Nothing is deleted there until the Cluster is "
         f"annotated with {CONFIRM}"
     )

@@ -24,7 +24,7 @@ from federation.controllers.assignments import APPLIED, GONE, clusters_of
 from federation.controllers.member_sync.deletion_brake import CONFIRM
 from federation.controllers.member_sync.reports import MemberStatus
 from federation.placement.status.scheduled import SCHEDULED, is_scheduled, scheduled_condition
-from federation.wording import counted
+from federation.wording import pluralize
 
 log = logging.getLogger(__name__)
 
@@ -56,7 +56,7 @@ class StatusReporter:
     async def run(self) -> None:
         """Run until cancelled."""
         for informer in (self._placements, self._cluster_placements):
-            informer.add_handler(self._note_schedule, lambda _, new: self._seen(new), self._forget)
+            informer.add_handler(self._note_schedule, lambda _, new: self._on_placement_observed(new), self._forget)
         async with asyncio.TaskGroup() as tasks:
             work = run_workers("placement-status", self._queue, self._write, workers=WORKERS)
             tasks.create_task(work, name="status of placements")
@@ -129,7 +129,7 @@ class StatusReporter:
         except NotFound:
             return
         loop = asyncio.get_running_loop()
-        cached = self._cached(home)
+        cached = self._cached_placement(home)
         if cached is None or _version(cached) < _version(response):  # otherwise the watch event arrived first
             self._newest[home] = response
         self._written[home] = loop.time()
@@ -144,11 +144,11 @@ class StatusReporter:
 
     # Cache.
 
-    def _cached(self, home: Key) -> Object | None:
+    def _cached_placement(self, home: Key) -> Object | None:
         return (self._placements if home.namespace else self._cluster_placements).get(home)
 
     def _base(self, home: Key) -> Object | None:
-        cached = self._cached(home)
+        cached = self._cached_placement(home)
         newest = self._newest.get(home)
         if newest is None or cached is None or newest["metadata"]["uid"] != cached["metadata"]["uid"]:
             return cached
@@ -161,7 +161,7 @@ class StatusReporter:
         if (message == "True") != is_scheduled(placement["spec"]):
             self._queue.add_after(key_of(placement), URGENT_DELAY)
 
-    def _seen(self, placement: Object) -> None:
+    def _on_placement_observed(self, placement: Object) -> None:
         self._note_schedule(placement)
         home = Key(placement["metadata"].get("namespace") or "", placement["metadata"]["name"])
         newest = self._newest.get(home)
@@ -214,23 +214,23 @@ def status_with(placement: Object, found: Mapping[str, MemberStatus | None], now
             entries[cluster] = one.entry(cluster)
     clusters = [entries[name] for name in sorted(entries) if name in named]
     conditions = {one["type"]: one for one in before.get("conditions") or ()}
-    applied = _applied(placement["spec"], clusters, conditions.pop("Applied", None), now)
+    applied = _applied_condition(placement["spec"], clusters, conditions.pop("Applied", None), now)
     scheduled = scheduled_condition(placement["spec"], conditions.pop(SCHEDULED, None), now)
     status: Object = {**before, "clusters": clusters, "conditions": [applied, scheduled, *conditions.values()]}
     status["observedGeneration"] = placement["metadata"].get("generation") or 0
     return status
 
 
-def _applied(spec: Object, clusters: list[Object], old: Object | None, now: str) -> Object:
+def _applied_condition(spec: Object, clusters: list[Object], old: Object | None, now: str) -> Object:
     wanted = [one["name"] for one in spec.get("clusters") or ()]
     known = {one["name"]: one for one in clusters}
     lacking = [name for name in wanted if not _is_current(spec["template"], known.get(name))]
     condition: Object = {"type": "Applied", "status": "False" if lacking else "True"}
     condition["reason"] = "NotEverywhere" if lacking else "Everywhere"
     condition["message"] = (
-        f"in {len(wanted) - len(lacking)} of {counted(len(wanted), 'cluster')}; not in {', '.join(lacking[:5])}"
+        f"in {len(wanted) - len(lacking)} of {pluralize(len(wanted), 'cluster')}; not in {', '.join(lacking[:5])}"
         if lacking
-        else f"in {counted(len(wanted), 'cluster')}"
+        else f"in {pluralize(len(wanted), 'cluster')}"
     )
     same = old is not None and old["status"] == condition["status"]
     condition["lastTransitionTime"] = old["lastTransitionTime"] if same and old is not None else now

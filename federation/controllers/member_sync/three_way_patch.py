@@ -87,19 +87,19 @@ def _by_key(items: list[Any], key: str) -> dict[Any, Object]:
     return {item[key]: item for item in items if isinstance(item, dict) and isinstance(item.get(key), (str, int))}
 
 
-def _merges(field: Field) -> bool:
+def _has_merge_strategy(field: Field) -> bool:
     return "merge" in field.patch_strategy.split(",")
 
 
 def _is_set(field: Field, wanted: Any, live: Any) -> bool:
-    if not (_merges(field) and not field.merge_key and isinstance(wanted, list) and isinstance(live, list)):
+    if not (_has_merge_strategy(field) and not field.merge_key and isinstance(wanted, list) and isinstance(live, list)):
         return False
     return not any(isinstance(one, (dict, list)) for one in (*wanted, *live))
 
 
 def _is_keyed(field: Field, wanted: list[Any], live: list[Any]) -> bool:
     return (
-        _merges(field)
+        _has_merge_strategy(field)
         and bool(field.merge_key)
         and all(isinstance(one, dict) and isinstance(one.get(field.merge_key), (str, int)) for one in (*wanted, *live))
     )

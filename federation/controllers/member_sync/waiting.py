@@ -32,7 +32,7 @@ class ForDeletionsAllowed(NamedTuple):
 WaitReason = ForKind | ForObject | ForDeletions | ForDeletionsAllowed
 
 
-class Waiting:
+class WaitingObjects:
     """The waiting objects by event. They are not polled."""
 
     def __init__(self, wake: Callable[[Ref], None]) -> None:

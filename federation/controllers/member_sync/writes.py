@@ -15,7 +15,7 @@ from federation.api.refs import Ref
 from federation.controllers.member_sync.copies import HANDED_OVER, LAST_APPLIED, Copy, copy_of, owns
 from federation.controllers.member_sync.decide import Adopt, Apply, Create, Rendered
 from federation.controllers.member_sync.member_api import MemberApi
-from federation.controllers.member_sync.rendering import change_between, marked, release_patch
+from federation.controllers.member_sync.rendering import change_between, release_patch, with_tracking_annotations
 from federation.controllers.member_sync.three_way_patch import three_way_patch
 from federation.placement.kind_rules import value_at, with_value
 
@@ -37,7 +37,9 @@ class Writer:
     ) -> Object:
         """Create or update the object from its rendered form, and return the result."""
         adopted = copy is not None and copy.adopted
-        wanted = marked(rendered.obj, generation=generation, adopted=adopted, uid=copy.uid if copy else "")
+        wanted = with_tracking_annotations(
+            rendered.obj, generation=generation, adopted=adopted, uid=copy.uid if copy else ""
+        )
         if self._api.applies:
             if rendered.autoscaled:
                 await self._hand_over(action, resource, rendered, wanted)
@@ -74,7 +76,9 @@ class Writer:
         live = await self._live(resource, rendered.obj)
         if live is None:
             raise Conflict(f"{resource.qualified} {rendered.obj['metadata']['name']} has just been deleted")
-        wanted = marked(rendered.obj, generation=generation, adopted=True, uid=live["metadata"]["uid"])
+        wanted = with_tracking_annotations(
+            rendered.obj, generation=generation, adopted=True, uid=live["metadata"]["uid"]
+        )
         if not action.overwrite and (where := await self._would_change(resource, wanted, live)):
             raise AdoptionConflict(
                 f"the cluster has an unmanaged object with this name whose {where} differs; "
@@ -89,7 +93,7 @@ class Writer:
         live = copy.full_object() or await self._live(resource, rendered.obj)
         if live is None:
             raise Conflict(f"{resource.qualified} {rendered.obj['metadata']['name']} has just been deleted")
-        wanted = marked(rendered.obj, generation=None, adopted=copy.adopted, uid=copy.uid)
+        wanted = with_tracking_annotations(rendered.obj, generation=None, adopted=copy.adopted, uid=copy.uid)
         return not await self._would_change(resource, wanted, live)
 
     async def release(self, resource: Resource, ref: Ref) -> None:

@@ -25,14 +25,14 @@ from federation.api.refs import Ref, placement_key, ref_of_template
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.placement import metrics
 from federation.controllers.placement.colocation import Colocation
-from federation.controllers.placement.decide import merged
+from federation.controllers.placement.decide import merge_tombstones
 from federation.controllers.placement.dependencies import Dependencies
 from federation.controllers.placement.effective_policy import EffectivePolicies
 from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.planning import Planning
 from federation.controllers.placement.policy_index import PolicyIndex, PolicyInformers
 from federation.controllers.placement.related_objects import RelatedObjects
-from federation.controllers.placement.replica_ownership import replicas_to_keep, scaled_by
+from federation.controllers.placement.replica_ownership import autoscaler_decisions, replicas_to_keep
 from federation.controllers.placement.reports import NO_REPORT, is_ready, reports_of
 from federation.controllers.placement.reservations import Reservations
 from federation.controllers.placement.store import STALE_REPORT_SECONDS, PlacementStore
@@ -179,7 +179,7 @@ class PlacementController:
         """Handle a status update. Replicas that are ready will soon appear in the member's facts too."""
         ref = ref_of_template(placement)
         target = self.related.scaled_by(ref)
-        if target is not None and scaled_by(reports_of(old)) != scaled_by(reports_of(placement)):
+        if target is not None and autoscaler_decisions(reports_of(old)) != autoscaler_decisions(reports_of(placement)):
             self.queue.add_slow(target)
         if not self.reservations.has_reservation(ref):
             return
@@ -283,7 +283,7 @@ class PlacementController:
     def _with_moved(self, before: Record | None, template: Object, moved: Object) -> Record:
         """Merge back the tombstones that were moved out of a namespace that has since been recreated."""
         known = before or Record(template["apiVersion"], template["metadata"]["uid"])
-        return replace(known, tombstones=merged(known.tombstones, record_of(moved).tombstones))
+        return replace(known, tombstones=merge_tombstones(known.tombstones, record_of(moved).tombstones))
 
     # Bookkeeping.
 

@@ -85,7 +85,7 @@ def decide(
     old = before or Record(template["apiVersion"], uid)
     if old.uid != uid:
         old = tombstone_all(old, DELETED, inputs.now)
-    assigned = _assigned(plan, inputs)
+    assigned = _compute_assignments(plan, inputs)
     if old.uid == uid:
         assigned = with_surge(
             ref,
@@ -128,7 +128,7 @@ def decide(
         overrides_hash=inputs.overrides_hash,
         clusters=assigned,
         evicting=evicting,
-        tombstones=merged(kept, tombstones),
+        tombstones=merge_tombstones(kept, tombstones),
         displaced=tuple(one for one in plan.displaced if one.cluster in inputs.members),
         passed_over={name: why for name, why in plan.passed_over.items() if name not in inputs.follows},
         unplaced=plan.unplaced,
@@ -178,7 +178,7 @@ def tombstone_all(record: Record, why: str, now: dt.datetime, propagation: str =
         record,
         clusters=(),
         evicting=(),
-        tombstones=merged(record.tombstones, new),
+        tombstones=merge_tombstones(record.tombstones, new),
         displaced=(),
         passed_over={},
         unplaced=0,
@@ -215,7 +215,7 @@ def is_tombstone_complete(tombstone: Tombstone, report: Report | None) -> bool:
     return report is not None and report.state == GONE and report.uid == tombstone.uid
 
 
-def merged(old: Collection[Tombstone], new: Collection[Tombstone]) -> tuple[Tombstone, ...]:
+def merge_tombstones(old: Collection[Tombstone], new: Collection[Tombstone]) -> tuple[Tombstone, ...]:
     """Merge tombstones to one per cluster and UID. The older wins, unless a user deletion replaces an orphaning."""
     found = {(one.cluster, one.uid): one for one in old}
     for one in new:
@@ -225,7 +225,7 @@ def merged(old: Collection[Tombstone], new: Collection[Tombstone]) -> tuple[Tomb
     return tuple(found.values())
 
 
-def _assigned(plan: Plan, inputs: TransitionInput) -> tuple[Assignment, ...]:
+def _compute_assignments(plan: Plan, inputs: TransitionInput) -> tuple[Assignment, ...]:
     found = {one.cluster: one for one in plan.assignments if one.cluster in inputs.members}
     for cluster, why in inputs.follows.items():
         if cluster in inputs.members:

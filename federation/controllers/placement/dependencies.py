@@ -14,7 +14,7 @@ _NOTHING: frozenset[str] = frozenset()
 
 
 @dataclass(slots=True)
-class _Needed:
+class _Dependents:
     """The dependents of one object."""
 
     by_cluster: dict[str, int]
@@ -26,7 +26,7 @@ class _Needed:
 class Dependencies:
     def __init__(self) -> None:
         self._of: dict[Ref, tuple[frozenset[Ref], frozenset[str]]] = {}
-        self._needed: dict[Ref, _Needed] = {}
+        self._needed: dict[Ref, _Dependents] = {}
 
     def put(self, ref: Ref, needed: Iterable[Ref], clusters: Iterable[str]) -> list[Ref]:
         """Record an object's dependencies and clusters. Return the dependencies whose required clusters changed."""
@@ -63,7 +63,7 @@ class Dependencies:
             yield from found.dependents
 
     def _count(self, needed: Ref, by: Ref, before: frozenset[str], after: frozenset[str]) -> bool:
-        entry = self._needed.setdefault(needed, _Needed({}, {}))
+        entry = self._needed.setdefault(needed, _Dependents({}, {}))
         changed = False
         for cluster in after - before:
             entry.by_cluster[cluster] = entry.by_cluster.get(cluster, 0) + 1

@@ -17,7 +17,11 @@ from federation.controllers.placement.effective_policy import EffectivePolicies,
 from federation.controllers.placement.fleet import LEAVING, Fleet, with_kind
 from federation.controllers.placement.policy_index import PolicyIndex
 from federation.controllers.placement.related_objects import DEFINITION, NAMESPACE, RelatedObjects
-from federation.controllers.placement.replica_ownership import as_autoscaled, scaled_by, with_running_replicas
+from federation.controllers.placement.replica_ownership import (
+    as_autoscaled,
+    autoscaler_decisions,
+    with_running_replicas,
+)
 from federation.controllers.placement.reports import is_complete, reports_of
 from federation.controllers.placement.reservations import Reservations
 from federation.controllers.placement.store import PlacementStore
@@ -71,7 +75,7 @@ class Planning:
             reports=info.reports,
             unconfirmed=unconfirmed,
             unreachable=frozenset(name for name, one in self.fleet.members.items() if not one.reachable),
-            follows=self._follows(info.ref),
+            follows=self._clusters_of_dependents(info.ref),
             overrides_hash=self.index.overrides_hash(info.template),
             rebalanced=rebalance_request(info.template),
             rule=info.rule,
@@ -92,7 +96,7 @@ class Planning:
             before = None  # an earlier Job with the same name contributes nothing to this one
         held = before.clusters if before is not None else ()
         if autoscaled:
-            held = as_autoscaled(held, info.reports, self._scaled(ref))
+            held = as_autoscaled(held, info.reports, self._autoscaler_decisions(ref))
         elif is_divided(template):
             held = with_running_replicas(held, info.reports)
         lost, again = self.fleet.lost(policy, [one.cluster for one in held])
@@ -119,10 +123,15 @@ class Planning:
         self.colocation.decided(ref, frozenset(one.cluster for one in found.assignments))
         return found, _earliest(again, soon, later)
 
-    def _scaled(self, ref: Ref) -> dict[str, int]:
+    def _autoscaler_decisions(self, ref: Ref) -> dict[str, int]:
         """Return the latest autoscaler decision for a workload in each cluster that has one."""
         stored = (self.store.get(one) for one in self.related.autoscalers_of(ref))
-        return {name: count for one in stored if one is not None for name, count in scaled_by(reports_of(one)).items()}
+        return {
+            name: count
+            for one in stored
+            if one is not None
+            for name, count in autoscaler_decisions(reports_of(one)).items()
+        }
 
     def _run_planner(self, info: TemplateInfo, plan_input: PlanInput) -> Plan:
         """Run the planner on the members' capacity minus existing reservations."""
@@ -142,7 +151,7 @@ class Planning:
         going_to = frozenset(one["name"] for one in stored["spec"].get("clusters") or ()) if stored else frozenset()
         return with_kind(self.fleet.members, info.ref, info.template["apiVersion"], going_to)
 
-    def _follows(self, ref: Ref) -> dict[str, str]:
+    def _clusters_of_dependents(self, ref: Ref) -> dict[str, str]:
         """Return the clusters where a dependent needs this object, each with the reason."""
         clusters = [
             name

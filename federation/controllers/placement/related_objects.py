@@ -8,7 +8,7 @@ from federation.api.refs import Ref, group_of, ref_of
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.templates import Change, Templates
 from federation.placement.dependencies import Reference, dependencies_of
-from federation.placement.kind_rules import RuleError, dependencies_by, read_as
+from federation.placement.kind_rules import RuleError, evaluate_dependencies, read_as
 from federation.placement.policies import OverridePolicy, PropagationPolicy
 from federation.placement.workloads import pod_template
 
@@ -48,15 +48,16 @@ class RelatedObjects:
             found.add(definition)
         if template is not None and policy is not None and policy.propagate_dependencies:
             found.update(
-                Ref(group_of(one.api_version), one.kind, one.namespace, one.name) for one in self._named(ref, template)
+                Ref(group_of(one.api_version), one.kind, one.namespace, one.name)
+                for one in self._references(ref, template)
             )
         return frozenset(found)
 
-    def _named(self, ref: Ref, template: Object) -> Iterator[Reference]:
+    def _references(self, ref: Ref, template: Object) -> Iterator[Reference]:
         rule = self._rules.of(ref.group, ref.kind)
         yield from dependencies_of(read_as(template, rule))
         try:
-            yield from dependencies_by(rule, template)
+            yield from evaluate_dependencies(rule, template)
         except RuleError as error:
             log.warning("cannot determine the dependencies of %s with KindRule %s: %s", ref, rule.name, error)
 

@@ -43,7 +43,9 @@ def replicas_to_keep(
 def with_running_replicas(held: tuple[Assignment, ...], reports: Mapping[str, Report]) -> tuple[Assignment, ...]:
     """Return the assignments with the replica counts that the members' autoscalers had set."""
     return tuple(
-        one if one.replicas is not None else replace(one, replicas=_running(one, reports), initial=None, scaled=None)
+        one
+        if one.replicas is not None
+        else replace(one, replicas=_effective_replicas(one, reports), initial=None, scaled=None)
         for one in held
     )
 
@@ -61,14 +63,16 @@ def as_autoscaled(
             one,
             replicas=None,
             surge=0,
-            initial=one.initial or (one.running if one.running is not None else _running(one, reports)) or None,
+            initial=one.initial
+            or (one.running if one.running is not None else _effective_replicas(one, reports))
+            or None,
             scaled=scaled.get(one.cluster, one.scaled),
         )
         for one in held
     )
 
 
-def scaled_by(reports: Mapping[str, Report]) -> dict[str, int]:
+def autoscaler_decisions(reports: Mapping[str, Report]) -> dict[str, int]:
     """Return the desired replicas of each cluster's autoscaler, omitting those that have never scaled."""
     return {
         cluster: wanted
@@ -82,13 +86,13 @@ def scaled_by(reports: Mapping[str, Report]) -> dict[str, int]:
 def autoscaled_replicas(one: Assignment, reports: Mapping[str, Report]) -> int:
     """Return the current replicas of a workload that the cluster autoscales."""
     value = (reports.get(one.cluster, NO_REPORT).status or {}).get("replicas")
-    return value if isinstance(value, int) else _decided(one)
+    return value if isinstance(value, int) else _desired_replicas(one)
 
 
-def _running(one: Assignment, reports: Mapping[str, Report]) -> int:
+def _effective_replicas(one: Assignment, reports: Mapping[str, Report]) -> int:
     """Return the greater of the autoscaler's decision and the current replica count."""
-    return max(_decided(one), autoscaled_replicas(one, reports))
+    return max(_desired_replicas(one), autoscaled_replicas(one, reports))
 
 
-def _decided(one: Assignment) -> int:
+def _desired_replicas(one: Assignment) -> int:
     return one.scaled or one.initial or 0

@@ -43,7 +43,7 @@ class PlacementStore:
         self._decided: dict[Key, Object] = {}
         """The last written specs, kept until their watch event arrives."""
         for informer in (placements, cluster_placements):
-            informer.add_handler(self._seen, lambda _, new: self._seen(new), self._gone)
+            informer.add_handler(self._on_observed, lambda _, new: self._on_observed(new), self._on_deleted)
 
     @property
     def synced(self) -> bool:
@@ -54,18 +54,18 @@ class PlacementStore:
         await self.cluster_placements.wait_synced()
 
     def get(self, ref: Ref) -> Object | None:
-        return self._at(placement_key(ref))
+        return self._get_newest(placement_key(ref))
 
     def outliving(self, ref: Ref) -> Object | None:
         """Return the ClusterPlacement with the tombstones of an object whose namespace was deleted."""
-        return self._at(outliving_key(ref)) if ref.namespace else None
+        return self._get_newest(outliving_key(ref)) if ref.namespace else None
 
     def all(self) -> list[Object]:
         listed = [*self.cluster_placements.list(), *self.placements.list()]
         if not self._newest and not self._deleted:
             return listed
         keys = dict.fromkeys([*map(key_of, listed), *self._newest])
-        return [one for key in keys if (one := self._at(key)) is not None]
+        return [one for key in keys if (one := self._get_newest(key)) is not None]
 
     def reports(self, stored: Object) -> dict[str, Report]:
         """Return the member reports, omitting Gone reports about an earlier tombstone for the same copy."""
@@ -107,7 +107,7 @@ class PlacementStore:
             response = await self._replace(resource, key, stored, spec)
             self._record_stale_reports(key, stored, record)
             WRITTEN.inc("update")
-        cached = self._cached(key)
+        cached = self._get_cached(key)
         if cached is None or _version(cached) < _version(response):
             self._newest[key] = response
         return response
@@ -123,7 +123,7 @@ class PlacementStore:
         except NotFound:
             return  # already deleted
         self._newest.pop(key, None)
-        cached = self._cached(key)
+        cached = self._get_cached(key)
         if cached is not None and cached["metadata"]["uid"] == metadata["uid"]:
             self._deleted[key] = metadata["uid"]
         WRITTEN.inc("delete")
@@ -145,8 +145,8 @@ class PlacementStore:
             self._newest.pop(key, None)
             raise Conflict(f"Placement {key} was deleted by another client") from None
 
-    def _at(self, key: Key) -> Object | None:
-        cached = self._cached(key)
+    def _get_newest(self, key: Key) -> Object | None:
+        cached = self._get_cached(key)
         if cached is not None and self._deleted.get(key) == cached["metadata"]["uid"]:
             cached = None
         newest = self._newest.get(key)
@@ -154,7 +154,7 @@ class PlacementStore:
             return cached
         return newest
 
-    def _cached(self, key: Key) -> Object | None:
+    def _get_cached(self, key: Key) -> Object | None:
         return (self.placements if key.namespace else self.cluster_placements).get(key)
 
     def _record_stale_reports(self, key: Key, stored: Object, record: Record) -> None:
@@ -175,7 +175,7 @@ class PlacementStore:
         if not stale:
             del self._stale_reports[key]
 
-    def _seen(self, placement: Object) -> None:
+    def _on_observed(self, placement: Object) -> None:
         key = key_of(placement)
         if key in self._stale_reports:
             self._clear_stale_reports(key, placement)
@@ -183,7 +183,7 @@ class PlacementStore:
         if newest is not None and _version(newest) <= _version(placement):
             del self._newest[key]
 
-    def _gone(self, placement: Object) -> None:
+    def _on_deleted(self, placement: Object) -> None:
         key = key_of(placement)
         self._stale_reports.pop(key, None)
         self._decided.pop(key, None)

@@ -13,7 +13,7 @@ from federation.controllers.placement.replica_ownership import autoscaled_replic
 from federation.controllers.placement.reports import NO_REPORT, Report, ready_replicas
 from federation.placement.kind_rules import NO_RULE, KindRule
 from federation.placement.plans import Assignment
-from federation.placement.split_replicas import in_proportion
+from federation.placement.split_replicas import divide_proportionally
 from federation.placement.workloads import JOB, STATEFUL_SET
 
 
@@ -83,7 +83,7 @@ def with_replacement_replicas(
     total = sum(max(autoscaled_replicas(one, reports), one.least or 0) for one in going)
     if not any(one.least for one in before if one.cluster in names):
         total += sum(waiting.values())  # not accounted for yet
-    more = in_proportion(total, dict.fromkeys(names, 1), key=str(ref))
+    more = divide_proportionally(total, dict.fromkeys(names, 1), key=str(ref))
     found = []
     for one in assigned:
         had, least = known.get(one.cluster), None

@@ -18,7 +18,7 @@ from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from cluster.machinery.timestamps import parse_time
 from federation.api.refs import Ref, outliving_key, placement_key
-from federation.controllers.placement.decide import TransitionInput, merged, pending_tombstones, tombstone_all
+from federation.controllers.placement.decide import TransitionInput, merge_tombstones, pending_tombstones, tombstone_all
 from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.templates import Templates
@@ -81,14 +81,14 @@ class Tombstones:
             found = await self._read_live(ref, before)
             if found is TemplateState.EXISTS:
                 return before, RECHECK_SECONDS
-            why = NOT_SELECTED if found is TemplateState.NOT_PROPAGATED else self._why(ref)
+            why = NOT_SELECTED if found is TemplateState.NOT_PROPAGATED else self._deletion_reason(ref)
             after = tombstone_all(before, why, self._clock())
         record = await self._store_or_delete(ref, stored, before, after)
         if record is not None and record.tombstones and self.is_namespace_terminating(ref):
             return await self._move(ref, stored, record)
         return record, None
 
-    def _why(self, ref: Ref) -> str:
+    def _deletion_reason(self, ref: Ref) -> str:
         return DELETED if ref in self.observed_deletions or self.is_namespace_terminating(ref) else MISSING
 
     async def _read_live(self, ref: Ref, before: Record) -> TemplateState:
@@ -134,7 +134,7 @@ class Tombstones:
             return record, NAMESPACE_WAIT_SECONDS - waited
         moved = self._store.outliving(ref)
         known = record_of(moved).tombstones if moved is not None else ()
-        outliving = replace(record, tombstones=merged(known, record.tombstones))
+        outliving = replace(record, tombstones=merge_tombstones(known, record.tombstones))
         if moved is None or record_of(moved) != outliving:
             await self._store.write(outliving_key(ref), ref, moved, outliving)
         newest = self._store.get(ref)
@@ -157,17 +157,17 @@ class Tombstones:
         finalizers = template["metadata"].get("finalizers") or ()
         stored = self._store.get(ref)
         if ORPHAN_FINALIZER in finalizers:
-            record = await self._end(ref, stored, ORPHAN)
+            record = await self._finalize_deletion(ref, stored, ORPHAN)
             await self._remove_finalizer(ref, template, ORPHAN_FINALIZER)
             return record, None
         if FOREGROUND_FINALIZER in finalizers:
-            record = await self._end(ref, stored, FOREGROUND)
+            record = await self._finalize_deletion(ref, stored, FOREGROUND)
             if record is None or not any(self._reachable(one.cluster) for one in record.tombstones):
                 await self._remove_finalizer(ref, template, FOREGROUND_FINALIZER)
             return record, None
         return (record_of(stored) if stored is not None else None), None
 
-    async def _end(self, ref: Ref, stored: Object | None, propagation: str) -> Record | None:
+    async def _finalize_deletion(self, ref: Ref, stored: Object | None, propagation: str) -> Record | None:
         if stored is None:
             return None
         before = record_of(stored)

@@ -129,7 +129,7 @@ class Triggers:
         ):
             self.everything()
         else:
-            for one in _other_kinds(old, new):
+            for one in _differing_kinds(old, new):
                 for template in self._templates.list_kind(*one):
                     self._enqueue_slow(ref_of(template))
             if old.phase != new.phase:
@@ -191,10 +191,10 @@ def _configured_fields(member: Member) -> Member:
     return replace(member, phase=READY, capacity=Capacity(), kinds=None)
 
 
-def _other_kinds(old: Member, new: Member) -> set[tuple[str, str]]:
+def _differing_kinds(old: Member, new: Member) -> set[tuple[str, str]]:
     """Return the (group, kind) pairs that exactly one of the two serves."""
-    return {(version.rpartition("/")[0], kind) for version, kind in _served(old) ^ _served(new)}
+    return {(version.rpartition("/")[0], kind) for version, kind in _served_kinds(old) ^ _served_kinds(new)}
 
 
-def _served(member: Member) -> set[tuple[str, str]]:
+def _served_kinds(member: Member) -> set[tuple[str, str]]:
     return {(version, kind) for version, kinds in (member.kinds or {}).items() for kind in kinds}

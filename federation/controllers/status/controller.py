@@ -62,15 +62,17 @@ class StatusController:
         await self._templates.wait_synced()
         for informer in (self._placements, self._cluster_placements):
             await informer.wait_synced()
-            informer.add_handler(self._placed, self._placement_changed)
+            informer.add_handler(self._on_placement_change, self._placement_changed)
         await self._clusters.wait_synced()
-        self._clusters.add_handler(self._cluster_changed, lambda _, new: self._cluster_changed(new), self._left)
+        self._clusters.add_handler(
+            self._cluster_changed, lambda _, new: self._cluster_changed(new), self._on_cluster_delete
+        )
         await self._rules.wait_synced()
         self._rules.listen(self._rule_changed)
         self._templates.listen(self._template_changed)
         await run_workers("template-status", self._queue, self._reconcile, workers=WORKERS)
 
-    def _placed(self, placement: Object) -> None:
+    def _on_placement_change(self, placement: Object) -> None:
         self._queue.add(ref_of_template(placement))
 
     def _placement_changed(self, old: Object, new: Object) -> None:
@@ -89,7 +91,7 @@ class StatusController:
             if counts and references_cluster(placement, name):
                 self._queue.add(ref)
 
-    def _left(self, cluster: Object) -> None:
+    def _on_cluster_delete(self, cluster: Object) -> None:
         self._lost.discard(cluster["metadata"]["name"])
 
     def _rule_changed(self, kind: tuple[str, str]) -> None:

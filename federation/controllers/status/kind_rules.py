@@ -21,26 +21,26 @@ class KindRuleStatuses:
     def __init__(self, client: ApiClient, informer: Informer, index: KindRuleIndex) -> None:
         self._client, self._rules, self._index = client, informer, index
         self._controller = Controller("kind-rules", self._reconcile, workers=1)
-        informer.add_handler(self._changed, lambda _old, new: self._changed(new))
-        index.listen(lambda _kind: self._all_changed())
+        informer.add_handler(self._on_change, lambda _old, new: self._on_change(new))
+        index.listen(lambda _kind: self._enqueue_all())
 
     async def run(self) -> None:
         """Run until cancelled."""
         await self._index.wait_synced()
         await self._controller.run()
 
-    def _changed(self, rule: Object) -> None:
+    def _on_change(self, rule: Object) -> None:
         self._controller.queue.add(key_of(rule))
 
-    def _all_changed(self) -> None:
+    def _enqueue_all(self) -> None:
         for rule in self._rules.list():
-            self._changed(rule)
+            self._on_change(rule)
 
     async def _reconcile(self, key: Key) -> None:
         rule = self._rules.get(key)
         if rule is None:
             return
-        found = accepted(rule, self._index.fault(key.name), dt.datetime.now(dt.UTC))
+        found = accepted_condition(rule, self._index.fault(key.name), dt.datetime.now(dt.UTC))
         if found is None:
             return
         body = {"metadata": {"uid": rule["metadata"]["uid"]}, "status": {"conditions": [found]}}
@@ -50,7 +50,7 @@ class KindRuleStatuses:
             return  # the rule was deleted
 
 
-def accepted(rule: Object, error: str, now: dt.datetime) -> Object | None:
+def accepted_condition(rule: Object, error: str, now: dt.datetime) -> Object | None:
     """Return the desired Accepted condition, or None if it is up to date. Pure."""
     status, reason = ("False", "NotUsable") if error else ("True", "Usable")
     generation = rule["metadata"].get("generation")

@@ -99,7 +99,7 @@ class Route53Provider:
 
     def omitted(self, group: Group) -> str:
         """See Provider."""
-        found = records.unchecked(group)
+        found = records.uncheckable_addresses(group)
         return f"Route53 checks no private addresses, and treats these as healthy: {', '.join(found)}" if found else ""
 
     async def check(self) -> Sequence[str]:
@@ -126,7 +126,7 @@ class Route53Provider:
         """See Provider."""
         async with self._busy:
             await self._refresh_cache()
-            found = {name: await self._observed(name) for name in dict.fromkeys(names)}
+            found = {name: await self._observed_records(name) for name in dict.fromkeys(names)}
         return {name: one for name, one in found.items() if one.group or one.owner}
 
     async def _refresh_cache(self) -> None:
@@ -138,7 +138,7 @@ class Route53Provider:
         # Cache a zone for longer if it is slow to list.
         self._sets, self._until = sets, time.monotonic() + max(CACHE_SECONDS, 10 * (time.monotonic() - started))
 
-    async def _observed(self, name: str) -> Observed:
+    async def _observed_records(self, name: str) -> Observed:
         for one in self._sets.get(name, ()):
             identity = one.get("HealthCheckId")
             if identity and identity not in self._checks:

@@ -58,7 +58,7 @@ def is_checkable(value: str) -> bool:
     return not any(address.version == network.version and address in network for network in _UNCHECKABLE_NETWORKS)
 
 
-def unchecked(group: Group) -> list[str]:
+def uncheckable_addresses(group: Group) -> list[str]:
     """Return the addresses that a policy wants health-checked but Route 53 cannot check."""
     requested = [record for record in group.values() if record.check is not None and record.type != "CNAME"]
     return sorted({one.value for record in requested for one in record.targets if not is_checkable(one.value)})
@@ -122,7 +122,7 @@ def _sets(record: RecordSet, checks: CheckIds) -> list[Set]:
     match _kind(record):
         case "weighted":
             found = []
-            for cluster, targets in _by_cluster(record.targets).items():
+            for cluster, targets in _targets_by_cluster(record.targets).items():
                 more: Set = {"SetIdentifier": cluster, "Weight": targets[0].weight}
                 found.append(_set(record, targets, more, checks.get(cluster) if record.check else None))
             return found
@@ -166,7 +166,7 @@ def _set(record: RecordSet, targets: Sequence[Target], more: Set, check: str | N
     return {**found, "HealthCheckId": check} if check else found
 
 
-def _by_cluster(targets: Iterable[Target]) -> dict[str, list[Target]]:
+def _targets_by_cluster(targets: Iterable[Target]) -> dict[str, list[Target]]:
     found: dict[str, list[Target]] = {}
     for target in targets:
         found.setdefault(target.cluster, []).append(target)

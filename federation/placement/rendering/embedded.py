@@ -37,7 +37,7 @@ def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> O
             document = json_patch.apply(document, [{**one, "path": f"/{one['path']}"}], strict=True)
         except ApiError:
             raise ValueError(f"{where} does not apply to the document") from None
-    holder[key] = _written(document.get(""), form)
+    holder[key] = _serialize(document.get(""), form)
     return obj
 
 
@@ -62,7 +62,7 @@ def _read(text: str, path: str, form: str) -> Any:
     return document
 
 
-def _written(document: Any, form: str) -> str:
+def _serialize(document: Any, form: str) -> str:
     if form == "json":
         return json.dumps(document, ensure_ascii=False)
     return yaml_document.dump(document, sort_keys=False)

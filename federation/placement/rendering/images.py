@@ -30,7 +30,7 @@ def parse(text: str) -> Image:
     return Image(registry, repository, tag, digest)
 
 
-def changed(image: Image, component: str, operator: str, value: str) -> Image:
+def override_image(image: Image, component: str, operator: str, value: str) -> Image:
     """
     Add to, replace or remove one component. Raises ValueError if the result is not a valid image.
 

@@ -14,8 +14,8 @@ from federation.placement.plans import Assignment, PlanInput
 from federation.placement.policies import DIVIDED, PropagationPolicy
 from federation.placement.select import Selection
 from federation.placement.shares import Assigned, weights_of
-from federation.placement.split_replicas import in_proportion
-from federation.wording import are, counted
+from federation.placement.split_replicas import divide_proportionally
+from federation.wording import are, pluralize
 
 
 def are_divided(template: Object, policy: PropagationPolicy) -> bool:
@@ -48,18 +48,18 @@ def divide(
 def _autoscaler(template: Object, weights: Mapping[str, int], key: str) -> tuple[list[Assignment], dict[str, str]]:
     spec = template.get("spec") or {}
     most, least = _number(spec.get("maxReplicas"), 1), _number(spec.get("minReplicas"), 1)
-    tops = in_proportion(most, weights, key=key)
-    elsewhere = f"{counted(most, 'replica')} at most {are(most)} with other clusters"
+    tops = divide_proportionally(most, weights, key=key)
+    elsewhere = f"{pluralize(most, 'replica')} at most {are(most)} with other clusters"
     without = {name: elsewhere for name, top in tops.items() if not top}
     scaled = {name: top for name, top in tops.items() if top}
-    floors = in_proportion(min(least, most), scaled, key=key) if scaled else {}
+    floors = divide_proportionally(min(least, most), scaled, key=key) if scaled else {}
     # An autoscaler scales to zero only if it is configured to.
     lowest = 0 if least == 0 else 1
     return [
         Assignment(
             name,
             top,
-            why=f"{top} of {counted(most, 'replica')} at most",
+            why=f"{top} of {pluralize(most, 'replica')} at most",
             minimum=min(top, max(lowest, floors.get(name, 0))),
         )
         for name, top in scaled.items()
@@ -75,7 +75,7 @@ def _quota(template: Object, weights: Mapping[str, int], key: str) -> list[Assig
     return [
         Assignment(
             name,
-            why=f"{weights[name]} of {counted(total, 'part')} of the quota",
+            why=f"{weights[name]} of {pluralize(total, 'part')} of the quota",
             hard=tuple(sorted(parts[name].items())),
         )
         for name in weights
@@ -90,19 +90,19 @@ def _amounts(resource: str, amount: object, weights: Mapping[str, int], key: str
         return dict.fromkeys(weights, str(amount))
     fine = resource.rpartition(".")[2] == "cpu"  # CPU is divided in millicores
     units = total.milli if fine else total.value
-    shares = _by_weight(units, weights, key)
+    shares = _divide_by_weight(units, weights, key)
     return {
         name: f"{part}m" if fine and part % 1000 else str(part // 1000 if fine else part)
         for name, part in shares.items()
     }
 
 
-def _by_weight(units: int, weights: Mapping[str, int], key: str) -> dict[str, int]:
+def _divide_by_weight(units: int, weights: Mapping[str, int], key: str) -> dict[str, int]:
     """Divide by integer division and distribute the remainder like replicas. Bytes are too many to deal singly."""
     total = sum(weights.values())
     shares = {name: units * weight // total if total else 0 for name, weight in weights.items()}
     left = units - sum(shares.values())
-    for name, more in in_proportion(left, weights, key=f"{key}/rest").items():
+    for name, more in divide_proportionally(left, weights, key=f"{key}/rest").items():
         shares[name] += more
     return shares
 

@@ -154,7 +154,7 @@ def _drop(value: Any, path: tuple[str, ...], owned: list[Object], *, unless_set:
     first, rest = path[0], path[1:]
     if first == "*":
         for item in value if isinstance(value, list) else ():
-            _drop(item, rest, _of_item(owned, item), unless_set=unless_set)
+            _drop(item, rest, _port_fields(owned, item), unless_set=unless_set)
         return
     if not isinstance(value, dict) or first not in value:
         return
@@ -168,7 +168,7 @@ def _drop(value: Any, path: tuple[str, ...], owned: list[Object], *, unless_set:
         del value[first]
 
 
-def _of_item(owned: list[Object], item: Any) -> list[Object]:
+def _port_fields(owned: list[Object], item: Any) -> list[Object]:
     """Return the part of managedFields that covers a Service port."""
     if not isinstance(item, dict):
         return []

@@ -44,7 +44,7 @@ def override(obj: Object, member: Member, policies: Iterable[OverridePolicy]) ->
             if not rule.clusters.matches(member):
                 continue
             try:
-                result = _applied(result, rule.overriders)
+                result = _apply_overriders(result, rule.overriders)
             except (ValueError, KeyError, TypeError, AttributeError) as error:
                 return Overridden(obj, tuple(applied), f"{title}, rule {number}: {error}")
             if title not in applied:
@@ -53,7 +53,7 @@ def override(obj: Object, member: Member, policies: Iterable[OverridePolicy]) ->
     return Overridden(obj if fault else result, tuple(applied), fault)
 
 
-def _applied(obj: Object, overriders: Object) -> Object:
+def _apply_overriders(obj: Object, overriders: Object) -> Object:
     for one in overriders.get("image") or ():
         _change_images(obj, one)
     for field in ("command", "args"):
@@ -66,7 +66,7 @@ def _applied(obj: Object, overriders: Object) -> Object:
         for form in ("json", "yaml"):
             if one.get(form):
                 obj = embedded.change(obj, one["path"], form, one[form])
-    return _patched(obj, overriders.get("plaintext") or [])
+    return _apply_patch(obj, overriders.get("plaintext") or [])
 
 
 def _containers(obj: Object, name: str) -> Iterable[Object]:
@@ -83,7 +83,7 @@ def _change_images(obj: Object, given: Object) -> None:
         if container.get("image"):
             image = images.parse(container["image"])
             container["image"] = str(
-                images.changed(image, given["component"], given["operator"], given.get("value") or "")
+                images.override_image(image, given["component"], given["operator"], given.get("value") or "")
             )
 
 
@@ -114,7 +114,7 @@ def _change_map(obj: Object, field: str, given: Object) -> None:
         obj["metadata"].pop(field, None)
 
 
-def _patched(obj: Object, operations: list[Any]) -> Object:
+def _apply_patch(obj: Object, operations: list[Any]) -> Object:
     """Apply the operations one at a time, so that an error can name the one that failed."""
     for number, operation in enumerate(operations, 1):
         where = f"plaintext operation {number} ({operation.get('op')} {operation.get('path')})"
@@ -139,10 +139,10 @@ def _identity_error(before: Object, after: Object) -> str:
         if metadata.get(field) != before["metadata"].get(field):
             return f"overrides may not change metadata.{field} to {metadata.get(field)!r}"
     for field in ("labels", "annotations"):
-        if _own(metadata.get(field)) != _own(before["metadata"].get(field)):
+        if _without_managed_keys(metadata.get(field)) != _without_managed_keys(before["metadata"].get(field)):
             return f"overrides may not change metadata.{field} that begin with {OWN_PREFIX}"
     return ""
 
 
-def _own(values: Any) -> Object:
+def _without_managed_keys(values: Any) -> Object:
     return {key: value for key, value in (values or {}).items() if key.startswith(OWN_PREFIX)}

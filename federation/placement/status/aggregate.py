@@ -12,8 +12,8 @@ from typing import Any
 
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
-from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, status_by
-from federation.placement.status.conditions import MESSAGE_LIMIT, merged, number
+from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, evaluate_status
+from federation.placement.status.conditions import MESSAGE_LIMIT, merge_conditions, number
 from federation.placement.status.job_status import aggregate_job
 from federation.placement.workloads import STATEFUL_SET, group_kind
 
@@ -100,11 +100,11 @@ def aggregate(template: Object, reports: Iterable[Reported], rule: KindRule = NO
     if kind in OWN_STATUS:
         return None
     if rule.summed and not rule.status:
-        return _counted(template, every, _Counts((), rule.summed))
+        return _sum_counts(template, every, _Counts((), rule.summed))
     if rule.status:
-        return _by_rule(template, known, rule)
+        return _aggregate_by_rule(template, known, rule)
     if kind in SUMMED:
-        status = _counted(template, every, SUMMED[kind])
+        status = _sum_counts(template, every, SUMMED[kind])
         return status | _revisions(known) if kind == STATEFUL_SET else status
     special = _SPECIAL.get(kind)
     if special is not None:
@@ -125,7 +125,7 @@ def observed_generation(template: Object, reports: Sequence[Reported]) -> int | 
     return generation if complete else before
 
 
-def _counted(template: Object, reports: Sequence[Reported], counts: _Counts) -> Object:
+def _sum_counts(template: Object, reports: Sequence[Reported], counts: _Counts) -> Object:
     status: Object = {}
     planned = [report for report in reports if not report.staying]
     observed = observed_generation(template, planned)
@@ -138,7 +138,7 @@ def _counted(template: Object, reports: Sequence[Reported], counts: _Counts) -> 
         if total or name in counts.always:
             status[name] = total
     lost = {report.cluster for report in planned if report.lost}
-    conditions = merged({report.cluster: None if report.lost else report.status for report in planned}, lost)
+    conditions = merge_conditions({report.cluster: None if report.lost else report.status for report in planned}, lost)
     if conditions:
         status["conditions"] = conditions
     return status
@@ -223,13 +223,13 @@ def _unknown_kind(template: Object, reports: Sequence[Reported]) -> Object | Non
     return generation | {"conditions": [_condition(template, reports, "ClustersAgree", "StatusesDiffer", message)]}
 
 
-def _by_rule(template: Object, reports: Sequence[Reported], rule: KindRule) -> Object:
+def _aggregate_by_rule(template: Object, reports: Sequence[Reported], rule: KindRule) -> Object:
     """Aggregate with a KindRule. If it fails, use the default aggregation and add a condition with the error."""
     clusters = [
         {"name": report.cluster, "status": report.status or {}, "current": report.current} for report in reports
     ]
     try:
-        status = status_by(rule, template, clusters)
+        status = evaluate_status(rule, template, clusters)
     except RuleError as error:
         without = _unknown_kind(template, reports) or {}
         message = f"KindRule {rule.name}: {error}"[:MESSAGE_LIMIT]

@@ -10,7 +10,7 @@ _DONE = "NewReplicaSetAvailable"
 MESSAGE_LIMIT = 32_768
 
 
-def merged(statuses: Mapping[str, Object | None], lost: Collection[str] = ()) -> list[Object]:
+def merge_conditions(statuses: Mapping[str, Object | None], lost: Collection[str] = ()) -> list[Object]:
     """
     Merge statuses by cluster into one condition per type, in order of first appearance.
 

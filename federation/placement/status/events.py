@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from cluster.machinery.objects import Object
 from federation.placement.workloads import AUTOSCALER, group_kind
-from federation.wording import counted
+from federation.wording import pluralize
 
 NORMAL, WARNING = "Normal", "Warning"
 COMPONENT = "federation-placer"
@@ -33,7 +33,7 @@ class EventEntry:
 
 def event_entries(placement: Object) -> list[EventEntry]:
     """Return entries for placement, moves and problems, with problems last, where readers look first."""
-    return [*_placed(placement), *_moving(placement), *_problems(placement)]
+    return [*_placement_events(placement), *_failover_events(placement), *_problem_events(placement)]
 
 
 def events(placement: Object) -> list[Object]:
@@ -66,13 +66,13 @@ def events(placement: Object) -> list[Object]:
     ]
 
 
-def _placed(placement: Object) -> Iterator[EventEntry]:
-    spec, at = placement["spec"], _written(placement)
+def _placement_events(placement: Object) -> Iterator[EventEntry]:
+    spec, at = placement["spec"], _last_write_time(placement)
     by = f" by policy {spec['policy']}" if spec.get("policy") else ""
     clusters = spec.get("clusters") or ()
     if clusters:
         details = "; ".join(f"{one['name']}: {one.get('why') or 'a copy'}" for one in clusters)
-        yield EventEntry(NORMAL, "Placed", f"Placed in {counted(len(clusters), 'cluster')}{by}: {details}", at)
+        yield EventEntry(NORMAL, "Placed", f"Placed in {pluralize(len(clusters), 'cluster')}{by}: {details}", at)
     passed = spec.get("passedOver") or ()
     if passed:
         details = "; ".join(f"{one['cluster']}: {one.get('why')}" for one in passed)
@@ -83,14 +83,14 @@ def _placed(placement: Object) -> Iterator[EventEntry]:
         yield EventEntry(NORMAL, "Suspended", f"Propagation is suspended{by}", at)
 
 
-def _moving(placement: Object) -> Iterator[EventEntry]:
-    spec, at = placement["spec"], _written(placement)
+def _failover_events(placement: Object) -> Iterator[EventEntry]:
+    spec, at = placement["spec"], _last_write_time(placement)
     if kept := spec.get("keptReplicas"):
         message = f"Autoscaler deleted: keeping its {kept['replicas']} replicas instead of {kept['before']}"
         yield EventEntry(NORMAL, "ReplicasKept", message, kept["since"])
     for one in spec.get("clusters") or ():
         if one.get("surge"):
-            extra = counted(one["surge"], "replica")
+            extra = pluralize(one["surge"], "replica")
             message = f"{one['name']}: keeps {extra} more until those in other clusters are ready"
             yield EventEntry(NORMAL, "Moving", message, at)
     for one in spec.get("evicting") or ():
@@ -111,8 +111,8 @@ def _moving(placement: Object) -> Iterator[EventEntry]:
         yield EventEntry(NORMAL, "FailedOver", f"Replicas of lost clusters run elsewhere; to return: {details}", at)
 
 
-def _problems(placement: Object) -> Iterator[EventEntry]:
-    spec, at = placement["spec"], _written(placement)
+def _problem_events(placement: Object) -> Iterator[EventEntry]:
+    spec, at = placement["spec"], _last_write_time(placement)
     since = _applied_since(placement) or at
     for one in (placement.get("status") or {}).get("clusters") or ():
         if one.get("state") in _BAD_STATES:
@@ -121,7 +121,9 @@ def _problems(placement: Object) -> Iterator[EventEntry]:
             message = f"{one['name']}: no autoscaler controller has responded; the target keeps its replicas"
             yield EventEntry(WARNING, "NoAutoscaler", message, since)
     if spec.get("unplaced"):
-        yield EventEntry(WARNING, "Unplaced", f"no cluster has capacity for {counted(spec['unplaced'], 'replica')}", at)
+        yield EventEntry(
+            WARNING, "Unplaced", f"no cluster has capacity for {pluralize(spec['unplaced'], 'replica')}", at
+        )
     if spec.get("fault"):
         yield EventEntry(WARNING, "PlacementFault", f"Nothing is changed: {spec['fault']}", at)
 
@@ -132,7 +134,7 @@ def _waits_for_autoscaler(template: Object, report: Object) -> bool:
     return group_kind(template) == AUTOSCALER and report.get("state") == "Applied" and not answered
 
 
-def _written(placement: Object) -> str:
+def _last_write_time(placement: Object) -> str:
     """Return when the spec was last written."""
     metadata = placement["metadata"]
     times = [one.get("time") for one in metadata.get("managedFields") or () if not one.get("subresource")]

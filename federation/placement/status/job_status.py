@@ -9,7 +9,7 @@ without the interim conditions.
 from collections.abc import Mapping, Sequence
 
 from cluster.machinery.objects import Object
-from federation.placement.status.conditions import is_true, merged, number
+from federation.placement.status.conditions import is_true, merge_conditions, number
 from federation.placement.workloads import is_finished
 
 _COMPLETE, _FAILED = "Complete", "Failed"
@@ -37,7 +37,7 @@ def aggregate_job(template: Object, statuses: Mapping[str, Object | None]) -> Ob
     wanted = spec.get("completions")
     lacking = isinstance(wanted, int) and succeeded < wanted and not spec.get("successPolicy")
     started = before.get("startTime") if not spec.get("suspend") else None
-    started = started or _first(every, "startTime")
+    started = started or _earliest(every, "startTime")
     conditions = _non_terminal_conditions(statuses)
     if failing:
         conditions.append(_terminal_condition(before, statuses, "FailureTarget", _FAILED))
@@ -65,7 +65,7 @@ def _non_terminal_conditions(statuses: Mapping[str, Object | None]) -> list[Obje
     """Return the non-terminal conditions: Suspended if true everywhere, and others if true anywhere."""
     terminal = {*_INTERIM_CONDITIONS, *_INTERIM_CONDITIONS.values()}
     found = []
-    for condition in merged(statuses):
+    for condition in merge_conditions(statuses):
         holds = [is_true(one, condition["type"]) for one in statuses.values()]
         if condition["type"] not in terminal and (all(holds) if condition["type"] == "Suspended" else any(holds)):
             found.append({**condition, "status": "True"})
@@ -79,10 +79,10 @@ def _terminal_condition(before: Object, statuses: Mapping[str, Object | None], k
         first: Object = known[0]
         return first
     reporting = {name: one for name, one in statuses.items() if is_true(one, kind, other)}
-    message = {one["type"]: one for one in merged(reporting)}
+    message = {one["type"]: one for one in merge_conditions(reporting)}
     source = message.get(kind) or message.get(other) or {one["type"]: one for one in before["conditions"]}[other]
     return {**source, "type": kind, "status": "True"}
 
 
-def _first(statuses: Sequence[Object | None], field: str) -> str | None:
+def _earliest(statuses: Sequence[Object | None], field: str) -> str | None:
     return min((one[field] for one in statuses if one and one.get(field)), default=None)

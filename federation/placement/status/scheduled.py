@@ -1,7 +1,7 @@
 """Computes a Placement's Scheduled condition: whether the entire object has been assigned to clusters. Pure."""
 
 from cluster.machinery.objects import Object
-from federation.wording import counted
+from federation.wording import pluralize
 
 SCHEDULED = "Scheduled"
 _NAMED = 5
@@ -40,18 +40,20 @@ def _reason_and_message(spec: Object) -> tuple[str, str]:
     if spec.get("fault"):
         return "PlacementFault", f"nothing is changed: {spec['fault']}"
     if spec.get("unplaced"):
-        return "ReplicasUnplaced", _with(f"no cluster has capacity for {counted(spec['unplaced'], 'replica')}", passed)
+        return "ReplicasUnplaced", _with(
+            f"no cluster has capacity for {pluralize(spec['unplaced'], 'replica')}", passed
+        )
     if not clusters:
         if spec.get("tombstones"):
-            return "Removing", f"being removed from {counted(len(spec['tombstones']), 'cluster')}"
+            return "Removing", f"being removed from {pluralize(len(spec['tombstones']), 'cluster')}"
         return "NoClusterFits", _with("no cluster is eligible", passed)
     if spec.get("suspended"):
         return (
             "Suspended",
-            f"assigned to {counted(len(clusters), 'cluster')}, but its policy suspends propagation",
+            f"assigned to {pluralize(len(clusters), 'cluster')}, but its policy suspends propagation",
         )
     named = ", ".join(clusters[:_NAMED]) + (", …" if len(clusters) > _NAMED else "")
-    return "Placed", f"in {counted(len(clusters), 'cluster')}: {named}"
+    return "Placed", f"in {pluralize(len(clusters), 'cluster')}: {named}"
 
 
 def _with(message: str, passed: list[str]) -> str:

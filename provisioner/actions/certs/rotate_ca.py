@@ -76,7 +76,7 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
         await gather_facts(run, run.spec.hosts)
         new_rotation = not back and starts_new_rotation(found, stages)
         await asyncio.to_thread(begin, run.spec, run.home.pki, dt.datetime.now(dt.UTC), new_rotation=new_rotation)
-        work = _Rotating(run, back=back, dead=dead)
+        work = _CaRotationSteps(run, back=back, dead=dead)
         with run.progress.phase("Rotate the CAs"), ledger.running(f"rotate to stage {stages[-1]}" if stages else ""):
             await execute_plan(plan, work.steps(stages), ledger, on_entry=log_actions(run))
     if read_progress(run.home.pki) in (Progress(Stage.RETIRE), Progress(Stage.START, back=True)):
@@ -84,7 +84,7 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
     return plan
 
 
-class _Rotating:
+class _CaRotationSteps:
     """Implements each action and its postcondition."""
 
     def __init__(self, run: Run, *, back: bool, dead: bool) -> None:

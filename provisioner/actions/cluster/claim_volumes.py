@@ -56,12 +56,12 @@ async def find_claimed(run: Run) -> Mapping[str, Claimed] | None:
         async with asyncio.timeout(API_TIMEOUT), admin_client(run) as client:
             found = claimed((await client.list(resources.named("persistentvolumes"))).get("items") or [])
     except (ApiError, TimeoutError, OSError):
-        return read_stored(note, CHANGE, _noted, next_step="Remove the file; all disks are then kept.")
+        return read_stored(note, CHANGE, _parse_recorded_claims, next_step="Remove the file; all disks are then kept.")
     write_stored(note, CHANGE, {"volumes": {name: asdict(one) for name, one in found.items()}})
     return found
 
 
-def _noted(reported: Content) -> dict[str, Claimed]:
+def _parse_recorded_claims(reported: Content) -> dict[str, Claimed]:
     return {name: Claimed(**one) for name, one in reported["volumes"].items()}
 
 

@@ -30,7 +30,7 @@ async def destroy_cluster(
     kept unless `forget_unreachable` is set. Local snapshots and their keys are kept unless `purge` is set. Cloud disks
     of claims are kept unless `delete_volumes` is set.
     """
-    static_hosts = [*run.spec.hosts, *_coming(run)] if run.spec.provider is Provider.STATIC else []
+    static_hosts = [*run.spec.hosts, *_partly_installed_hosts(run)] if run.spec.provider is Provider.STATIC else []
     unreachable = await try_connect_hosts(run, static_hosts)
     if not forget_unreachable:
         _reject_foreign(run, unreachable)
@@ -40,7 +40,7 @@ async def destroy_cluster(
         with run.progress.phase("Uninstall from the hosts"):
             unreachable += await clean_hosts(run, [host for host in static_hosts if host.name in run.transports])
         if unreachable and not forget_unreachable:
-            raise _not_cleaned(run, unreachable)
+            raise _uncleaned_hosts_error(run, unreachable)
     with run.progress.phase("Remove the machines"):
         known = await find_claimed(run) if isinstance(run.provider, CloudMachines) else {}
         await run.provider.destroy(run.progress.line)
@@ -62,14 +62,14 @@ def _reject_foreign(run: Run, failures: Sequence[ProvisionError]) -> None:
         )
 
 
-def _coming(run: Run) -> list[HostSpec]:
+def _partly_installed_hosts(run: Run) -> list[HostSpec]:
     """Return the hosts that an unfinished control plane change had started to install."""
     pending = read_pending(run.home)
     described = describe_record(run.home, pending.after).hosts if pending else ()
     return [host for host in described if pending and host.name in pending.coming]
 
 
-def _not_cleaned(run: Run, unreachable: Sequence[ProvisionError]) -> ProvisionError:
+def _uncleaned_hosts_error(run: Run, unreachable: Sequence[ProvisionError]) -> ProvisionError:
     names = ", ".join(error.host for error in unreachable)
     return HostUnreachableError(
         f"{len(unreachable)} of {len(run.spec.hosts)} hosts were not cleaned",

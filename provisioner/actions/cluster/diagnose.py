@@ -106,7 +106,7 @@ async def _api(run: Run) -> tuple[dict[str, str], list[str]]:
         for kind in _KINDS:
             try:
                 async with asyncio.timeout(API_TIMEOUT):
-                    found[f"{kind.plural}.json"] = await _listed(client, kind)
+                    found[f"{kind.plural}.json"] = await _list_as_json(client, kind)
             except ApiError as error:
                 missing.append(f"{kind.plural}: {error}")
             except TimeoutError:
@@ -114,7 +114,7 @@ async def _api(run: Run) -> tuple[dict[str, str], list[str]]:
     return found, missing
 
 
-async def _listed(client: ApiClient, kind: Resource) -> str:
+async def _list_as_json(client: ApiClient, kind: Resource) -> str:
     items = (await client.list(kind))["items"]
     for item in items:
         item["metadata"].pop("managedFields", None)

@@ -61,7 +61,7 @@ async def collect_snapshots(run: Run, *, keep: int, bucket: S3Folder | None = No
                 next_step=f"`provision etcd snapshots {run.spec.name}` lists the local snapshots.",
             )
         fetched, wrong = [], {}
-        for one in missing_snapshots(snapshots_in(run.home.snapshots), _all_of(found), keep):
+        for one in missing_snapshots(snapshots_in(run.home.snapshots), _flatten_snapshots(found), keep):
             try:
                 fetched.append(await fetch_from_host(run, found, one.name))
                 run.progress.line(f"collected and verified {one.name}")
@@ -92,7 +92,7 @@ async def newest_or_named(run: Run, wanted: str) -> Snapshot | None:
     here = snapshots_in(run.home.snapshots)
     found = await snapshots_on_hosts(run)
     # For equal names, the local copy sorts last.
-    candidates = [one for one in in_order([*_all_of(found), *here]) if wanted in ("", one.name)]
+    candidates = [one for one in in_order([*_flatten_snapshots(found), *here]) if wanted in ("", one.name)]
     if not candidates or candidates[-1] in here:
         return candidates[-1] if candidates else None
     run.progress.line(f"fetch {candidates[-1].name}")
@@ -131,7 +131,7 @@ def _unusable(host: str, name: str, why: str) -> ProvisionError:
     )
 
 
-def _all_of(found: Mapping[str, HostSnapshots]) -> Iterator[Snapshot]:
+def _flatten_snapshots(found: Mapping[str, HostSnapshots]) -> Iterator[Snapshot]:
     return (one for has in found.values() for one in has.sizes)
 
 

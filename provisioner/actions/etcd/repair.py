@@ -38,7 +38,7 @@ async def repair_etcd(run: Run, plan: ActionPlan) -> None:
     """Execute a plan that was made with the same run. The caller holds the cluster lock."""
     reached = [host for host in run.spec.with_role(Role.ETCD) if host.name in run.transports]
     has_nospace_alarm = any(action.id == "etcd/disarm" for action in plan)
-    steps = _Repairing(run, reached, has_nospace_alarm=has_nospace_alarm).steps()
+    steps = _RepairSteps(run, reached, has_nospace_alarm=has_nospace_alarm).steps()
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, reached):
         with run.progress.phase("Repair etcd"), ledger.running("repair etcd"):
@@ -74,7 +74,7 @@ def _sizes(reported: str) -> tuple[int, int, int]:
     return free, left_over, quota
 
 
-class _Repairing:
+class _RepairSteps:
     """Implements each action and its postcondition."""
 
     def __init__(self, run: Run, members: Sequence[HostSpec], *, has_nospace_alarm: bool) -> None:

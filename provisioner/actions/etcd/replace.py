@@ -89,7 +89,7 @@ async def replace_member(run: Run, record: ClusterRecord, plan: ActionPlan, quor
     run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
     reached = [one for one in run.spec.with_role(Role.ETCD) if one.name in run.transports]
     ledger = Ledger(run.home.ledger, plan.verb)
-    steps = _Replacing(run, host, quorum.ids.get(name, "")).steps()
+    steps = _ReplaceSteps(run, host, quorum.ids.get(name, "")).steps()
     async with locked_hosts(run, reached):
         with run.progress.phase("Replace an etcd member"), ledger.running(f"replace {name}"):
             await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
@@ -112,7 +112,7 @@ def _query_targets(run: Run, name: str) -> tuple[list[Transport], list[HostSpec]
     return [run.transports[one.name] for one in hosts if one.name != name and one.name in run.transports], hosts
 
 
-class _Replacing:
+class _ReplaceSteps:
     """Implements each action and its postcondition."""
 
     def __init__(self, run: Run, host: HostSpec, old_id: str) -> None:
@@ -132,8 +132,8 @@ class _Replacing:
             f"{name}/wipe": (self._wipe, self._is_wiped),
             f"etcd/add {name}": (self._add, self._is_added),
             f"{name}/files": (self._install_files, self._files_installed),
-            f"{name}/etcd": (self._start, self._runs),
-            f"etcd/promote {name}": (self._promote, self._votes),
+            f"{name}/etcd": (self._start, self._is_running),
+            f"etcd/promote {name}": (self._promote, self._is_voting_member),
         }
         return {action: Step(do, done) for action, (do, done) in table.items()}
 
@@ -153,7 +153,7 @@ class _Replacing:
         await stop_units(self._transport, (ETCD_UNIT,))
 
     async def _is_stopped(self) -> bool:
-        return not await self._runs()
+        return not await self._is_running()
 
     async def _remove(self) -> None:
         quorum, transport = await self._quorum(health=True)
@@ -192,7 +192,7 @@ class _Replacing:
     async def _start(self) -> None:
         await start_units(self._transport, (ETCD_UNIT,))
 
-    async def _runs(self) -> bool:
+    async def _is_running(self) -> bool:
         await gather_facts(self._run, [self._host])
         return self._run.facts_of(self._host).unit(ETCD_UNIT).active
 
@@ -201,6 +201,6 @@ class _Replacing:
         await etcd_members.promote(transport, quorum.ids[self._host.name], self._host.name)
         await etcd.wait_healthy(self._transport)
 
-    async def _votes(self) -> bool:
+    async def _is_voting_member(self) -> bool:
         quorum, _ = await self._quorum()
         return any(one.name == self._host.name and one.voter for one in quorum.members)

@@ -148,7 +148,7 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     await connect_hosts(run, hosts, booting=False)
     restore = await _with_live_revision_floor(run, restore)
     write_stored(_note(run), CHANGE, dataclasses.asdict(restore))
-    steps = _Restoring(run, snapshot, key, restore).steps() | (Releasing(run, release).steps() if release else {})
+    steps = _RestoreSteps(run, snapshot, key, restore).steps() | (Releasing(run, release).steps() if release else {})
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, hosts):
         with run.progress.phase("Restore etcd"), ledger.running(f"restore {snapshot.name}"):
@@ -192,7 +192,7 @@ def _note(run: Run) -> Path:
     return run.home.path / "restoring.json"
 
 
-class _Restoring:
+class _RestoreSteps:
     """Implements each action and its postcondition."""
 
     def __init__(self, run: Run, snapshot: Path, key: bytes, restore: Restore) -> None:
@@ -210,14 +210,14 @@ class _Restoring:
             "control-plane/stop": Step(self._stop_masters, self._masters_stopped),
             "etcd/stop": Step(self._stop_members, self._members_stopped),
             "etcd/start": Step(self._start_members, self._members_healthy),
-            "control-plane/keys": Step(self._give_keys, self._have_keys),
+            "control-plane/keys": Step(self._add_retired_keys, self._have_keys),
             "control-plane/start": Step(self._start_masters, self._masters_serve),
         }
         for host in self._members:
             found |= {
-                f"{host.name}/send": Step(_of(self._send, host), _of(self._has_snapshot, host)),
-                f"{host.name}/restore": Step(_of(self._restore, host), _of(self._is_restored, host)),
-                f"{host.name}/tidy": Step(_of(self._tidy, host), _of(self._is_tidy, host)),
+                f"{host.name}/send": Step(_bind_host(self._send, host), _bind_host(self._has_snapshot, host)),
+                f"{host.name}/restore": Step(_bind_host(self._restore, host), _bind_host(self._is_restored, host)),
+                f"{host.name}/tidy": Step(_bind_host(self._tidy, host), _bind_host(self._is_tidy, host)),
             }
         return found
 
@@ -229,9 +229,9 @@ class _Restoring:
 
     async def _send(self, host: HostSpec) -> None:
         await etcdutl_on(self._run, self._run.transport(host))  # locate or upload etcdutl before anything stops
-        await etcd.receive_snapshot(self._run.transport(host), ON_HOST, self._pieces())
+        await etcd.receive_snapshot(self._run.transport(host), ON_HOST, self._snapshot_chunks())
 
-    def _pieces(self) -> Iterator[bytes]:
+    def _snapshot_chunks(self) -> Iterator[bytes]:
         return opened(self._snapshot, self._key)
 
     async def _has_snapshot(self, host: HostSpec) -> bool:
@@ -288,7 +288,7 @@ class _Restoring:
         mark = await self._run.transport(host).run(["cat", f"{DATA}/{_MARK}"])
         return mark.exit_code == 0 and mark.stdout == self._id
 
-    async def _give_keys(self) -> None:
+    async def _add_retired_keys(self) -> None:
         """Add the retired keys after the active one. `provision secrets rotate-key` removes them again."""
         pki = self._run.home.pki
         write_keys(pki, with_retired(pki, read_keys(pki)))
@@ -338,5 +338,5 @@ class _Restoring:
         return (await self._run.transport(host).run(["test", "-e", ON_HOST])).exit_code != 0
 
 
-def _of(do: Callable[[HostSpec], Awaitable[ResultT]], host: HostSpec) -> Callable[[], Awaitable[ResultT]]:
+def _bind_host(do: Callable[[HostSpec], Awaitable[ResultT]], host: HostSpec) -> Callable[[], Awaitable[ResultT]]:
     return lambda: do(host)

@@ -61,7 +61,7 @@ class Releasing:
         return {
             PUSH: Step(self._push, self._is_pushed),
             FILES: Step(self._install_files, self._files_installed),
-            SERVICES: Step(self._restart, self._runs),
+            SERVICES: Step(self._restart, self._is_running),
         }
 
     async def _push(self) -> None:
@@ -87,7 +87,7 @@ class Releasing:
         await start_node_services(self._run)
         await start_monitoring(self._run)
 
-    async def _runs(self) -> bool:
+    async def _is_running(self) -> bool:
         await gather_facts(self._run, self._run.spec.hosts)
         return not any(
             units_to_restart(host, self._run.facts_of(host), units_of(host)) for host in self._run.spec.hosts

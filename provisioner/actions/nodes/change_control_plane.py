@@ -122,7 +122,7 @@ async def change_control_plane(run: Run, then: Run, plan: Plan, *, drain_timeout
         contextlib.AsyncExitStack() as locks,
     ):
         await held.take(reached)
-        steps = _Changing(run, then, bundle, plan, client, locks, drain_timeout).steps() | taint_steps(
+        steps = _ControlPlaneSteps(run, then, bundle, plan, client, locks, drain_timeout).steps() | taint_steps(
             client, plan.actions
         )
         names = ", ".join(host.name for host in (*change.coming, *change.going))
@@ -151,7 +151,7 @@ def _url(host: HostSpec) -> str:
     return host.api_url
 
 
-class _Changing:
+class _ControlPlaneSteps:
     """Implements each action and its postcondition."""
 
     def __init__(
@@ -186,14 +186,14 @@ class _Changing:
             found |= joining.steps()
             found |= {
                 f"{host.name}/etcd": _step(self._start_member, self._member_runs, host),
-                f"{host.name}/control-plane": _step(self._start_masters, self._serves, host),
+                f"{host.name}/control-plane": _step(self._start_masters, self._is_serving, host),
             }
         names = {host.name for host in self._change.going}
         for host in self._change.going:
             leaving = Leaving(self._run, host, names, self._client, self._drain_timeout).steps()
             found |= leaving
             found |= {
-                f"{host.name}/clean": self._cleaning(host, leaving[f"{host.name}/clean"]),
+                f"{host.name}/clean": self._cleanup_step(host, leaving[f"{host.name}/clean"]),
                 f"{host.name}/stop": _step(self._stop, self._is_stopped, host),
                 f"{host.name}/revoke": _step(self._revoke, self._is_revoked, host),
             }
@@ -279,7 +279,7 @@ class _Changing:
         await gather_facts(self._run, [host])
         await start_control_plane(self._then.narrowed([host]))
 
-    async def _serves(self, host: HostSpec) -> bool:
+    async def _is_serving(self, host: HostSpec) -> bool:
         await gather_facts(self._run, [host])
         facts = self._run.facts_of(host)
         if not all(facts.unit(unit).active and not facts.unit(unit).stale for unit in CONTROL_PLANE_UNITS):
@@ -299,7 +299,7 @@ class _Changing:
         await gather_facts(self._run, [host])
         return not any(self._run.facts_of(host).unit(unit).active for unit in CONTROL_PLANE_UNITS)
 
-    def _cleaning(self, host: HostSpec, cleaning: Step) -> Step:
+    def _cleanup_step(self, host: HostSpec, cleaning: Step) -> Step:
         async def clean() -> None:
             if self._run.spec.provider.makes_machines:
                 await disconnect(self._run, [host])  # the machine is about to be deleted
@@ -316,11 +316,11 @@ class _Changing:
 
     # --- other hosts ---
 
-    def _reached(self) -> list[HostSpec]:
+    def _connected_hosts(self) -> list[HostSpec]:
         return [host for host in self._change.after.hosts if host.name in self._run.transports]
 
     async def _reconfigure_hosts(self) -> None:
-        hosts = self._reached()
+        hosts = self._connected_hosts()
         await configure_hosts(self._then, self._bundle.digest, hosts)
         only = self._then.narrowed(hosts)
         # Services reload the server lists themselves. Other changes, such as taints, are applied in order.
@@ -330,7 +330,7 @@ class _Changing:
         await start_node_services(only)
 
     async def _hosts_reconfigured(self) -> bool:
-        hosts = self._reached()
+        hosts = self._connected_hosts()
         await gather_facts(self._run, hosts)
         wanted, recorded = wanted_inputs(self._then, self._bundle.digest), read_recorded(self._run.home)
         return all(

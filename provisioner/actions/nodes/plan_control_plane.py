@@ -55,10 +55,10 @@ def _is_master_or_member(host: HostSpec) -> bool:
 
 def plan_change(change: ControlPlaneChange, membership: Sequence[MembershipStep]) -> ActionPlan:
     """Plan the change. `membership` is the result of `membership.plan_membership`."""
-    return ActionPlan(change.verb, change.after.name, tuple(_Planning(change).actions(membership)))
+    return ActionPlan(change.verb, change.after.name, tuple(_PlanBuilder(change).actions(membership)))
 
 
-class _Planning:
+class _PlanBuilder:
     """Builds the list of actions and tracks their dependencies."""
 
     def __init__(self, change: ControlPlaneChange) -> None:

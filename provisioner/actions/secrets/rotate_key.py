@@ -72,7 +72,7 @@ async def rotate_key(run: Run, plan: ActionPlan, target: str) -> None:
     """
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run), admin_client(run) as client:
-        work = _Rotating(run, client, target)
+        work = _KeyRotationSteps(run, client, target)
         with run.progress.phase("Rotate the Secret encryption key"), ledger.running("rotate the Secret encryption key"):
             await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
 
@@ -93,7 +93,7 @@ async def read_key_usage(run: Run, wanted: str) -> KeyUsage:
     )
 
 
-class _Rotating:
+class _KeyRotationSteps:
     """Implements each action and its postcondition."""
 
     def __init__(self, run: Run, client: ApiClient, target: str) -> None:

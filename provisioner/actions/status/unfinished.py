@@ -56,7 +56,7 @@ def unfinished_work(
     found = []
     if restore := unfinished_restore(home):
         run = runs.get("etcd restore")
-        command = run.command if run and run.command else _restoring(home, restore)
+        command = run.command if run and run.command else _restore_command(home, restore)
         found.append(_unfinished("An etcd restore is unfinished", command, run))
     pending = read_pending(home)
     if pending:
@@ -112,6 +112,6 @@ def _command(home: ClusterHome, verb: str) -> str:
     return home.command({"rotate-key": "secrets rotate-key"}.get(verb, verb))
 
 
-def _restoring(home: ClusterHome, restore: Restore) -> str:
+def _restore_command(home: ClusterHome, restore: Restore) -> str:
     given = f"--from-data-dir {restore.salvaged}" if restore.salvaged else restore.snapshot
     return " ".join([home.command("etcd restore"), given, *(f"--without {host}" for host in restore.without)])

@@ -91,7 +91,7 @@ class AwsDriver:
         }
         with translate_errors(f"create {resource.name}"):
             if resource.kind in nat.KINDS:
-                tags = self._tagged(resource) if resource.kind in nat.RESOURCES else []
+                tags = self._tag_specifications(resource) if resource.kind in nat.RESOURCES else []
                 return nat.make_nat(self._session, resource, existing, token, tags)
             return calls[resource.kind](resource, existing, token)
 
@@ -105,18 +105,20 @@ class AwsDriver:
             tags[f"kubernetes.io/cluster/{self._cluster}"] = "owned"
         return [{"Key": key, "Value": value} for key, value in tags.items()]
 
-    def _tagged(self, resource: CloudResource, *more: str) -> list[dict[str, Any]]:
+    def _tag_specifications(self, resource: CloudResource, *more: str) -> list[dict[str, Any]]:
         kinds = (_RESOURCES[resource.kind], *more)
         return [{"ResourceType": kind, "Tags": self._tags(resource)} for kind in kinds]
 
     # --- creation ---
 
     def _vpc(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._ec2.create_vpc(CidrBlock=resource.settings["network"], TagSpecifications=self._tagged(resource))
+        made = self._ec2.create_vpc(
+            CidrBlock=resource.settings["network"], TagSpecifications=self._tag_specifications(resource)
+        )
         return ExistingResource(made["Vpc"]["VpcId"])
 
     def _gateway(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._ec2.create_internet_gateway(TagSpecifications=self._tagged(resource))
+        made = self._ec2.create_internet_gateway(TagSpecifications=self._tag_specifications(resource))
         return ExistingResource(made["InternetGateway"]["InternetGatewayId"])
 
     def _attach_gateway(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
@@ -137,7 +139,7 @@ class AwsDriver:
             VpcId=existing["vpc"].id,
             AvailabilityZone=resource.settings["zone"],
             CidrBlock=resource.settings["network"],
-            TagSpecifications=self._tagged(resource),
+            TagSpecifications=self._tag_specifications(resource),
         )
         return ExistingResource(made["Subnet"]["SubnetId"])
 
@@ -147,7 +149,7 @@ class AwsDriver:
             GroupName=f"hanse-{self._cluster}-{which}",
             Description=f"Hanse cluster {self._cluster}: {which}",
             VpcId=existing["vpc"].id,
-            TagSpecifications=self._tagged(resource),
+            TagSpecifications=self._tag_specifications(resource),
         )
         return ExistingResource(made["GroupId"])
 
@@ -169,11 +171,13 @@ class AwsDriver:
     def _key_pair(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
         name = f"hanse-{self._cluster}-{self._cluster_id[:8]}"
         public = self._key.with_suffix(".pub").read_bytes()
-        self._ec2.import_key_pair(KeyName=name, PublicKeyMaterial=public, TagSpecifications=self._tagged(resource))
+        self._ec2.import_key_pair(
+            KeyName=name, PublicKeyMaterial=public, TagSpecifications=self._tag_specifications(resource)
+        )
         return ExistingResource(name)
 
     def _address(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._ec2.allocate_address(Domain="vpc", TagSpecifications=self._tagged(resource))
+        made = self._ec2.allocate_address(Domain="vpc", TagSpecifications=self._tag_specifications(resource))
         return ExistingResource(made["AllocationId"], address=made["PublicIp"])
 
     def _load_balancer(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
@@ -240,7 +244,7 @@ class AwsDriver:
             # Pods are one hop farther away, so they cannot reach the metadata service.
             MetadataOptions={"HttpTokens": "required", "HttpPutResponseHopLimit": 1},
             BlockDeviceMappings=self._disks(wanted["image"], wanted["gib"], wanted["etcd_gib"]),
-            TagSpecifications=self._tagged(resource, "volume"),
+            TagSpecifications=self._tag_specifications(resource, "volume"),
         )["Instances"][0]
         return ExistingResource(made["InstanceId"], "pending")
 

@@ -19,7 +19,7 @@ _TAG_BATCH_SIZE = 20  # resources per DescribeTags call
 def volumes(session: Session, cluster: str, cluster_id: str, known: Collection[str]) -> list[Volume]:
     """Return the claim volumes that have this cluster's tag or whose IDs are in `known`. Raises CloudError."""
     ways: list[dict[str, Any]] = [
-        {"Name": f"tag:{_of_cluster(cluster)}", "Values": ["owned"]},
+        {"Name": f"tag:{_cluster_tag(cluster)}", "Values": ["owned"]},
         {"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]},
     ]
     if known:
@@ -61,8 +61,8 @@ def leftovers(session: Session, vpc: str, cluster: str, cluster_id: str) -> list
     """Return leftover resources in deletion order. If `cluster` is empty, match only the ID tag. Raises CloudError."""
     elb, own = session.elb, own_name(cluster_id)
     with translate_errors("list load balancers"):
-        balancers = _in_network(elb, "describe_load_balancers", "LoadBalancers", vpc)
-        targets = _in_network(elb, "describe_target_groups", "TargetGroups", vpc)
+        balancers = _list_in_vpc(elb, "describe_load_balancers", "LoadBalancers", vpc)
+        targets = _list_in_vpc(elb, "describe_target_groups", "TargetGroups", vpc)
         arns = [one["LoadBalancerArn"] for one in balancers if one["LoadBalancerName"] != own]
         arns += [one["TargetGroupArn"] for one in targets if one["TargetGroupName"] != own]
         tags = _tags(elb, arns)
@@ -108,17 +108,19 @@ def _unless_gone(what: str, call: Callable[[], object]) -> None:
                 raise
 
 
-def _of_cluster(cluster: str) -> str:
+def _cluster_tag(cluster: str) -> str:
     return f"kubernetes.io/cluster/{cluster}"
 
 
 def _is_of(tags: Mapping[str, str], cluster: str, cluster_id: str) -> bool:
     if CLUSTER_TAG in tags:
         return tags[CLUSTER_TAG] == cluster_id
-    return (bool(cluster) and tags.get(_of_cluster(cluster)) == "owned") or tags.get("elbv2.k8s.aws/cluster") == cluster
+    return (bool(cluster) and tags.get(_cluster_tag(cluster)) == "owned") or tags.get(
+        "elbv2.k8s.aws/cluster"
+    ) == cluster
 
 
-def _in_network(client: Any, call: str, where: str, vpc: str) -> Iterator[Mapping[str, Any]]:
+def _list_in_vpc(client: Any, call: str, where: str, vpc: str) -> Iterator[Mapping[str, Any]]:
     for page in client.get_paginator(call).paginate():
         yield from (one for one in page[where] if one.get("VpcId") == vpc)
 

@@ -14,22 +14,22 @@ def observe_name(session: Session, name: str, existing: Mapping[str, ExistingRes
     if "load-balancer" not in existing:
         return {}
     zone = _zone_of(session, name)
-    if _record(session, zone, name) == _wanted(name, existing):
+    if _record(session, zone, name) == _desired_record(name, existing):
         return {"name": ExistingResource(zone)}
     return {}
 
 
 def make_name(session: Session, name: str, existing: Mapping[str, ExistingResource]) -> ExistingResource:
     zone = _zone_of(session, name)
-    _change(session, zone, "CREATE", _wanted(name, existing))
+    _change(session, zone, "CREATE", _desired_record(name, existing))
     return ExistingResource(zone)
 
 
 def remove_name(session: Session, name: str, existing: Mapping[str, ExistingResource]) -> None:
-    _change(session, existing["name"].id, "DELETE", _wanted(name, existing))
+    _change(session, existing["name"].id, "DELETE", _desired_record(name, existing))
 
 
-def _wanted(name: str, existing: Mapping[str, ExistingResource]) -> dict[str, Any]:
+def _desired_record(name: str, existing: Mapping[str, ExistingResource]) -> dict[str, Any]:
     target = {"Value": existing["load-balancer"].address}
     return {"Name": f"{name}.", "Type": "CNAME", "TTL": _TTL, "ResourceRecords": [target]}
 

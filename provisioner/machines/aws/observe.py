@@ -24,7 +24,7 @@ def observe(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     with translate_errors("list the cluster's resources"):
         found: dict[str, ExistingResource] = {}
         for call, (where, key) in _TAGGED.items():
-            for one in _all(session, call, where, cluster_id):
+            for one in _list_tagged(session, call, where, cluster_id):
                 found[_name(one)] = ExistingResource(one[key])
                 found |= _attachments(one)
         found |= _default_route(session, found)
@@ -44,7 +44,7 @@ def _filters(cluster_id: str) -> list[dict[str, Any]]:
     return [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]}]
 
 
-def _all(session: Session, call: str, where: str, cluster_id: str) -> Iterator[Mapping[str, Any]]:
+def _list_tagged(session: Session, call: str, where: str, cluster_id: str) -> Iterator[Mapping[str, Any]]:
     if not session.ec2.can_paginate(call):
         yield from getattr(session.ec2, call)(Filters=_filters(cluster_id))[where]
         return
@@ -117,12 +117,14 @@ def _state(instance: Mapping[str, Any]) -> str:
 def _load_balancer(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Look up the load balancer and target group by name, because these calls have no filters."""
     name, found = own_name(cluster_id), {}
-    if balancer := _named(session.elb.describe_load_balancers, "LoadBalancers", "LoadBalancerNotFound", name):
+    if balancer := _describe_by_name(
+        session.elb.describe_load_balancers, "LoadBalancers", "LoadBalancerNotFound", name
+    ):
         found["load-balancer"] = ExistingResource(balancer["LoadBalancerArn"], address=balancer["DNSName"])
         listeners = session.elb.describe_listeners(LoadBalancerArn=balancer["LoadBalancerArn"])["Listeners"]
         if listeners:
             found["listener"] = ExistingResource(listeners[0]["ListenerArn"])
-    if targets := _named(session.elb.describe_target_groups, "TargetGroups", "TargetGroupNotFound", name):
+    if targets := _describe_by_name(session.elb.describe_target_groups, "TargetGroups", "TargetGroupNotFound", name):
         found["targets"] = ExistingResource(targets["TargetGroupArn"])
         health = session.elb.describe_target_health(TargetGroupArn=targets["TargetGroupArn"])
         for one in health["TargetHealthDescriptions"]:
@@ -132,7 +134,7 @@ def _load_balancer(session: Session, cluster_id: str) -> dict[str, ExistingResou
     return found
 
 
-def _named(call: Any, where: str, missing: str, name: str) -> Mapping[str, Any] | None:
+def _describe_by_name(call: Any, where: str, missing: str, name: str) -> Mapping[str, Any] | None:
     from botocore.exceptions import ClientError
 
     try:

@@ -65,7 +65,7 @@ class Session:
         try:
             session = boto3.Session(region_name=region or None, profile_name=profile or None)
         except BotoCoreError as error:
-            raise _no_credentials(error) from error
+            raise _no_credentials_error(error) from error
         if not session.region_name:
             raise InventoryError(
                 "no AWS region specified",
@@ -98,7 +98,7 @@ def translate_errors(what: str) -> Iterator[None]:
     try:
         yield
     except NoCredentialsError as error:
-        raise _no_credentials(error) from error
+        raise _no_credentials_error(error) from error
     except (BotoCoreError, ClientError) as error:
         code = code_of(error)
         next_step = _suggested_fix(code, getattr(error, "operation_name", ""))
@@ -139,7 +139,7 @@ def _suggested_fix(code: str, call: str) -> str:
     return "Correct the cause, then run the same command to resume."
 
 
-def _no_credentials(error: Exception) -> InventoryError:
+def _no_credentials_error(error: Exception) -> InventoryError:
     return InventoryError(
         "no usable AWS credentials",
         why=str(error),

@@ -7,13 +7,13 @@ import pytest
 
 from federation.api.refs import Ref
 from federation.controllers.placement.reports import Report, is_ready
-from federation.controllers.status.kind_rules import accepted
+from federation.controllers.status.kind_rules import accepted_condition
 from federation.placement.dependencies import dependencies_of
 from federation.placement.kind_rules import (
     KindRule,
     RuleError,
-    dependencies_by,
-    in_force,
+    effective_rules,
+    evaluate_dependencies,
     kind_rule_of,
     read_as,
     write_into,
@@ -69,9 +69,9 @@ def test_each_member_gets_its_share_without_member_owned_fields() -> None:
 def test_dependencies_come_from_the_pod_template_and_the_rule() -> None:
     named = rule(dependencies="[{'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': object.spec.map}]")
     assert [one.name for one in dependencies_of(read_as(FLEET, SIZED))] == ["robot"]
-    assert dependencies_by(named, FLEET) == (("v1", "ConfigMap", "play", "maps-1"),)
+    assert evaluate_dependencies(named, FLEET) == (("v1", "ConfigMap", "play", "maps-1"),)
     elsewhere = "[{'apiVersion': 'v1', 'kind': 'Secret', 'name': 'x', 'namespace': 'kube-system'}]"
-    assert [one.namespace for one in dependencies_by(rule(dependencies=elsewhere), FLEET)] == ["play"]
+    assert [one.namespace for one in evaluate_dependencies(rule(dependencies=elsewhere), FLEET)] == ["play"]
 
 
 @pytest.mark.parametrize(
@@ -146,18 +146,18 @@ def test_invalid_rules_report_a_reason(spec: dict[str, Any], why: str) -> None:
 
 def test_older_of_two_rules_wins() -> None:
     old, new = rule("b", "2026-11-28T10:00:00Z"), rule("a", "2026-11-28T11:00:00Z")
-    assert in_force([new, old])["games.example.com", "Fleet"] is old
+    assert effective_rules([new, old])["games.example.com", "Fleet"] is old
 
 
 def test_rule_status_is_written_only_when_it_changes() -> None:
     now = dt.datetime(2026, 11, 28, 12, tzinfo=dt.UTC)
     obj: dict[str, Any] = {"metadata": {"name": "fleets", "generation": 1}}
-    first = accepted(obj, "", now)
+    first = accepted_condition(obj, "", now)
     assert first is not None
     assert (first["status"], first["lastTransitionTime"]) == ("True", "2026-11-28T12:00:00Z")
     obj["status"] = {"conditions": [first]}
-    assert accepted(obj, "", now + dt.timedelta(hours=1)) is None
-    broken = accepted(obj, "no expression", now + dt.timedelta(hours=1))
+    assert accepted_condition(obj, "", now + dt.timedelta(hours=1)) is None
+    broken = accepted_condition(obj, "no expression", now + dt.timedelta(hours=1))
     assert broken is not None
     assert (broken["status"], broken["message"]) == ("False", "no expression")
     assert broken["lastTransitionTime"] == "2026-11-28T13:00:00Z"

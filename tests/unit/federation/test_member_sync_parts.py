@@ -7,9 +7,9 @@ import pytest
 from cluster.api.resources import DEPLOYMENTS
 from federation.api.refs import Ref
 from federation.controllers.assignments import APPLIED, GONE, PENDING
-from federation.controllers.member_sync.deletion_brake import Brake
+from federation.controllers.member_sync.deletion_brake import DeletionGuard
 from federation.controllers.member_sync.deletion_order import DeletionOrder
-from federation.controllers.member_sync.drift_backoff import IMMEDIATE_CORRECTIONS, corrected
+from federation.controllers.member_sync.drift_backoff import IMMEDIATE_CORRECTIONS, after_correction
 from federation.controllers.member_sync.rendering import release_patch
 from federation.controllers.member_sync.reports import MemberStatus
 from federation.controllers.member_sync.status_reporter import status_with
@@ -80,7 +80,7 @@ def test_deletions_come_in_the_reverse_order() -> None:
 
 def test_brake_counts_recent_deletions() -> None:
     now = 0.0
-    brake = Brake("east", lambda: now)
+    brake = DeletionGuard("east", lambda: now)
     refs = [Ref("", "ConfigMap", "default", f"c{number}") for number in range(30)]
     done = 0
     for ref in refs:  # one at a time, as the placement controller finds them
@@ -104,12 +104,12 @@ def test_repeated_changes_to_a_field_are_corrected_with_increasing_backoff() -> 
     fight, now = None, 0.0
     pauses = []
     for _ in range(IMMEDIATE_CORRECTIONS + 2):
-        fight = corrected(fight, "spec.replicas", now)
+        fight = after_correction(fight, "spec.replicas", now)
         pauses.append(fight.until - now)
         now = fight.until
     assert pauses == [0.0] * (IMMEDIATE_CORRECTIONS - 1) + [2.0, 4.0, 8.0]
-    assert corrected(fight, "spec.paused", now).corrections == 1
-    assert corrected(fight, "spec.replicas", now + 1000).corrections == 1
+    assert after_correction(fight, "spec.paused", now).corrections == 1
+    assert after_correction(fight, "spec.replicas", now + 1000).corrections == 1
 
 
 def test_three_way_patch_preserves_member_owned_fields() -> None:

@@ -8,20 +8,20 @@ import pytest
 from cluster.api import resources
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
-from federation.cli.frame import aligned
+from federation.cli.frame import format_columns
 from federation.errors import WrongInputError
 from federation.host.kinds import find_kind
 from federation.migration.pinned_policies import (
     MIGRATION,
     clusters_of,
-    derived,
-    moved,
+    derive_policy,
     pin,
     priority_over,
+    retarget_policy,
     selector_for,
 )
 from federation.migration.rebalance import Rebalanced, describe, placed_in, skipped_clusters
-from federation.migration.templates import keeps_data, selects, template_of, why_not
+from federation.migration.templates import keeps_data, promotion_obstacle, selects, template_of
 from federation.placement.plans import Assignment
 from federation.placement.record import Evicting, Record
 
@@ -81,7 +81,7 @@ def test_template_has_no_member_assigned_fields() -> None:
     ],
 )
 def test_unpromotable_objects_report_a_reason(obj: Object, resource: resources.Resource, why: str) -> None:
-    message = why_not(resource, obj)
+    message = promotion_obstacle(resource, obj)
     assert why in message
     assert bool(message) == bool(why)
 
@@ -98,11 +98,11 @@ def test_selecting_services_and_persistent_data_are_detected() -> None:
 
 def test_move_replaces_the_old_cluster_everywhere_in_the_policy() -> None:
     policy = pin("web", "web", "shop", [selector_for(WEB)], ["east", "north"], 0)
-    assert clusters_of(moved(policy, "east", "west", both=True)) == ["east", "north", "west"]
-    assert clusters_of(moved(policy, "east", "west", both=False)) == ["north", "west"]
+    assert clusters_of(retarget_policy(policy, "east", "west", both=True)) == ["east", "north", "west"]
+    assert clusters_of(retarget_policy(policy, "east", "west", both=False)) == ["north", "west"]
     weights = [{"clusters": {"clusterNames": ["east"]}, "weight": 3}]
     policy["spec"]["placement"]["replicaScheduling"] = {"weights": weights}
-    changed = moved(policy, "east", "west", both=False)["spec"]["placement"]["replicaScheduling"]["weights"]
+    changed = retarget_policy(policy, "east", "west", both=False)["spec"]["placement"]["replicaScheduling"]["weights"]
     assert changed == [{"clusters": {"clusterNames": ["west"]}, "weight": 3}]
     assert weights[0]["clusters"] == {"clusterNames": ["east"]}
 
@@ -111,7 +111,7 @@ def test_derived_policy_keeps_the_settings_of_the_effective_policy() -> None:
     old = pin("all", "x", "shop", [{"apiVersion": "apps/v1", "kind": "Deployment"}], ["east"], 4)
     old["spec"]["failover"] = {"tolerationSeconds": 5}
     old["spec"]["placement"] = {"clusterAffinities": [{"affinityName": "a"}], "spreadConstraints": [{"maxGroups": 2}]}
-    made = derived(old, "web-moved", "web", WEB, {"west"})
+    made = derive_policy(old, "web-moved", "web", WEB, {"west"})
     assert made["spec"]["priority"] == 5
     assert made["spec"]["failover"] == {"tolerationSeconds": 5}
     assert made["spec"]["placement"] == {
@@ -120,7 +120,7 @@ def test_derived_policy_keeps_the_settings_of_the_effective_policy() -> None:
     }
     assert made["spec"]["resourceSelectors"] == [selector_for(WEB)]
     assert made["metadata"]["labels"] == {MIGRATION: "web"}
-    assert derived(None, "web-moved", "web", WEB, {"west"})["spec"]["priority"] == 1
+    assert derive_policy(None, "web-moved", "web", WEB, {"west"})["spec"]["priority"] == 1
 
 
 def test_promotion_policy_outranks_all_existing_policies() -> None:
@@ -142,7 +142,7 @@ def test_unknown_kind_is_reported() -> None:
 
 
 def test_control_characters_are_escaped() -> None:
-    assert list(aligned([("NAME", "X"), ("a\x1b[2J", "b")])) == ["NAME       X", "a\\x1b[2J   b"]
+    assert list(format_columns([("NAME", "X"), ("a\x1b[2J", "b")])) == ["NAME       X", "a\\x1b[2J   b"]
 
 
 def test_reschedule_reports_the_result_and_why_clusters_have_no_replicas() -> None:

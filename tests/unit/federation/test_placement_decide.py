@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from federation.api.refs import Ref
-from federation.controllers.placement.decide import TransitionInput, decide, merged, tombstone_all
+from federation.controllers.placement.decide import TransitionInput, decide, merge_tombstones, tombstone_all
 from federation.controllers.placement.reports import Report, are_ready
 from federation.placement.plans import Assignment, Displaced, Eviction, Plan
 from federation.placement.policies import DEFAULT_POLICY, Failover
@@ -234,8 +234,8 @@ def test_deletion_tombstones_all_copies_and_keeps_existing_tombstones() -> None:
 def test_deletion_takes_precedence_over_orphaning() -> None:
     let_go = Tombstone("east", "u1", "NotSelected", THEN, "Orphan")
     deleted = Tombstone("east", "u1", "Deleted", THEN)
-    assert merged([let_go], [deleted]) == (deleted,)
-    assert merged([deleted], [let_go]) == (deleted,)
+    assert merge_tombstones([let_go], [deleted]) == (deleted,)
+    assert merge_tombstones([deleted], [let_go]) == (deleted,)
 
 
 def test_one_column_shows_every_cluster() -> None:

@@ -7,8 +7,8 @@ import pytest
 
 from federation.controllers.placement.replica_ownership import (
     as_autoscaled,
+    autoscaler_decisions,
     replicas_to_keep,
-    scaled_by,
     with_running_replicas,
 )
 from federation.controllers.placement.reports import Report
@@ -100,4 +100,4 @@ def test_only_an_autoscaler_that_changed_a_number_has_decided() -> None:
         "north": Report("Applied", status={"desiredReplicas": 0}),
         "south": Report("Pending"),
     }
-    assert scaled_by(reports) == {"east": 7}
+    assert autoscaler_decisions(reports) == {"east": 7}

@@ -46,14 +46,14 @@ def validate_claim_template(template: Object) -> Errors:
 
 def validate_claim_update(new: Object, old: Object) -> Errors:
     """Require an unchanged spec."""
-    return _unchanged("resource.ResourceClaimSpec", new, old)
+    return _check_spec_unchanged("resource.ResourceClaimSpec", new, old)
 
 
 def validate_claim_template_update(new: Object, old: Object) -> Errors:
-    return validate_claim_template(new) + _unchanged("resource.ResourceClaimTemplateSpec", new, old)
+    return validate_claim_template(new) + _check_spec_unchanged("resource.ResourceClaimTemplateSpec", new, old)
 
 
-def _unchanged(kind: str, new: Object, old: Object) -> Errors:
+def _check_spec_unchanged(kind: str, new: Object, old: Object) -> Errors:
     after, before = new.get("spec"), old.get("spec")
     return [] if after == before else [field_errors.invalid("spec", shown(kind, after), IMMUTABLE)]
 

@@ -106,11 +106,11 @@ def _check_node_selection(spec: Object) -> Errors:
     if not given:
         errors.append(field_errors.required("spec", detail))
     elif len(given) > 1:
-        errors.append(field_errors.invalid("spec", _in_braces(given), f"{detail}, but multiple fields are set"))
+        errors.append(field_errors.invalid("spec", _format_key_set(given), f"{detail}, but multiple fields are set"))
     return errors
 
 
-def _in_braces(keys: list[str]) -> str:
+def _format_key_set(keys: list[str]) -> str:
     return "{" + ", ".join(f"`{key}`" for key in keys) + "}"
 
 
@@ -134,12 +134,12 @@ def _check_device(path: str, device: Object, *, known: dict[str, Object], own_no
     if (count := len(attributes) + len(capacity)) > _PROPERTIES:
         detail = f"the total number of attributes and capacities must not exceed {_PROPERTIES}"
         errors.append(field_errors.invalid(path, count, detail))
-    if (count := sum(map(_values, attributes.values()))) > _VALUES:
+    if (count := sum(map(_count_values, attributes.values()))) > _VALUES:
         detail = f"the total number of attribute values must not exceed {_VALUES}"
         errors.append(field_errors.invalid(path, count, detail))
     shared = bool(device.get("allowMultipleAllocations"))
-    errors += _by_name(f"{path}.attributes", attributes, _check_attribute)
-    errors += _by_name(f"{path}.capacity", capacity, functools.partial(check_capacity, shared=shared))
+    errors += _check_named_entries(f"{path}.attributes", attributes, _check_attribute)
+    errors += _check_named_entries(f"{path}.capacity", capacity, functools.partial(check_capacity, shared=shared))
     taints = listed(device, "taints")
     if taints != listed(known.get(text(device, "name")) or {}, "taints"):
         errors += limited(f"{path}.taints", taints, _TAINTS, check_taint)
@@ -154,11 +154,11 @@ def _check_device(path: str, device: Object, *, known: dict[str, Object], own_no
     return errors + _check_own_nodes(path, device, wanted=own_nodes) + check_binding(path, device)
 
 
-def _values(attribute: Object) -> int:
+def _count_values(attribute: Object) -> int:
     return sum(len(attribute.get(key) or ()) for key in _LISTS) or 1
 
 
-def _by_name(path: str, entries: Object, check: Callable[[str, Any], Errors]) -> Errors:
+def _check_named_entries(path: str, entries: Object, check: Callable[[str, Any], Errors]) -> Errors:
     errors: Errors = []
     for name in sorted(entries):
         errors += qualified_name(path, name) + check(f"{path}[{name}]", entries[name])
@@ -225,5 +225,5 @@ def _check_own_nodes(path: str, device: Object, *, wanted: bool) -> Errors:
     if not given:
         errors.append(field_errors.required(path, detail))
     elif len(given) > 1:
-        errors.append(field_errors.invalid(path, _in_braces(given), detail))
+        errors.append(field_errors.invalid(path, _format_key_set(given), detail))
     return errors

@@ -92,13 +92,13 @@ def _unscalable(resources: Object) -> Object:
 def _check_rest(new: Object, old: Object) -> Errors:
     errors: Errors = []
     for after, before in zip(listed(new, "containers"), listed(old, "containers"), strict=True):
-        if _fixed(after) != _fixed(before) or _claims(before):
+        if _without_resizable_fields(after) != _without_resizable_fields(before) or _claims(before):
             errors.append(field_errors.forbidden("spec", "only cpu and memory resources are mutable"))
     for index, (after, before) in enumerate(
         zip(listed(new, "initContainers"), listed(old, "initContainers"), strict=True)
     ):
         where = f"spec.initContainers[{index}]"
-        if _fixed(after) != _fixed(before) or _claims(before):
+        if _without_resizable_fields(after) != _without_resizable_fields(before) or _claims(before):
             detail = "only cpu and memory resources for init or sidecar containers are mutable"
             errors.append(field_errors.forbidden(where, detail))
         if after != before and after.get("restartPolicy") != "Always":
@@ -121,7 +121,7 @@ def _claims(container: Object) -> list[Object]:
     return listed(mapping(container, "resources"), "claims")
 
 
-def _fixed(container: Object) -> Object:
+def _without_resizable_fields(container: Object) -> Object:
     """Return a container without the fields that a resize may change."""
     found = copy_object(container)
     found["resources"] = _unscalable(mapping(container, "resources"))

@@ -121,13 +121,13 @@ def validate_system(path: str, spec: Object) -> Errors:
         for key in ("hostUsers", "hostPID", "hostIPC", "shareProcessNamespace")
         if spec.get(key) is not None and (spec[key] or key in ("hostUsers", "shareProcessNamespace"))
     ]
-    errors += _forbidden(f"{path}.securityContext", context, _POD_CONTEXT)
+    errors += _forbid_fields(f"{path}.securityContext", context, _POD_CONTEXT)
     for where, container in every_container(spec, path):
-        errors += _forbidden(f"{where}.securityContext", mapping(container, "securityContext"), _CONTAINER_CONTEXT)
+        errors += _forbid_fields(f"{where}.securityContext", mapping(container, "securityContext"), _CONTAINER_CONTEXT)
     return errors
 
 
-def _forbidden(path: str, context: Object, fields: tuple[str, ...]) -> Errors:
+def _forbid_fields(path: str, context: Object, fields: tuple[str, ...]) -> Errors:
     return [
         field_errors.forbidden(f"{path}.{key}", _NOT_ON_WINDOWS)
         for key in fields

@@ -81,7 +81,7 @@ def _claim_path(path: str, location: str, taken: set[str], value: str) -> Errors
     return []
 
 
-def _keys(volume: str, path: str, source: Object, taken: set[str]) -> Errors:
+def _check_key_items(volume: str, path: str, source: Object, taken: set[str]) -> Errors:
     name = text(source, "name")
     errors = [] if name else [field_errors.required(f"{path}.name")]
     for index, item in enumerate(listed(source, "items")):
@@ -100,7 +100,7 @@ def _downward(volume: str, path: str, source: Object, taken: set[str]) -> Errors
     return errors
 
 
-def _token(volume: str, path: str, source: Object, taken: set[str]) -> Errors:
+def _check_token_projection(volume: str, path: str, source: Object, taken: set[str]) -> Errors:
     seconds, errors = source.get("expirationSeconds") or 0, []
     if seconds < _MIN_TOKEN_SECONDS:
         detail = "may not specify a duration less than 10 minutes"
@@ -148,10 +148,10 @@ def _certificate(volume: str, path: str, source: Object, taken: set[str]) -> Err
 
 
 _PROJECTIONS = {
-    "secret": _keys,
-    "configMap": _keys,
+    "secret": _check_key_items,
+    "configMap": _check_key_items,
     "downwardAPI": _downward,
-    "serviceAccountToken": _token,
+    "serviceAccountToken": _check_token_projection,
     "clusterTrustBundle": _trust_bundle,
     "podCertificate": _certificate,
 }

@@ -286,7 +286,7 @@ def _downward_api(path: str, source: Object) -> Errors:
     return check_items(path, source, downward=True)
 
 
-def _requires(*keys: str) -> Callable[[str, Object], Errors]:
+def _required_fields_validator(*keys: str) -> Callable[[str, Object], Errors]:
     """Return a validator that only checks for required fields."""
 
     def check(path: str, source: Object) -> Errors:
@@ -304,25 +304,25 @@ VOLUME_SOURCES: Mapping[str, Callable[[str, Object], Errors]] = {
     "secret": _secret,
     "nfs": nfs,
     "iscsi": iscsi,
-    "glusterfs": _requires("endpoints", "path"),
+    "glusterfs": _required_fields_validator("endpoints", "path"),
     "flocker": _flocker,
     "persistentVolumeClaim": _claim,
-    "rbd": _requires("monitors", "image"),
+    "rbd": _required_fields_validator("monitors", "image"),
     "cinder": _cinder,
-    "cephfs": _requires("monitors"),
+    "cephfs": _required_fields_validator("monitors"),
     "quobyte": _quobyte,
     "downwardAPI": _downward_api,
     "fc": fibre_channel,
     "flexVolume": _flex,
     "configMap": _config_map,
-    "azureFile": _requires("secretName", "shareName"),
-    "vsphereVolume": _requires("volumePath"),
-    "photonPersistentDisk": _requires("pdID"),
-    "portworxVolume": _requires("volumeID"),
+    "azureFile": _required_fields_validator("secretName", "shareName"),
+    "vsphereVolume": _required_fields_validator("volumePath"),
+    "photonPersistentDisk": _required_fields_validator("pdID"),
+    "portworxVolume": _required_fields_validator("volumeID"),
     "azureDisk": _azure_disk,
     "storageos": _storage_os,
     "projected": validate_projected,
-    "scaleIO": _requires("gateway", "system", "volumeName"),
+    "scaleIO": _required_fields_validator("gateway", "system", "volumeName"),
     "csi": _csi,
     "ephemeral": _ephemeral,
     "image": _image,

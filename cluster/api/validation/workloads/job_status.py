@@ -35,10 +35,10 @@ class _StatusValidator:
             for condition in listed(self._new if status is None else status, "conditions")
         )
 
-    def _turned(self, kind: str) -> bool:
+    def _condition_changed(self, kind: str) -> bool:
         return self._is(kind) != self._is(kind, self._old)
 
-    def _changed(self, *keys: str) -> bool:
+    def _fields_changed(self, *keys: str) -> bool:
         return any((self._new.get(key) or None) != (self._old.get(key) or None) for key in keys)
 
     def _refuse(self, field: str, value: object, detail: str) -> None:
@@ -63,24 +63,28 @@ class _StatusValidator:
 
     def _check_end(self) -> None:
         complete, ended, begun = self._is("Complete"), self._new.get("completionTime"), self._new.get("startTime")
-        turned = self._turned("Complete")
-        if (turned or self._turned("Failed")) and complete and self._is("Failed"):
+        turned = self._condition_changed("Complete")
+        if (turned or self._condition_changed("Failed")) and complete and self._is("Failed"):
             self._conflict("cannot set Complete=True and Failed=true conditions")
-        if (turned or self._turned("FailureTarget")) and complete and self._is("FailureTarget"):
+        if (turned or self._condition_changed("FailureTarget")) and complete and self._is("FailureTarget"):
             self._conflict("cannot set Complete=True and FailureTarget=true conditions")
-        if turned or self._changed("completionTime"):
+        if turned or self._fields_changed("completionTime"):
             if ended and not complete:
                 detail = "cannot set completionTime when there is no Complete=True condition"
                 self._refuse("completionTime", ended, detail)
             if complete and not ended:
                 detail = "completionTime is required for Complete jobs"
                 self._found.append(field_errors.required("status.completionTime", detail))
-        if self._changed("startTime", "completionTime") and begun and ended and ended < begun:
+        if self._fields_changed("startTime", "completionTime") and begun and ended and ended < begun:
             self._refuse("completionTime", ended, "must be equal to or after `startTime`")
-        failing = self._turned("Failed") or self._changed("failedIndexes")
+        failing = self._condition_changed("Failed") or self._fields_changed("failedIndexes")
         if failing and self._is("Failed") and not self._is("FailureTarget"):
             self._conflict("cannot set Failed=True condition without the FailureTarget=true condition")
-        if (turned or self._turned("SuccessCriteriaMet")) and complete and not self._is("SuccessCriteriaMet"):
+        if (
+            (turned or self._condition_changed("SuccessCriteriaMet"))
+            and complete
+            and not self._is("SuccessCriteriaMet")
+        ):
             self._conflict("cannot set Complete=True condition without the SuccessCriteriaMet=true condition")
 
     def _check_finished(self) -> None:
@@ -89,13 +93,13 @@ class _StatusValidator:
         if not finished:
             return
         uncounted = mapping(self._new, "uncountedTerminatedPods")
-        if (turned or self._changed("active")) and (self._new.get("active") or 0) > 0:
+        if (turned or self._fields_changed("active")) and (self._new.get("active") or 0) > 0:
             self._refuse("active", self._new["active"], "active>0 is invalid for finished job")
         never_ran = self._spec.get("suspend") and self._spec.get("completions") == 0
-        if (turned or self._changed("startTime")) and not never_ran and not self._new.get("startTime"):
+        if (turned or self._fields_changed("startTime")) and not never_ran and not self._new.get("startTime"):
             detail = "startTime is required for finished job"
             self._found.append(field_errors.required("status.startTime", detail))
-        if (turned or self._changed("uncountedTerminatedPods")) and any(uncounted.values()):
+        if (turned or self._fields_changed("uncountedTerminatedPods")) and any(uncounted.values()):
             value = shown("batch.UncountedTerminatedPods", uncounted)
             self._refuse("uncountedTerminatedPods", value, "must be empty for finished job")
 
@@ -108,15 +112,15 @@ class _StatusValidator:
             try:
                 parsed[key] = parse_indexes(given or "", most if most is not None else 2**31)
             except ValueError as error:
-                if applies and most is not None and self._changed(key):
+                if applies and most is not None and self._fields_changed(key):
                     self._refuse(key, given, f"error parsing {key}: {error}")
-        if self._changed("completedIndexes") and completed and not indexed:
+        if self._fields_changed("completedIndexes") and completed and not indexed:
             detail = "cannot set non-empty completedIndexes when non-indexed completion mode"
             self._refuse("completedIndexes", completed, detail)
-        if self._changed("failedIndexes") and failed is not None and not per_index:
+        if self._fields_changed("failedIndexes") and failed is not None and not per_index:
             detail = "cannot set non-null failedIndexes when backoffLimitPerIndex is null"
             self._refuse("failedIndexes", failed, detail)
-        if self._changed("failedIndexes", "completedIndexes") and most is not None and len(parsed) == 2:
+        if self._fields_changed("failedIndexes", "completedIndexes") and most is not None and len(parsed) == 2:
             both = (
                 max(first, start)
                 for first, last in parsed["completedIndexes"]
@@ -131,9 +135,9 @@ class _StatusValidator:
         finished = any(self._is(kind) for kind in _FINAL)
         turned = finished != any(self._is(kind, self._old) for kind in _FINAL)
         terminating, ready = self._new.get("terminating") or 0, self._new.get("ready") or 0
-        if (turned or self._changed("terminating")) and terminating > 0 and finished:
+        if (turned or self._fields_changed("terminating")) and terminating > 0 and finished:
             self._refuse("terminating", terminating, "terminating>0 is invalid for finished job")
-        if self._changed("ready", "active") and ready > (self._new.get("active") or 0):
+        if self._fields_changed("ready", "active") and ready > (self._new.get("active") or 0):
             self._refuse("ready", ready, "cannot set more ready pods than active")
         if self._is("SuccessCriteriaMet"):
             for kind, shown_as in (("Failed", "Failed=true"), ("FailureTarget", "FailureTarget=true")):
@@ -165,5 +169,5 @@ class _StatusValidator:
             self._refuse("startTime", now, "field is immutable for unsuspended job once set")
         if self._is("SuccessCriteriaMet", self._old) and not self._is("SuccessCriteriaMet"):
             self._conflict("cannot disable the SuccessCriteriaMet=True condition")
-        elif self._is("Complete", self._old) and self._turned("SuccessCriteriaMet"):
+        elif self._is("Complete", self._old) and self._condition_changed("SuccessCriteriaMet"):
             self._conflict("cannot set SuccessCriteriaMet=True for Job already has Complete=true conditions")

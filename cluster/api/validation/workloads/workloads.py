@@ -92,10 +92,10 @@ def _check_rolling_update(path: str, rolling: Object) -> Errors:
 
 
 def validate_deployment_update(new: Object, old: Object) -> Errors:
-    return validate_deployment(new) + _same_selector(new, old)
+    return validate_deployment(new) + _check_selector_unchanged(new, old)
 
 
-def _same_selector(new: Object, old: Object) -> Errors:
+def _check_selector_unchanged(new: Object, old: Object) -> Errors:
     after, before = (selectors.shown(mapping(each, "spec").get("selector")) for each in (new, old))
     return immutable("spec.selector", after, before)
 
@@ -108,7 +108,7 @@ def validate_replica_set(replica_set: Object) -> Errors:
 
 
 def validate_replica_set_update(new: Object, old: Object) -> Errors:
-    return validate_replica_set(new) + _same_selector(new, old)
+    return validate_replica_set(new) + _check_selector_unchanged(new, old)
 
 
 def validate_replication_controller(controller: Object) -> Errors:
@@ -223,12 +223,12 @@ def validate_stateful_set_update(new: Object, old: Object) -> Errors:
         _check_stateful_spec(old_spec) + _check_stateful_pods(old_spec, new=False)
     )
     errors = _check_stateful_spec(new_spec) + _check_stateful_pods(new_spec, new=False, validate_pod_template=sound)
-    if _fixed(new_spec) != _fixed(old_spec):
+    if _immutable_fields(new_spec) != _immutable_fields(old_spec):
         errors.append(field_errors.forbidden("spec", _STATEFUL_SET_FIXED))
     return errors
 
 
-def _fixed(spec: Object) -> Object:
+def _immutable_fields(spec: Object) -> Object:
     return {key: value for key, value in spec.items() if key not in _STATEFUL_SET_MUTABLE and value}
 
 
@@ -278,7 +278,7 @@ def _check_daemon_rolling(path: str, rolling: Object) -> Errors:
 
 
 def validate_daemon_set_update(new: Object, old: Object) -> Errors:
-    return _same_selector(new, old) + validate_daemon_set(new)
+    return _check_selector_unchanged(new, old) + validate_daemon_set(new)
 
 
 def validate_controller_revision(revision: Object) -> Errors:

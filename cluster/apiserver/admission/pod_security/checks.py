@@ -65,7 +65,7 @@ def _containers(names: Sequence[str]) -> str:
     return f"{'container' if len(names) == 1 else 'containers'} {_quote(names)}"
 
 
-def _setters(pod: bool, names: Sequence[str]) -> str:
+def _describe_violators(pod: bool, names: Sequence[str]) -> str:
     """Name the parts of the Pod that set a forbidden value, e.g. `pod and container "c"`."""
     return " and ".join([*(["pod"] if pod else []), *([_containers(names)] if names else [])])
 
@@ -88,15 +88,17 @@ def privileged(metadata: Object, spec: Object) -> Violation | None:
     return Violation("privileged", f"{_containers(bad)} must not set securityContext.privileged=true") if bad else None
 
 
-def _added(security: Object) -> list[str]:
+def _added_capabilities(security: Object) -> list[str]:
     return [str(c) for c in (security.get("capabilities") or {}).get("add") or ()]
 
 
 def capabilities_baseline(metadata: Object, spec: Object) -> Violation | None:
-    bad = _bad_containers(spec, lambda s: not BASELINE_CAPABILITIES.issuperset(_added(s)))
+    bad = _bad_containers(spec, lambda s: not BASELINE_CAPABILITIES.issuperset(_added_capabilities(s)))
     if not bad:
         return None
-    added = {c for container in containers_of(spec) for c in _added(_security(container))} - BASELINE_CAPABILITIES
+    added = {
+        c for container in containers_of(spec) for c in _added_capabilities(_security(container))
+    } - BASELINE_CAPABILITIES
     detail = f"{_containers(bad)} must not include {_quote(sorted(added))} in securityContext.capabilities.add"
     return Violation("non-default capabilities", detail)
 
@@ -106,12 +108,12 @@ def capabilities_restricted(metadata: Object, spec: Object) -> Violation | None:
         return None
     undropped = _bad_containers(spec, lambda s: "ALL" not in ((s.get("capabilities") or {}).get("drop") or ()))
     allowed = {"NET_BIND_SERVICE"}
-    adding = _bad_containers(spec, lambda s: not allowed.issuperset(_added(s)))
+    adding = _bad_containers(spec, lambda s: not allowed.issuperset(_added_capabilities(s)))
     details = []
     if undropped:
         details.append(f'{_containers(undropped)} must set securityContext.capabilities.drop=["ALL"]')
     if adding:
-        added = {c for container in containers_of(spec) for c in _added(_security(container))} - allowed
+        added = {c for container in containers_of(spec) for c in _added_capabilities(_security(container))} - allowed
         details.append(
             f"{_containers(adding)} must not include {_quote(sorted(added))} in securityContext.capabilities.add"
         )
@@ -177,7 +179,7 @@ def app_armor(metadata: Object, spec: Object) -> Violation | None:
     pod, bad = is_bad(_security(spec)), _bad_containers(spec, is_bad)
     details = []
     if pod or bad:
-        details.append(f'{_setters(pod, bad)} must not set AppArmor profile type to "Unconfined"')
+        details.append(f'{_describe_violators(pod, bad)} must not set AppArmor profile type to "Unconfined"')
     for key, value in sorted((metadata.get("annotations") or {}).items()):
         if (
             key.startswith(APPARMOR_PREFIX)
@@ -211,7 +213,7 @@ def se_linux(metadata: Object, spec: Object) -> Violation | None:
     set_ = "set" if pod or len(bad) != 1 else "sets"
     return Violation(
         "seLinuxOptions",
-        f"{_setters(pod, bad)} {set_} forbidden securityContext.seLinuxOptions: {'; '.join(details)}",
+        f"{_describe_violators(pod, bad)} {set_} forbidden securityContext.seLinuxOptions: {'; '.join(details)}",
     )
 
 
@@ -240,7 +242,7 @@ def seccomp_baseline(metadata: Object, spec: Object) -> Violation | None:
             if _bad_seccomp(_security(holder))
         }
     )
-    detail = f"{_setters(pod, bad)} must not set securityContext.seccompProfile.type to {_quote(kinds)}"
+    detail = f"{_describe_violators(pod, bad)} must not set securityContext.seccompProfile.type to {_quote(kinds)}"
     return Violation("seccompProfile", detail)
 
 
@@ -275,7 +277,7 @@ def windows_host_process(metadata: Object, spec: Object) -> Violation | None:
     if not pod and not bad:
         return None
     return Violation(
-        "hostProcess", f"{_setters(pod, bad)} must not set securityContext.windowsOptions.hostProcess=true"
+        "hostProcess", f"{_describe_violators(pod, bad)} must not set securityContext.windowsOptions.hostProcess=true"
     )
 
 
@@ -298,7 +300,7 @@ def run_as_non_root(metadata: Object, spec: Object) -> Violation | None:
     of_pod = _security(spec).get("runAsNonRoot")
     explicit = _bad_containers(spec, lambda s: s.get("runAsNonRoot") is False)
     if of_pod is False or explicit:
-        setters = _setters(of_pod is False, explicit)
+        setters = _describe_violators(of_pod is False, explicit)
         return Violation(reason, f"{setters} must not set securityContext.runAsNonRoot=false")
     if of_pod:
         return None
@@ -315,7 +317,7 @@ def run_as_user(metadata: Object, spec: Object) -> Violation | None:
     bad = _bad_containers(spec, lambda s: s.get("runAsUser") == 0)
     if not pod and not bad:
         return None
-    return Violation("runAsUser=0", f"{_setters(pod, bad)} must not set runAsUser=0")
+    return Violation("runAsUser=0", f"{_describe_violators(pod, bad)} must not set runAsUser=0")
 
 
 # The order in messages: baseline checks first, then by upstream's check name.

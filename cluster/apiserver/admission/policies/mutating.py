@@ -77,7 +77,7 @@ async def admit(bound: BoundPolicies, authorizer: Authorizer | None, request: Ad
     state.output = copy_object(request.obj) if request.obj is not None else None
     fatal = [error for error in errors if error.policy.fails]
     if fatal:
-        raise _forbidden(request, fatal)
+        raise _forbidden_error(request, fatal)
 
 
 async def _invoke(
@@ -94,7 +94,7 @@ async def _invoke(
     inputs = await bound.inputs(request, invocation)
     if policy.conditions.any:
         matched = await evaluation.evaluate(
-            functools.partial(_matched, policy, inputs), REQUEST_BUDGET, request, authorizer
+            functools.partial(_evaluate_match_conditions, policy, inputs), REQUEST_BUDGET, request, authorizer
         )
         if matched.error:
             return [_PolicyError(policy, invocation.binding, matched.error, "Invalid")]
@@ -120,7 +120,7 @@ async def _invoke(
     return errors
 
 
-def _matched(policy: Policy, inputs: Inputs, current: Evaluation) -> Match:
+def _evaluate_match_conditions(policy: Policy, inputs: Inputs, current: Evaluation) -> Match:
     variables = policy.scope(current, inputs.variables(current.known))
     return policy.conditions.match(current.for_match_conditions(), variables)
 
@@ -154,7 +154,7 @@ def _key(invocation: Invocation) -> _Key:
     return invocation.policy.name, invocation.binding.name, metadata.get("namespace", ""), metadata.get("name", "")
 
 
-def _forbidden(request: AdmissionRequest, errors: Sequence[_PolicyError]) -> Forbidden:
+def _forbidden_error(request: AdmissionRequest, errors: Sequence[_PolicyError]) -> Forbidden:
     plain = refuse(request, "admission request denied by policy")
     causes = [{"message": str(error)} for error in errors]
     reason = errors[0].reason or plain.status_reason

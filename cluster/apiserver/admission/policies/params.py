@@ -65,15 +65,15 @@ async def _find(resource: Resource, reference: Object, namespace: str, reader: O
         found = reader.get(resource, namespace, name)
         if found is None:  # the object may be too new for the cache
             found = await reader.get_current(resource, namespace, name)
-        return [] if found is None else [_typed(found, resource)]
+        return [] if found is None else [_with_type_meta(found, resource)]
     try:
         selector = selector_of(reference.get("selector"))
     except ValueError as error:
         raise ConfigurationError(str(error)) from None
     listed = reader.list(resource, namespace)
-    chosen = [_typed(one, resource) for one in listed if selector.matches(one["metadata"].get("labels"))]
+    chosen = [_with_type_meta(one, resource) for one in listed if selector.matches(one["metadata"].get("labels"))]
     return sorted(chosen, key=lambda one: (one["metadata"].get("namespace", ""), one["metadata"]["name"]))
 
 
-def _typed(obj: Object, resource: Resource) -> Object:
+def _with_type_meta(obj: Object, resource: Resource) -> Object:
     return obj if "kind" in obj else {"apiVersion": resource.api_version, "kind": resource.kind, **obj}

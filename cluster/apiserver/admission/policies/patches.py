@@ -39,7 +39,7 @@ def patched(resource: Resource, obj: Object, patch_type: str, value: Any, *, has
         PatchError: The value has the wrong type or cannot be applied to the object.
     """
     applied = patch_type == "ApplyConfiguration"
-    changed = _applied(resource, obj, value) if applied else _json_patched(obj, value)
+    changed = _apply_configuration(resource, obj, value) if applied else _json_patched(obj, value)
     if not has_schema or changed == obj:
         return changed
     changed = copy_object(changed)
@@ -53,7 +53,7 @@ def patched(resource: Resource, obj: Object, patch_type: str, value: Any, *, has
     return changed
 
 
-def _applied(resource: Resource, obj: Object, value: Any) -> Object:
+def _apply_configuration(resource: Resource, obj: Object, value: Any) -> Object:
     if not isinstance(value, Struct) or value.name != "Object":
         raise PatchError(f"unsupported return type from ApplyConfiguration expression: {type_name(value)}")
     _check_names(value, "Object")

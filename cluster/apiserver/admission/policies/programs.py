@@ -181,11 +181,11 @@ class _Compiler:
         environment = admission.environment(
             params=self.params, authorizer=authorizer, variables=self.variables, composed=self.composed
         )
-        return _compiled(text, lambda: environment.compile(text))
+        return _compile_expression(text, lambda: environment.compile(text))
 
     def mutation(self, text: str, kind: str) -> Expression:
         wanted = "Object" if kind == "ApplyConfiguration" else "list(JSONPatch)"
-        return _compiled(
+        return _compile_expression(
             text,
             lambda: admission.compile_mutation(
                 text, wanted, params=self.params, variables=self.variables, composed=self.composed
@@ -193,7 +193,7 @@ class _Compiler:
         )
 
 
-def _compiled(text: str, compile_text: Callable[[], Program]) -> Expression:
+def _compile_expression(text: str, compile_text: Callable[[], Program]) -> Expression:
     try:
         return Expression(text, compile_text())
     except CompileError as error:

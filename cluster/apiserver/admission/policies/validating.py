@@ -72,7 +72,7 @@ async def admit(bound: BoundPolicies, authorizer: Authorizer | None, request: Ad
     for (name, key), values in annotations.items():
         request.annotations[f"{name}/{key}"] = ", ".join(values)
     if denials:
-        raise _forbidden(request, denials[0])
+        raise _denial_error(request, denials[0])
 
 
 def _apply_actions(request: AdmissionRequest, policy: Policy, binding: Binding, failure: Failure) -> list[_Denial]:
@@ -100,7 +100,7 @@ def _apply_actions(request: AdmissionRequest, policy: Policy, binding: Binding, 
     return denials
 
 
-def _forbidden(request: AdmissionRequest, denial: _Denial) -> Forbidden:
+def _denial_error(request: AdmissionRequest, denial: _Denial) -> Forbidden:
     with_binding = f" with binding '{denial.binding.name}'" if denial.binding is not None else ""
     why = f"ValidatingAdmissionPolicy '{denial.policy.name}'{with_binding} denied request: {denial.failure.message}"
     plain = refuse(request, why)

@@ -54,7 +54,7 @@ class JwtAuthenticator:
 
     async def authenticate(self, token: str) -> UserInfo | None:
         """Return the user, or None if the issuer is not configured. Raises TokenRejected for an invalid token."""
-        parsed = _unverified(token)
+        parsed = _decode_unverified(token)
         if parsed is None:
             return None
         header, claims = parsed
@@ -85,7 +85,7 @@ class JwtAuthenticator:
             candidates = await keys.candidates(key_id if isinstance(key_id, str) else "")
         except IssuerUnavailable as error:
             raise TokenRejected(str(error)) from None
-        claims = _verified(token, algorithm, candidates)
+        claims = _verify_signature(token, algorithm, candidates)
         audiences = claims.get("aud")
         listed = [audiences] if isinstance(audiences, str) else audiences
         if not isinstance(listed, list) or not any(audience in settings.audiences for audience in listed):
@@ -100,7 +100,7 @@ class JwtAuthenticator:
         return _CachedToken(user, float(not_before), float(expires), keys.generation)
 
 
-def _unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]] | None:
+def _decode_unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]] | None:
     """Return the unverified header and claims, or None if the token is not a JWT with an issuer."""
     if len(token) > MAX_TOKEN_BYTES or token.count(".") != 2 or not token.isascii():
         return None
@@ -112,7 +112,7 @@ def _unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]] | None:
     return (found["header"], claims) if isinstance(claims.get("iss"), str) else None
 
 
-def _verified(token: str, algorithm: str, candidates: Sequence[IssuerKey]) -> dict[str, Any]:
+def _verify_signature(token: str, algorithm: str, candidates: Sequence[IssuerKey]) -> dict[str, Any]:
     for candidate in candidates:
         # The key determines the algorithm; keys that do not support the token's algorithm are skipped.
         if algorithm not in candidate.algorithms:

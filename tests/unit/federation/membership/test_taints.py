@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from federation.membership.taints import as_text, changed, read_change
+from federation.membership.taints import apply_taint_changes, as_text, read_change
 
 NOW = "2026-11-28T12:00:00Z"
 
@@ -23,12 +23,12 @@ NOW = "2026-11-28T12:00:00Z"
     ],
 )
 def test_taints_are_added_replaced_and_removed(before: list[str], asked: list[str], after: list[str]) -> None:
-    found = changed([_taint(one) for one in before], [read_change(one) for one in asked], NOW)
+    found = apply_taint_changes([_taint(one) for one in before], [read_change(one) for one in asked], NOW)
     assert [as_text(one) for one in found] == after
 
 
 def test_no_execute_taint_records_the_time_added() -> None:
-    [taint] = changed([], [read_change("down:NoExecute")], NOW)
+    [taint] = apply_taint_changes([], [read_change("down:NoExecute")], NOW)
     assert taint == {"key": "down", "effect": "NoExecute", "timeAdded": NOW}
 
 
