@@ -9,7 +9,7 @@ from cluster.machinery.objects import Object
 
 BEFORE: Object = {
     "apiVersion": "e.com/v1",
-    "kind": "Gate",
+    "kind": "Hatch",
     "metadata": {"name": "a", "namespace": "ns", "uid": "u", "labels": {"old": "1"}, "generation": 3},
 }
 
@@ -24,7 +24,7 @@ def answer(*objects: Any, version: str = "v1", uid: str = "r", **result: str) ->
 
 def after(**metadata: Any) -> Object:
     known = {"name": "a", "namespace": "ns", "uid": "u"}
-    return {"apiVersion": "e.com/v2", "kind": "Gate", "metadata": {**known, **metadata}, "spec": {"new": 1}}
+    return {"apiVersion": "e.com/v2", "kind": "Hatch", "metadata": {**known, **metadata}, "spec": {"new": 1}}
 
 
 def test_request_specifies_the_desired_version() -> None:
@@ -57,7 +57,7 @@ def test_metadata_other_than_labels_and_annotations_is_restored() -> None:
         (answer(status="Failed", message="broken"), "failed: broken"),
         (answer(), "returned 0 objects, expected 1"),
         (answer("text"), "returned invalid converted object at index 0"),
-        (answer({**after(), "kind": "Gate"}), "invalid kind (expected Gate, received Gate)"),
+        (answer({**after(), "kind": "Gate"}), "invalid kind (expected Hatch, received Gate)"),
         (answer(after(uid="x")), "must have the same UID: u != x"),
         (answer({**after(), "metadata": 7}), "invalid metadata of type"),
         (answer(after(labels={"a b": "c"})), "metadata.labels"),
