@@ -35,6 +35,7 @@ FOLDERS = (
 """Directories that only Hanse uses."""
 DATA = (
     "/run/containerd",
+    "/run/nri",
     "/var/lib/cni/results",
     "/var/lib/containerd",
     "/var/lib/etcd",
