@@ -180,7 +180,7 @@ def test_wrong_key_and_unreachable_host_are_reported_together(
     done = static(person, file, "--accept-new-host-keys")
 
     assert_error(done, 4, "plain-1: the host rejected the login", "Check `ssh.user` and `ssh.key`", "plain-2: ",
-                 f"away: no answer: {away}:22", "TCP 22 is open")  # fmt: skip
+                 f"away: no response: {away}:22", "TCP 22 is open")  # fmt: skip
 
 
 def test_all_preflight_errors_are_reported_before_any_change(person: Operator, hosts: Hosts, inventory: str) -> None:
