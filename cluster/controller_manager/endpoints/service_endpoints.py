@@ -85,27 +85,33 @@ def publishes_unready(service: Object) -> bool:
 
 def ports_at(service: Object, pod: Object) -> tuple[ResolvedPort, ...]:
     """Return the Service's ports resolved for a Pod, omitting named ports that the Pod lacks."""
-    found = []
+    found, named = [], _named_ports(pod)
     for port in service["spec"].get("ports") or ():
         protocol = port.get("protocol") or "TCP"
-        number = _target_port(port, protocol, pod)
+        number = _target_port(port, protocol, named)
         if number is not None:
             found.append(ResolvedPort(port.get("name") or "", protocol, number, port.get("appProtocol") or ""))
     return tuple(found)
 
 
-def _target_port(port: Object, protocol: str, pod: Object) -> int | None:
+def _target_port(port: Object, protocol: str, named: dict[tuple[str, str], int]) -> int | None:
     target = port.get("targetPort")
     if target is None or target == 0 or target == "":
         return int(port["port"])
     if isinstance(target, int):
         return target
+    return named.get((target, protocol))
+
+
+def _named_ports(pod: Object) -> dict[tuple[str, str], int]:
+    """Return the Pod's container ports by name and protocol. The first of a name wins."""
+    found: dict[tuple[str, str], int] = {}
     sidecars = [c for c in pod["spec"].get("initContainers") or () if c.get("restartPolicy") == "Always"]
     for container in (*(pod["spec"].get("containers") or ()), *sidecars):
-        for candidate in container.get("ports") or ():
-            if candidate.get("name") == target and (candidate.get("protocol") or "TCP") == protocol:
-                return int(candidate["containerPort"])
-    return None
+        for port in container.get("ports") or ():
+            if port.get("name"):
+                found.setdefault((port["name"], port.get("protocol") or "TCP"), int(port["containerPort"]))
+    return found
 
 
 def addresses_of(pod: Object, family: str) -> list[str]:

@@ -99,9 +99,9 @@ class ContainerStart:
         container = start.container.spec
         namespace = self.pod["metadata"]["namespace"]
         secrets = [
-            self.pod_resources.snapshot.get(Reference(resources.SECRETS, namespace, s["name"]))
-            for s in self.pod["spec"].get("imagePullSecrets") or ()
-            if s.get("name")
+            self.pod_resources.snapshot.get(Reference(resources.SECRETS, namespace, name))
+            for name in dict.fromkeys(s.get("name") for s in self.pod["spec"].get("imagePullSecrets") or ())
+            if name
         ]
         try:
             image = await self.node.images.ensure(

@@ -138,12 +138,14 @@ def _has_port_conflict(pod: Object, others: Sequence[Object]) -> bool:
     if not wanted:
         return False
     every = "0.0.0.0"  # noqa: S104
-    for other in others:
-        for protocol, port, ip in _host_ports(other):
-            for own in wanted:
-                if own[:2] == (protocol, port) and (ip == own[2] or every in (ip, own[2])):
-                    return True
-    return False
+    numbers = {(protocol, port) for protocol, port, _ in wanted}
+    return any(
+        (protocol, port) in numbers
+        if ip == every
+        else not wanted.isdisjoint({(protocol, port, ip), (protocol, port, every)})
+        for other in others
+        for protocol, port, ip in _host_ports(other)
+    )
 
 
 def _tolerates_execution(pod: Object, node: Object) -> bool:

@@ -1,10 +1,12 @@
 """A large number in a small object costs the controllers neither time nor memory."""
 
 import datetime
+from collections.abc import Callable
 
 import pytest
 from hypothesis import given, strategies as st
 
+from cluster.controller_manager.endpoints.service_endpoints import ports_at
 from cluster.controller_manager.jobs.index_set import IndexSet
 from cluster.controller_manager.jobs.job_indexes import INDEX, format_indexes, index_of, next_indexes, parse_indexes
 from cluster.controller_manager.jobs.job_policies import met_success_rule
@@ -70,3 +72,13 @@ def test_schedule_is_rejected_or_runs_in_the_future(text: str) -> None:
         return
     following = schedule.next_after(NOW, datetime.UTC)
     assert following is None or following > NOW
+
+
+def test_named_target_ports_are_resolved_in_linear_time() -> None:
+    def prepare(size: int) -> Callable[[], object]:
+        service = {"spec": {"ports": [{"name": f"p{n}", "port": 80, "targetPort": f"p{n}"} for n in range(size)]}}
+        pod = {"spec": {"containers": [{"ports": [{"name": f"p{n}", "containerPort": n + 1} for n in range(size)]}]}}
+        assert [one.port for one in ports_at(service, pod)] == list(range(1, size + 1))
+        return lambda: ports_at(service, pod)
+
+    assert_linear_work(prepare, 500)
