@@ -18,3 +18,7 @@ GATEWAY_MANAGER = "gateway.hanse.io"
 """The managed-by value of the EndpointSlices of Gateway Services."""
 GATEWAY_SERVICE_LABEL = "hanse.io/gateway"
 """The label on Services created for Gateways."""
+GATEWAY_PORTS = range(17000, 30000)
+"""The node ports on which HAProxy listens for Gateways: below the NodePort range and the kernel's ephemeral ports."""
+HOST_RESERVATIONS = Key("kube-system", "ingress-hosts")
+"""The ConfigMap that records the namespace of each Ingress host."""

@@ -44,7 +44,7 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--cluster-dns", default="", help="cluster DNS address, used to resolve external authentication servers"
     )
-    parser.add_argument("--haproxy-user", default="", help="user that HAProxy workers run as")
+    parser.add_argument("--haproxy-user", default="", help="user that HAProxy workers run as if root starts HAProxy")
     parser.add_argument("--haproxy-metrics-port", type=port, default=0, help="metrics port on loopback; 0 disables it")
     parser.add_argument(
         "--folder", type=Path, default=Path("/var/lib/hanse/ingress"), help="HAProxy configuration directory"
@@ -61,6 +61,9 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         default=Key("kube-system", "ingress-default-certificate"),
         metavar="NAMESPACE/NAME",
         help="Secret with the default TLS certificate",
+    )
+    parser.add_argument(
+        "--reserve-hosts", action="store_true", help="reserve each Ingress host for the namespace that used it first"
     )
     parser.add_argument("--healthz-bind-address", type=address_and_port, default=("127.0.0.1", 10254))
     parser.add_argument("--v", "-v", type=int, default=0)
@@ -84,6 +87,7 @@ async def run(flags: argparse.Namespace) -> None:
         ports=(flags.http_port, flags.https_port),
         default_certificate=flags.default_certificate,
         healthz=flags.healthz_bind_address,
+        reserve_hosts=flags.reserve_hosts,
     )
     async with ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="ingress", connections=CONNECTIONS) as client:
         await run_until_signal(IngressService(settings, client).run(), "ingress")

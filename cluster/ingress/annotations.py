@@ -1,44 +1,31 @@
 """
 Parse Ingress annotations: Hanse's own and those of ingress-nginx. No I/O.
 
-Unsupported annotations are reported. If one restricts access, the route denies all requests instead of serving them
-without the restriction.
+An annotation either behaves as in ingress-nginx or is reported. If a reported one restricts access, the route denies
+all requests instead of serving them without the restriction.
 """
 
-import ipaddress
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
-from cryptography.x509 import load_pem_x509_certificates
-
-from cluster.ingress.options import BasicAuth, ClientAuth, Cors, ExternalAuth, Options
+from cluster.ingress.limits import MAX_PROBLEMS, shortened
+from cluster.ingress.nginx import access, catalog, values, variables
+from cluster.ingress.nginx.access import Given, Secret
+from cluster.ingress.options import DEFAULT_TIMEOUT, MAX_HEADER_BYTES, Cors, Options
 from cluster.ingress.routes import Filter, Header, HeaderFilter, NewPath, PathChange, Redirect, Rewrite
+from cluster.machinery.names import dns_subdomain
 
 NGINX = "nginx.ingress.kubernetes.io/"
 OWN = "hanse.io/"
-_SIZES = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
-_SIZE = re.compile(r"(\d+)([kmg]?)b?", re.IGNORECASE)
-_UNSUPPORTED_ACCESS_CONTROLS = frozenset(
-    {
-        "auth-tls-match-cn", "satisfy", "global-rate-limit", "enable-global-auth",
-    }
-)  # fmt: skip
-"""Unsupported annotations that restrict access."""
-_IGNORED = frozenset(
-    {
-        "proxy-buffer-size", "proxy-buffering", "proxy-buffers-number", "proxy-busy-buffers-size",
-        "proxy-request-buffering", "proxy-max-temp-file-size", "proxy-http-version", "client-body-buffer-size",
-        "enable-access-log", "enable-rewrite-log", "service-upstream", "preserve-trailing-slash",
-        "ssl-prefer-server-ciphers",
-        "proxy-next-upstream", "proxy-next-upstream-tries", "proxy-next-upstream-timeout", "load-balance",
-        "connection-proxy-header", "http2-push-preload", "proxy-ssl-verify",
-    }
-)  # fmt: skip
-"""Annotations that are safe to ignore, because HAProxy streams bodies and retries other Pods by default."""
-_SNIPPETS = frozenset(
-    {"configuration-snippet", "server-snippet", "stream-snippet", "auth-snippet", "modsecurity-snippet"}
-)
+MAX_ORIGINS = 200
+MAX_ALIASES = 100
+MAX_HEADERS = 100
+_REDIRECT_CODES = (301, 302, 303, 307, 308)
+_GROUP = re.compile(r"\$(?:([1-9])|\{([1-9])\})")
+_ABSOLUTE = re.compile(r"(https?)://([A-Za-z0-9.-]+)(?::([0-9]{1,5}))?(/[^?]*)?")
+_COOKIE_VALUE = re.compile(r"[!-:<-~]+")
+"""Printable ASCII without a space or a semicolon."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,66 +49,78 @@ class AnnotationSettings:
     redirects_to_https: bool | None = None
     """If None, redirect only for hosts with TLS."""
     is_regex: bool = False
+    """Whether `use-regex` is on. A rewrite also turns a path into a regular expression."""
+    rewrite_target: str = ""
+    """As written. A path that equals it is not rewritten."""
     app_root: str = ""
     www: bool = False
     """Whether to redirect between `www.` and the bare host name."""
+    aliases: tuple[str, ...] = ()
+    """More names for the hosts of the Ingress."""
     canary: Canary | None = None
     closed: bool = False
     """Deny all requests, because an access restriction is invalid or unsupported."""
     problems: tuple[str, ...] = ()
 
 
-class _InvalidValue(ValueError):
-    """An annotation value is invalid. The message gives the reason."""
-
-
-def read_annotations(
-    annotations: Mapping[str, str], secret: Callable[[str], Mapping[str, bytes]]
-) -> AnnotationSettings:
-    """Parse the annotations. `secret` returns the data of a Secret in the same namespace, empty if it is missing."""
-    given = {name.removeprefix(NGINX): value for name, value in annotations.items() if name.startswith(NGINX)}
-    settings = AnnotationSettings()
-    problems: list[str] = []
-    closed = False
-    for name in sorted(given):
-        if name in _PARSERS:
-            try:
-                settings = _PARSERS[name](settings, given, secret)
-            except (_InvalidValue, ValueError) as why:
-                problems.append(f"{name}: {why}")
-                closed |= name in _FAIL_CLOSED
-                if name == "canary":  # an invalid canary gets no traffic instead of all of it
-                    settings = replace(settings, canary=Canary())
-        elif name in _SNIPPETS:
-            problems.append(f"{name}: configuration snippets are not allowed; see {OWN}request-headers")
-        elif name in _UNSUPPORTED_ACCESS_CONTROLS:
-            problems.append(f"{name}: not supported, so all requests are denied")
-            closed = True
-        elif name not in _IGNORED and name not in _PARAMETERS:
-            problems.append(f"{name}: not supported and ignored")
-    for name, on_response in ((f"{OWN}request-headers", False), (f"{OWN}response-headers", True)):
-        if text := annotations.get(name):
-            settings = replace(settings, filters=(*settings.filters, HeaderFilter(on_response, tuple(_headers(text)))))
-    return replace(settings, closed=closed, problems=tuple(problems))
-
-
-def _headers(text: str) -> Iterator[Header]:
-    """Parse one `Name: value` header per line."""
-    for line in text.splitlines():
-        name, colon, value = line.partition(":")
-        if colon:
-            yield Header(name.strip(), value.strip())
-
-
-Given = Mapping[str, str]
-Secret = Callable[[str], Mapping[str, bytes]]
 Reader = Callable[[AnnotationSettings, Given, Secret], AnnotationSettings]
 
 
-def _is_true(text: str) -> bool:
-    if text.lower() not in ("true", "false"):
-        raise _InvalidValue(f"expected true or false, got {text!r}")
-    return text.lower() == "true"
+def read_annotations(annotations: Mapping[str, str], secret: Secret) -> AnnotationSettings:
+    """Parse the annotations. `secret` returns the data of a Secret in the same namespace, empty if it is missing."""
+    given = {name.removeprefix(NGINX): value for name, value in annotations.items() if name.startswith(NGINX)}
+    settings = AnnotationSettings()
+    denials: list[str] = []
+    problems: list[str] = []
+    for name in sorted(given):
+        try:
+            settings = PARSERS.get(name, _unparsed(name))(settings, given, secret)
+        except ValueError as why:
+            if name in _FAIL_CLOSED:
+                denials.append(f"{name}: {why}, so all requests are denied")
+            else:
+                problems.append(f"{name}: {why}")
+            if name == "canary":  # an invalid canary gets no traffic instead of all of it
+                settings = replace(settings, canary=Canary())
+    for name, on_response in ((f"{OWN}request-headers", False), (f"{OWN}response-headers", True)):
+        if text := annotations.get(name):
+            try:
+                settings = _adding(settings, HeaderFilter(on_response, _headers(text)))
+            except ValueError as why:
+                problems.append(f"{name}: {why}")
+    problems += [
+        f"{name}: this prefix is ignored; use {NGINX}"
+        for name in sorted(annotations)
+        if name.startswith(catalog.OTHER_PREFIXES) and name.partition("/")[2] not in given
+    ]
+    reported = [*denials, *settings.problems, *problems][:MAX_PROBLEMS]
+    return replace(settings, closed=bool(denials), problems=tuple(map(shortened, reported)))
+
+
+def _unparsed(name: str) -> Reader:
+    """Return a reader that changes nothing and raises ValueError unless the annotation needs no parser."""
+
+    def read(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+        built_in = catalog.BUILT_IN.get(name, ())
+        if name in catalog.MAIN_OF:
+            if catalog.MAIN_OF[name] not in given:
+                raise ValueError(f"has no effect without {catalog.MAIN_OF[name]}")
+        elif name in catalog.SNIPPETS:
+            raise ValueError(f"configuration snippets are not allowed; see {OWN}request-headers")
+        elif name not in catalog.BUFFER_TUNING and given[name].strip().lower() not in built_in:
+            why = f"only {' or '.join(map(repr, built_in))} is supported" if built_in else "not supported"
+            raise ValueError(why if name in catalog.ACCESS_CONTROLS else f"{why}; the annotation is ignored")
+        return settings
+
+    return read
+
+
+def _headers(text: str) -> tuple[Header, ...]:
+    """Parse one `Name: value` header per line."""
+    lines = [line.partition(":") for line in text.splitlines() if ":" in line]
+    if len(lines) > MAX_HEADERS:
+        raise ValueError(f"lists {len(lines)} headers; the limit is {MAX_HEADERS}")
+    return tuple(Header(name.strip(), value.strip()) for name, _, value in lines)
 
 
 def _with(settings: AnnotationSettings, **changes: object) -> AnnotationSettings:
@@ -132,200 +131,196 @@ def _adding(settings: AnnotationSettings, *filters: Filter) -> AnnotationSetting
     return replace(settings, filters=(*settings.filters, *filters))
 
 
-def _networks(text: str) -> tuple[str, ...]:
-    found = tuple(str(ipaddress.ip_network(part.strip(), strict=False)) for part in text.split(",") if part.strip())
-    if not found:
-        raise _InvalidValue("no CIDR is listed, so all requests are denied")
-    return found
+def _option(option: str, name: str, read: Callable[[str], object]) -> Reader:
+    return lambda settings, given, _: _with(settings, **{option: read(given[name])})
 
 
-def _allowed(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    """Parse the source allow list. `allowlist-source-range` overrides the older `whitelist-source-range`."""
-    return _with(
-        settings, allowed=_networks(given.get("allowlist-source-range", given.get("whitelist-source-range", "")))
+def _networks(option: str, name: str, older_name: str) -> Reader:
+    """Return a reader for a list of networks that has two names. The newer name takes precedence."""
+    return lambda settings, given, _: _with(
+        settings, **{option: values.networks(given[name if name in given else older_name])}
     )
 
 
-def _bytes(text: str) -> int:
-    if not (found := _SIZE.fullmatch(text.strip())):
-        raise _InvalidValue(f"expected a size such as 8m, got {text!r}")
-    return int(found[1]) * _SIZES[found[2].lower()]
-
-
-def _seconds(text: str) -> float:
-    found = float(text.strip().removesuffix("s"))
-    if not found >= 0:
-        raise _InvalidValue(f"expected a non-negative duration, got {text!r}")
-    return found
-
-
-def _protocol(text: str) -> str:
-    known = {"HTTP": "HTTP", "AUTO_HTTP": "HTTP", "HTTPS": "HTTPS", "GRPC": "GRPC", "GRPCS": "GRPCS"}
-    if text.upper() not in known:
-        raise _InvalidValue(f"expected HTTP, HTTPS, GRPC or GRPCS, got {text!r}")
-    return known[text.upper()]
-
-
-def _rewrite(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    """Parse `rewrite-target`. As in ingress-nginx, a target without capture groups replaces the entire path."""
-    target = given["rewrite-target"]
-    is_regex = "$" in target or given.get("use-regex") == "true"
-    value = re.sub(r"\$(\d)", r"\\\1", target)
-    path = NewPath(PathChange.REGEX, value) if is_regex else NewPath(PathChange.FULL, target)
-    return replace(_adding(settings, Rewrite(path=path)), is_regex=settings.is_regex or is_regex)
-
-
-def _redirect(default: int, code: str = "") -> Reader:
-    def read(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-        name = "permanent-redirect" if default == 301 else "temporal-redirect"
-        status = int(given.get(code, default)) if code else default
-        return _adding(settings, Redirect(status=status, url=given[name]))
+def _one_of(known: Mapping[str, str]) -> Callable[[str], str]:
+    def read(text: str) -> str:
+        if text.upper() not in known:
+            raise ValueError(f"expected {' or '.join(known)}, got {text!r}")
+        return known[text.upper()]
 
     return read
 
 
-def _basic_auth(settings: AnnotationSettings, given: Given, secret: Secret) -> AnnotationSettings:
-    if given["auth-type"] != "basic":
-        raise _InvalidValue(f"{given['auth-type']!r} is not supported, so all requests are denied")
-    data = secret(given.get("auth-secret", ""))
-    if given.get("auth-secret-type") == "auth-map":
-        users = tuple((name, hashed.decode().strip()) for name, hashed in sorted(data.items()))
-    else:
-        lines = data.get("auth", b"").decode().split()
-        users = tuple((line.partition(":")[0], line.partition(":")[2]) for line in lines if ":" in line)
-    if not users:
-        raise _InvalidValue(f"Secret {given.get('auth-secret', '')!r} lists no users, so all requests are denied")
-    if old := [name for name, hashed in users if hashed.startswith("$apr1$")]:
-        raise _InvalidValue(f"the password of {old[0]} uses the unsupported APR1 hash; create it with `htpasswd -B`")
-    return _with(settings, login=BasicAuth(given.get("auth-realm", "Authentication required"), users))
-
-
-def _external_auth(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    if given.get("auth-method", "GET") != "GET":
-        raise _InvalidValue("auth-method must be GET, so all requests are denied")
-    if not given["auth-url"].startswith(("http://", "https://")):
-        raise _InvalidValue(f"{given['auth-url']!r} is not a valid URL, so all requests are denied")
-    headers = tuple(name.strip() for name in given.get("auth-response-headers", "").split(",") if name.strip())
-    return _with(settings, external_auth=ExternalAuth(given["auth-url"], given.get("auth-signin", ""), headers))
-
-
-def _client_auth(settings: AnnotationSettings, given: Given, secret: Secret) -> AnnotationSettings:
-    verify_mode = given.get("auth-tls-verify-client", "on")
-    if verify_mode == "off":
+def _rewrite(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+    """Parse `rewrite-target`. As in ingress-nginx, it replaces the entire path, and a URL causes a redirect."""
+    target = given["rewrite-target"]
+    if not target:
         return settings
-    if verify_mode not in ("on", "optional"):
-        raise _InvalidValue(
-            f"auth-tls-verify-client is {verify_mode!r}, not on, off or optional, so all requests are denied"
-        )
-    name = given["auth-tls-secret"]
-    authorities = secret(name).get("ca.crt", b"").decode()
-    if not authorities:
-        raise _InvalidValue(f"no Secret {name!r} with a ca.crt exists in this namespace, so all requests are denied")
-    load_pem_x509_certificates(authorities.encode())
-    return _with(settings, client_auth=ClientAuth(authorities, verify_mode == "optional"))
+    if "\\" in target or " " in target:
+        raise ValueError(f"{target!r} contains a backslash or a space; the path is not rewritten")
+    value = _GROUP.sub(lambda found: f"\\{found[1] or found[2]}", target)
+    if "$" in value:
+        raise ValueError("only the variables $1 to $9 are supported; the path is not rewritten")
+    change = PathChange.FULL if value == target else PathChange.REGEX
+    settings = replace(settings, rewrite_target=target)
+    if url := _ABSOLUTE.fullmatch(value):
+        return _adding(settings, Redirect(302, url[1], url[2], int(url[3] or 0), NewPath(change, url[4] or "/")))
+    if not target.startswith(("/", "$")):
+        raise ValueError(f"{target!r} is not a path or a URL without a query; the path is not rewritten")
+    return _adding(settings, Rewrite(path=NewPath(change, value)))
+
+
+def _redirect(name: str, default: int) -> Reader:
+    def read(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+        code = given.get(f"{name}-code", str(default))
+        if code not in map(str, _REDIRECT_CODES):
+            why = f"{name}-code: expected one of {_REDIRECT_CODES}, got {code!r}; using {default}"
+            settings, code = replace(settings, problems=(*settings.problems, why)), str(default)
+        # The first redirect ends processing. As in ingress-nginx, temporal-redirect overrides permanent-redirect.
+        return replace(settings, filters=(Redirect(int(code), url=variables.checked(given[name])), *settings.filters))
+
+    return read
+
+
+def _app_root(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+    if not given["app-root"].startswith("/"):
+        raise ValueError(f"{given['app-root']!r} is not an absolute path")
+    return replace(settings, app_root=variables.checked(given["app-root"]))
+
+
+def _aliases(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+    names = values.items(given["server-alias"].lower().replace(" ", ","), MAX_ALIASES)
+    if invalid := [name for name in names if len(name) > 253 or dns_subdomain(name.removeprefix("*."))]:
+        raise ValueError(f"{invalid[0]!r} is not a host name")
+    return replace(settings, aliases=names)
 
 
 def _cors(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    if not _is_true(given["enable-cors"]):
+    if not values.boolean(given["enable-cors"]):
         return settings
     usual = Cors()
-    origins = tuple(part.strip() for part in given.get("cors-allow-origin", "*").split(",") if part.strip())
     cors = Cors(
-        origins=origins or ("*",),
-        methods=given.get("cors-allow-methods", usual.methods),
-        headers=given.get("cors-allow-headers", usual.headers),
-        exposed=given.get("cors-expose-headers", ""),
-        credentials=_is_true(given.get("cors-allow-credentials", "true")),
-        max_age=int(given.get("cors-max-age", usual.max_age)),
+        origins=values.items(given.get("cors-allow-origin", "*"), MAX_ORIGINS) or ("*",),
+        methods=given.get("cors-allow-methods", usual.methods).strip(),
+        headers=given.get("cors-allow-headers", usual.headers).strip(),
+        exposed=given.get("cors-expose-headers", "").strip(),
+        credentials=values.boolean(given.get("cors-allow-credentials", "true")),
+        max_age=values.number(given.get("cors-max-age", str(usual.max_age))),
+        as_nginx=True,
     )
     return _with(settings, cors=cors)
 
 
 def _affinity(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
     if given["affinity"] != "cookie":
-        raise _InvalidValue(f"{given['affinity']!r} is not supported; use `cookie`")
-    return _with(settings, cookie=given.get("session-cookie-name", "INGRESSCOOKIE"))
+        raise ValueError(f"{given['affinity']!r} is not supported; use `cookie`")
+    name = given.get("session-cookie-name") or "INGRESSCOOKIE"
+    return _with(settings, cookie=name, cookie_attributes=tuple(_cookie_attributes(given)))
+
+
+def _cookie_attributes(given: Given) -> Iterator[str]:
+    for attribute in ("Path", "Domain", "SameSite"):
+        if value := given.get(f"session-cookie-{attribute.lower()}"):
+            if not _COOKIE_VALUE.fullmatch(value):
+                raise ValueError(f"session-cookie-{attribute.lower()} is not a valid cookie attribute: {value!r}")
+            yield f"{attribute}={value}"
+    # Both are in seconds from now, and browsers prefer Max-Age.
+    if lifetime := given.get("session-cookie-max-age") or given.get("session-cookie-expires"):
+        yield f"Max-Age={values.number(lifetime, 999_999_999)}"
+    if values.boolean(given.get("session-cookie-secure", "false")):
+        yield "Secure"
 
 
 def _canary(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    if not _is_true(given["canary"]):
+    if not values.boolean(given["canary"]):
         return settings
-    pattern = given.get("canary-by-header-pattern", "")
-    return replace(
-        settings,
-        canary=Canary(
-            weight=int(given.get("canary-weight", 0)),
-            total=int(given.get("canary-weight-total", 100)),
-            header=given.get("canary-by-header", "").lower(),
-            value=given.get("canary-by-header-value", "") or pattern,
-            is_regex=bool(pattern),
-            cookie=given.get("canary-by-cookie", ""),
-        ),
+    value, pattern = given.get("canary-by-header-value", ""), given.get("canary-by-header-pattern", "")
+    is_regex = bool(pattern) and not value
+    canary = Canary(
+        weight=values.number(given.get("canary-weight", "0")),
+        total=max(100, values.number(given.get("canary-weight-total", "100"))),
+        header=given.get("canary-by-header", "").lower(),
+        value=f".*(?:{pattern}).*" if is_regex else value,  # the pattern may match any part of the header
+        is_regex=is_regex,
+        cookie=given.get("canary-by-cookie", ""),
     )
+    return replace(settings, canary=canary)
 
 
-def _option(option: str, name: str, read: Callable[[str], object]) -> Reader:
-    return lambda settings, given, _: _with(settings, **{option: read(given[name])})
+def _send_timeout(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+    """Check `proxy-send-timeout`. It is parsed after `proxy-read-timeout`, which sets the timeout for both."""
+    applied = settings.options.response_timeout or DEFAULT_TIMEOUT
+    if values.seconds(given["proxy-send-timeout"]) != applied:
+        raise ValueError(f"sending uses the same timeout as reading, {applied:g} s; set proxy-read-timeout")
+    return settings
 
 
-_PARSERS: Mapping[str, Reader] = {
+def _header_buffer(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+    if values.size(given["proxy-buffer-size"]) > MAX_HEADER_BYTES:
+        raise ValueError(f"responses with more than {MAX_HEADER_BYTES >> 10}k of headers fail with 502")
+    return settings
+
+
+_ALLOWED = _networks("allowed", "allowlist-source-range", "whitelist-source-range")
+_UNLIMITED = _networks("unlimited", "limit-allowlist", "limit-whitelist")
+_PROTOCOLS = {"HTTP": "HTTP", "AUTO_HTTP": "HTTP", "HTTPS": "HTTPS", "GRPC": "GRPC", "GRPCS": "GRPCS"}
+
+PARSERS: Mapping[str, Reader] = {
     "affinity": _affinity,
-    "app-root": lambda settings, given, _: replace(settings, app_root=given["app-root"]),
-    "auth-tls-secret": _client_auth,
-    "auth-type": _basic_auth,
-    "auth-url": _external_auth,
-    "backend-protocol": _option("server_protocol", "backend-protocol", _protocol),
+    "allowlist-source-range": _ALLOWED,
+    "app-root": _app_root,
+    "auth-tls-secret": lambda settings, given, secret: _with(settings, client_auth=access.client_auth(given, secret)),
+    "auth-type": lambda settings, given, secret: _with(settings, login=access.basic_auth(given, secret)),
+    "auth-url": lambda settings, given, _: _with(settings, external_auth=access.external_auth(given)),
+    "backend-protocol": _option("server_protocol", "backend-protocol", _one_of(_PROTOCOLS)),
     "canary": _canary,
-    "denylist-source-range": _option("denied", "denylist-source-range", _networks),
+    "denylist-source-range": _option("denied", "denylist-source-range", values.networks),
     "enable-cors": _cors,
     "force-ssl-redirect": lambda settings, given, _: (
-        replace(settings, redirects_to_https=True) if _is_true(given["force-ssl-redirect"]) else settings
+        replace(settings, redirects_to_https=True) if values.boolean(given["force-ssl-redirect"]) else settings
     ),
-    "from-to-www-redirect": lambda settings, given, _: replace(settings, www=_is_true(given["from-to-www-redirect"])),
-    "limit-connections": _option("connections", "limit-connections", int),
-    "limit-rps": _option("requests_per_second", "limit-rps", int),
-    "permanent-redirect": _redirect(301, "permanent-redirect-code"),
-    "proxy-body-size": _option("max_body_bytes", "proxy-body-size", _bytes),
-    "proxy-connect-timeout": _option("connect_timeout", "proxy-connect-timeout", _seconds),
-    "proxy-read-timeout": _option("response_timeout", "proxy-read-timeout", _seconds),
+    "from-to-www-redirect": lambda settings, given, _: replace(
+        settings, www=values.boolean(given["from-to-www-redirect"])
+    ),
+    "limit-allowlist": _UNLIMITED,
+    "limit-burst-multiplier": _option("burst", "limit-burst-multiplier", lambda text: values.number(text, 1000) or 5),
+    "limit-connections": _option("connections", "limit-connections", values.number),
+    "limit-rpm": _option("requests_per_minute", "limit-rpm", values.number),
+    "limit-rps": _option("requests_per_second", "limit-rps", values.number),
+    "limit-whitelist": _UNLIMITED,
+    "load-balance": _option("balance", "load-balance", _one_of({"ROUND_ROBIN": "roundrobin"})),
+    "permanent-redirect": _redirect("permanent-redirect", 301),
+    "proxy-body-size": _option("max_body_bytes", "proxy-body-size", values.size),
+    "proxy-buffer-size": _header_buffer,
+    "proxy-connect-timeout": _option("connect_timeout", "proxy-connect-timeout", values.seconds),
+    "proxy-read-timeout": _option("response_timeout", "proxy-read-timeout", values.seconds),
+    "proxy-send-timeout": _send_timeout,
     "rewrite-target": _rewrite,
+    "server-alias": _aliases,
     "ssl-redirect": lambda settings, given, _: (
         settings
-        if _is_true(given["ssl-redirect"]) or settings.redirects_to_https
+        if values.boolean(given["ssl-redirect"]) or settings.redirects_to_https
         else replace(settings, redirects_to_https=False)
     ),
-    "temporal-redirect": _redirect(302),
-    "upstream-vhost": lambda settings, given, _: _adding(settings, Rewrite(host=given["upstream-vhost"])),
-    "use-regex": lambda settings, given, _: replace(
-        settings, is_regex=settings.is_regex or _is_true(given["use-regex"])
+    "temporal-redirect": _redirect("temporal-redirect", 302),
+    "upstream-hash-by": _option("hash_by", "upstream-hash-by", variables.checked),
+    "upstream-vhost": lambda settings, given, _: _adding(
+        settings, Rewrite(host=variables.checked(given["upstream-vhost"]))
     ),
-    "whitelist-source-range": _allowed,
-    "allowlist-source-range": _allowed,
+    "use-regex": lambda settings, given, _: replace(settings, is_regex=values.boolean(given["use-regex"])),
+    "whitelist-source-range": _ALLOWED,
     "x-forwarded-prefix": lambda settings, given, _: _adding(
-        settings, HeaderFilter(set=(Header("X-Forwarded-Prefix", given["x-forwarded-prefix"]),))
+        settings,
+        HeaderFilter(set=(Header("X-Forwarded-Prefix", variables.checked(given["x-forwarded-prefix"]), True),)),
     ),
 }
-_PARAMETERS = frozenset(
-    {
-        "auth-tls-verify-client", "auth-tls-verify-depth",
-        "auth-signin", "auth-response-headers", "auth-method", "auth-secret", "auth-secret-type", "auth-realm",
-        "canary-weight", "canary-weight-total", "canary-by-header",
-        "canary-by-header-value", "canary-by-header-pattern", "canary-by-cookie", "cors-allow-origin",
-        "cors-allow-methods", "cors-allow-headers", "cors-allow-credentials", "cors-expose-headers", "cors-max-age",
-        "permanent-redirect-code", "proxy-send-timeout", "session-cookie-name", "affinity-mode",
-        "session-cookie-path", "session-cookie-max-age", "session-cookie-expires", "session-cookie-secure",
-        "session-cookie-samesite", "session-cookie-change-on-failure",
-    }
-)  # fmt: skip
-"""Annotations that are parameters of another annotation."""
-_FAIL_CLOSED = frozenset(
-    {
-        "auth-tls-secret",
-        "auth-type",
-        "auth-url",
-        "whitelist-source-range",
-        "allowlist-source-range",
-        "denylist-source-range",
-    }
-)
+"""Parsers run in the alphabetical order of their annotations."""
+_FAIL_CLOSED = catalog.ACCESS_CONTROLS | {
+    "auth-tls-secret",
+    "auth-type",
+    "auth-url",
+    "whitelist-source-range",
+    "allowlist-source-range",
+    "denylist-source-range",
+}
 """Annotations whose invalid value makes the route deny all requests."""

@@ -1,37 +1,51 @@
-"""Canary Ingresses, which receive part of another Ingress's traffic by weight, header or cookie. No I/O."""
+"""Canary Ingresses, which receive part of the traffic of another Ingress in the same namespace. No I/O."""
 
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from cluster.ingress.annotations import Canary
-from cluster.ingress.routes import Host, Route, Share, ValueMatch, in_order
+from cluster.ingress.routes import Host, PathKind, Route, ServicePort, Share, ValueMatch, in_order
 
 
 def with_canaries(
     routes: Iterable[Route], canaries: Iterable[tuple[Canary, tuple[Route, ...]]]
-) -> tuple[tuple[Route, ...], list[Route]]:
-    """Return all routes in priority order, and the canary routes that have no primary route."""
-    found = {_route_key(route): route for route in reversed(list(routes))}
-    all_routes, orphans = list(routes), []
+) -> tuple[tuple[Route, ...], list[tuple[Route, str]]]:
+    """Return all routes in priority order, and the canary routes that have a problem, each with the problem."""
+    all_routes = list(routes)
+    primaries = {_route_key(route): number for number, route in reversed(list(enumerate(all_routes)))}
+    used: set[int] = set()
+    problems = []
     for canary, own in canaries:
         for part in own:
-            primary = found.get(_route_key(part))
-            if primary is None:
-                orphans.append(part)
+            number = primaries.get(_route_key(part))
+            if number is None:
+                problems.append((part, f"no Ingress serves {part.location} in this namespace"))
                 continue
-            all_routes += _by_request(canary, part, primary)
-            if canary.weight > 0:
-                shares = (
-                    *(replace(share, weight=max(0, canary.total - canary.weight)) for share in primary.shares[:1]),
-                    *(replace(share, weight=canary.weight) for share in part.shares[:1]),
-                )
-                all_routes[all_routes.index(primary)] = found[_route_key(part)] = replace(primary, shares=shares)
-    return in_order(all_routes), orphans
+            primary = all_routes[number]
+            if number in used:
+                problems.append((part, f"{part.location} already has an older canary"))
+            elif not isinstance(primary.shares[0].target, ServicePort):  # its access controls may be invalid
+                problems.append((part, f"{primary.owner} does not forward requests for {part.location}"))
+            else:
+                used.add(number)
+                all_routes += _by_request(canary, part, primary)
+                if canary.weight > 0:
+                    all_routes[number] = _by_weight(canary, part, primary)
+                    if primary.options.cookie:
+                        problems.append((part, "session affinity does not keep a client on the canary or off it"))
+    return in_order(all_routes), problems
 
 
-def _route_key(route: Route) -> tuple[Host, str, str]:
-    return route.host, route.match.kind, route.match.normal_path
+def _route_key(route: Route) -> tuple[str, Host, bool, str]:
+    match = route.match
+    is_exact = match.kind is PathKind.EXACT
+    return route.owner.namespace, route.host, is_exact, match.path if is_exact else match.path.rstrip("/")
+
+
+def _by_weight(canary: Canary, part: Route, primary: Route) -> Route:
+    rest = replace(primary.shares[0], weight=max(0, canary.total - canary.weight))
+    return replace(primary, shares=(rest, replace(part.shares[0], weight=canary.weight)))
 
 
 def _by_request(canary: Canary, part: Route, primary: Route) -> Iterator[Route]:

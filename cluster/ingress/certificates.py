@@ -1,5 +1,6 @@
 """Read certificates and keys from kubernetes.io/tls Secrets and validate them with OpenSSL, as HAProxy does."""
 
+import functools
 import os
 import ssl
 from collections.abc import Mapping
@@ -9,7 +10,11 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from cluster.machinery.base64_text import from_base64
+from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
+
+MAX_NAMES = 200
+"""The most names of a certificate that are used for a TLS entry without hosts."""
 
 
 class BadCertificate(ValueError):
@@ -21,10 +26,11 @@ def read_certificate(data: Mapping[str, str]) -> str:
     try:
         chain, private = from_base64(data["tls.crt"]), from_base64(data["tls.key"])
         shown = x509.load_pem_x509_certificates(chain)[0].public_key()
-        fits = shown == load_pem_private_key(private, None).public_key()
+        # Validating a large RSA key takes minutes, and the key is only compared here.
+        fits = shown == load_pem_private_key(private, None, unsafe_skip_rsa_key_validation=True).public_key()
     except KeyError as error:
         raise BadCertificate(f"has no {error.args[0]}") from None
-    except (ValueError, TypeError, UnsupportedAlgorithm) as error:
+    except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion) as error:
         raise BadCertificate(f"has no valid PEM certificate and key: {error}") from None
     if not fits:
         raise BadCertificate("has a certificate and a key that do not match")
@@ -54,3 +60,18 @@ def certificate_in(secret: Object | None) -> str:
         return read_certificate((secret or {}).get("data") or {})
     except BadCertificate:
         return ""
+
+
+@functools.lru_cache(maxsize=1024)
+def names_in(pem: str) -> tuple[str, ...]:
+    """Return the valid host names and wildcards of the first certificate, or none if they cannot be read."""
+    try:
+        leaf = x509.load_pem_x509_certificates(pem.encode())[0]
+        names = [str(each.value) for each in leaf.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)]
+        for extension in leaf.extensions:
+            if isinstance(extension.value, x509.SubjectAlternativeName):
+                names += extension.value.get_values_for_type(x509.DNSName)
+    except (ValueError, TypeError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        return ()
+    unique = dict.fromkeys(name.lower() for name in names[:MAX_NAMES] if len(name) <= 253)
+    return tuple(name for name in unique if not dns_subdomain(name.removeprefix("*.")))

@@ -1,5 +1,6 @@
 """Find the Pod endpoints and the cluster IP of a Service port. No I/O."""
 
+import socket
 from collections.abc import Collection, Iterable
 
 from cluster.ingress.routes import Endpoint, ServicePort
@@ -26,7 +27,9 @@ def endpoints_of(
         for endpoint in each.get("endpoints") or ():
             conditions = endpoint.get("conditions") or {}
             is_ready = conditions.get("ready") is not False  # the API treats unknown as ready
-            found = {Endpoint(address, number) for address in (endpoint.get("addresses") or ())[:1]}
+            found = {
+                Endpoint(address, number) for address in (endpoint.get("addresses") or ())[:1] if _is_address(address)
+            }
             if is_ready and endpoint.get("nodeName") in silent:
                 unreachable |= found
             elif is_ready:
@@ -39,9 +42,18 @@ def endpoints_of(
 def address_of(wanted: ServicePort, service: Object | None) -> Endpoint | None:
     """Return the cluster IP and port that reach all Pods of the Service, or None if it has no such IP."""
     port, spec = _port(service, wanted.port), (service or {}).get("spec") or {}
-    if port is None or spec.get("clusterIP") in (None, "", "None") or spec.get("internalTrafficPolicy") == "Local":
+    if port is None or not _is_address(spec.get("clusterIP") or "") or spec.get("internalTrafficPolicy") == "Local":
         return None
     return Endpoint(spec["clusterIP"], port["port"])
+
+
+def _is_address(text: str) -> bool:
+    """Return whether the text is an IP address without a zone. It becomes part of HAProxy commands."""
+    try:
+        socket.inet_pton(socket.AF_INET6 if ":" in text else socket.AF_INET, text)
+    except (OSError, ValueError):
+        return False
+    return True
 
 
 def _port(service: Object | None, wanted: str) -> Object | None:

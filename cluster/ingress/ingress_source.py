@@ -4,26 +4,37 @@ import base64
 import contextlib
 import logging
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from functools import partial
 
 from cluster.api import resources
 from cluster.api.ingress_classes import is_managed_ingress
+from cluster.api.ingress_names import HOST_RESERVATIONS
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.ingress.annotations import NGINX
 from cluster.ingress.certificates import certificate_in
-from cluster.ingress.ingresses import ParsedIngress, merge_ingresses, read_ingress
+from cluster.ingress.ingress_merge import Reservations, merge_ingresses
+from cluster.ingress.ingresses import ParsedIngress, owner_of, read_ingress
 from cluster.ingress.merging import Note
+from cluster.ingress.reservations import record_of
 from cluster.ingress.routes import Certificate, Traffic
 from cluster.ingress.writes import write_all
 from cluster.machinery.objects import Key, Object, key_of
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import Conflict, NotFound
 
 log = logging.getLogger(__name__)
 
 INGRESSES = resources.named("ingresses.networking.k8s.io")
 CLASSES = resources.named("ingressclasses.networking.k8s.io")
+
+
+@dataclass(frozen=True, slots=True)
+class _Cached:
+    version: str
+    secrets: dict[Key, str]
+    """The versions of the Secrets that the annotations refer to."""
+    parsed: ParsedIngress
 
 
 class IngressSource:
@@ -32,6 +43,7 @@ class IngressSource:
         secret: Returns a Secret, or None if it does not exist.
         ports: The HTTP and HTTPS ports.
         changed: Called when `traffic` may have changed.
+        reserve_hosts: Whether each host belongs to the namespace that used it first.
     """
 
     def __init__(
@@ -42,12 +54,17 @@ class IngressSource:
         own_certificate: Callable[[], Certificate],
         ports: tuple[int, int],
         changed: Callable[[], None],
+        reserve_hosts: bool = False,
     ) -> None:
         self._client, self._events, self._secret = client, events, secret
         self._own_certificate, self._ports = own_certificate, ports
         self.ingresses = Informer(client, INGRESSES)
         self.classes = Informer(client, CLASSES)
-        self._read: dict[Key, tuple[str, ParsedIngress]] = {}
+        self.informers = [self.ingresses, self.classes]
+        self._reservations: Informer | None = None
+        self._record: tuple[Object, dict[str, str]] | None = None
+        """The ConfigMap that the last merge read, and the data that it should have."""
+        self._read: dict[Key, _Cached] = {}
         self._pem: dict[Key, tuple[str, str]] = {}
         self._reported: set[Note] = set()
 
@@ -60,6 +77,15 @@ class IngressSource:
 
         for informer in (self.ingresses, self.classes):
             informer.add_handler(on_change, on_update, on_change)
+        if reserve_hosts:
+            self._reservations = Informer(
+                client,
+                resources.CONFIG_MAPS,
+                namespace=HOST_RESERVATIONS.namespace,
+                field_selector=f"metadata.name={HOST_RESERVATIONS.name}",
+            )
+            self._reservations.add_handler(on_change, lambda _, new: on_change(new), on_change)
+            self.informers.append(self._reservations)
 
     def managed(self) -> list[Object]:
         classes = {each["metadata"]["name"]: each for each in self.classes.list()}
@@ -68,30 +94,52 @@ class IngressSource:
     def traffic(self) -> tuple[Traffic, list[Note]]:
         read = {key_of(each): self._read_one(each) for each in self.managed()}
         self._read = read
-        named = {entry.secret for _, found in read.values() for entry in found.tls}
+        named = {entry.secret for each in read.values() for entry in each.parsed.tls}
         self._pem = {key: known for key, known in self._pem.items() if key in named}
-        return merge_ingresses(
-            (found for _, found in read.values()), self._certificate, self._own_certificate(), self._ports
+        stored = self._reservations.get(HOST_RESERVATIONS) if self._reservations is not None else None
+        reservations = None if self._reservations is None else Reservations((stored or {}).get("data") or {})
+        merged = merge_ingresses(
+            (each.parsed for each in read.values()),
+            self._certificate,
+            self._own_certificate(),
+            self._ports,
+            reservations,
         )
+        self._record = (stored, record_of(reservations.held or {})) if stored and reservations else None
+        return merged
 
-    def _read_one(self, ingress: Object) -> tuple[str, ParsedIngress]:
-        version = str(ingress["metadata"].get("resourceVersion"))
-        known = self._read.get(key_of(ingress))
-        if known is not None and known[0] == version and not _uses_auth_secret(ingress):
+    def _read_one(self, ingress: Object) -> _Cached:
+        key, version = key_of(ingress), _version(ingress)
+        known = self._read.get(key)
+        if (
+            known is not None
+            and known.version == version
+            and all(_version(self._secret(name)) == seen for name, seen in known.secrets.items())
+        ):
             return known
-        return version, read_ingress(ingress, lambda name: self._content(key_of(ingress).namespace, name))
+        secrets: dict[Key, str] = {}
+        try:
+            parsed = read_ingress(ingress, partial(self._content, key.namespace, secrets))
+        except Exception as error:  # one Ingress must not stop the others
+            log.exception("cannot parse Ingress %s", key)
+            note = Note(
+                owner_of(ingress), "Refused", f"The Ingress is not served: {type(error).__name__} while parsing it"
+            )
+            parsed = ParsedIngress(note.owner, notes=(note,))
+        return _Cached(version, secrets, parsed)
 
-    def _content(self, namespace: str, name: str) -> dict[str, bytes]:
+    def _content(self, namespace: str, used: dict[Key, str], name: str) -> dict[str, bytes]:
         """Return the data of a Secret. `name` may include a namespace; any but the Ingress's own gives no data."""
         location, _, name = name.rpartition("/")
         if location not in ("", namespace):
             return {}
-        data = (self._secret(Key(namespace, name)) or {}).get("data") or {}
-        return {key: base64.b64decode(value) for key, value in data.items()}
+        secret = self._secret(Key(namespace, name))
+        used[Key(namespace, name)] = _version(secret)
+        return {key: base64.b64decode(value) for key, value in ((secret or {}).get("data") or {}).items()}
 
     def _certificate(self, key: Key) -> str:
         secret = self._secret(key)
-        version = str(((secret or {}).get("metadata") or {}).get("resourceVersion"))
+        version = _version(secret)
         if key not in self._pem or self._pem[key][0] != version:
             self._pem[key] = (version, certificate_in(secret))
         return self._pem[key][1]
@@ -106,6 +154,14 @@ class IngressSource:
             if ingress is not None and note.owner.kind == "Ingress":
                 self._events.record(ingress, "Warning", note.reason, note.message)
         self._reported = notes
+
+    async def write_reservations(self) -> None:
+        """Record the hosts of the last merge. Raises ApiError."""
+        if self._record is not None:
+            stored, data = self._record
+            if data != (stored.get("data") or {}):
+                with contextlib.suppress(Conflict):  # the newer ConfigMap triggers another merge
+                    await self._client.update(resources.CONFIG_MAPS, {**stored, "data": data})
 
     async def write_statuses(self, addresses: list[Object]) -> None:
         """Attempt all status updates, then raise the first ApiError."""
@@ -127,10 +183,8 @@ class IngressSource:
         await write_all(writes)
 
 
-def _uses_auth_secret(ingress: Object) -> bool:
-    """Return whether the Ingress uses an authentication Secret, which can change independently of it."""
-    annotations = ingress["metadata"].get("annotations") or {}
-    return f"{NGINX}auth-secret" in annotations or f"{NGINX}auth-tls-secret" in annotations
+def _version(obj: Object | None) -> str:
+    return str(((obj or {}).get("metadata") or {}).get("resourceVersion"))
 
 
 def _routing_fields(ingress: Object) -> tuple[object, object]:

@@ -1,39 +1,31 @@
-"""
-Translate networking.k8s.io/v1 Ingresses into routes. No I/O.
+"""Translate one networking.k8s.io/v1 Ingress into routes. cluster.ingress.ingress_merge combines them. No I/O."""
 
-Each Ingress is parsed separately and the results are merged. Unmatched requests for a host go to the default backend of
-its Ingress. Among identical rules, the oldest wins.
-"""
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
-
-from cluster.ingress.annotations import AnnotationSettings, Canary, read_annotations
-from cluster.ingress.canaries import with_canaries
+from cluster.ingress.annotations import NGINX, OWN, AnnotationSettings, Canary, read_annotations
+from cluster.ingress.limits import BYTES_PER_ROUTE, Cost, excess
 from cluster.ingress.merging import Note
-from cluster.ingress.options import Options
+from cluster.ingress.options import ClientAuth, Options
 from cluster.ingress.routes import (
     ANY_HOST,
-    Certificate,
     FixedResponse,
     Host,
     Labels,
-    Listener,
     Match,
     Owner,
     PathKind,
-    Protocol,
     Redirect,
+    Rewrite,
     Route,
     ServicePort,
     Share,
-    Traffic,
-    in_order,
-    shadowed,
 )
 from cluster.machinery.objects import Key, Object
 
 TABLE = "ingress"
+ACME_PATH = "/.well-known/acme-challenge"
+"""As in ingress-nginx, routes below this path have no HTTPS redirect and no authentication."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,45 +44,82 @@ class ParsedIngress:
     """One parsed Ingress, before it is merged with the others."""
 
     owner: Owner
-    routes: tuple[Route, ...]
-    hosts: frozenset[Host]
-    default: Route | None
-    tls: tuple[TlsEntry, ...]
+    routes: tuple[Route, ...] = ()
+    hosts: frozenset[Host] = frozenset()
+    default: Route | None = None
+    tls: tuple[TlsEntry, ...] = ()
     notes: tuple[Note, ...] = ()
     canary: Canary | None = None
     """If set, the routes take part of the traffic of other Ingresses' routes."""
     aliases: tuple[Route, ...] = ()
-    """`www.` redirects, used only for hosts that no Ingress serves."""
+    """Routes for `www.` redirects and server aliases, used only for hosts that no Ingress serves."""
+    cost: Cost = field(default_factory=Cost)
+    """If this alone exceeds a limit, the routes have not been built."""
+    restricts_access: bool = False
+    client_auth: ClientAuth | None = None
+    regex_hosts: frozenset[Host] = frozenset()
+    """The hosts on which the Ingress turns paths into regular expressions."""
+
+
+def owner_of(ingress: Object) -> Owner:
+    metadata = ingress["metadata"]
+    return Owner(metadata.get("creationTimestamp") or "", metadata.get("namespace") or "", metadata["name"])
 
 
 def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] = lambda _: {}) -> ParsedIngress:
     """Parse an Ingress. `secret` returns the data of a Secret in the same namespace, empty if it is missing."""
-    metadata, spec = ingress["metadata"], ingress.get("spec") or {}
-    owner = Owner(metadata.get("creationTimestamp") or "", metadata.get("namespace") or "", metadata["name"])
-    settings = read_annotations(metadata.get("annotations") or {}, secret)
+    owner, spec = owner_of(ingress), ingress.get("spec") or {}
+    annotations = ingress["metadata"].get("annotations") or {}
+    settings = read_annotations(annotations, secret)
     notes = [Note(owner, "NotHonoured", problem) for problem in settings.problems]
-    client_auth = settings.options.client_auth
-    tls = tuple(_tls(owner, spec, client_auth.authorities if client_auth else ""))
-    make = _RouteBuilder(owner, settings, tls, notes)
+    options = settings.options
+    tls = tuple(_tls(owner, spec, options.client_auth.authorities if options.client_auth else ""))
+    rules = [
+        (read_host(rule.get("host") or ""), (rule.get("http") or {}).get("paths") or ())
+        for rule in spec.get("rules") or ()
+    ]
+    hosts = frozenset(host for host, _ in rules)
+    count = sum(len(paths) + 1 for _, paths in rules) * (1 + len(settings.aliases)) + 1
+    size = sum(len(value) for name, value in annotations.items() if name.startswith((NGINX, OWN)))
+    parsed = ParsedIngress(
+        owner,
+        hosts=hosts,
+        canary=settings.canary,
+        cost=Cost(
+            routes=count * (1 + size // BYTES_PER_ROUTE),
+            tls_hosts=sum(len(entry.hosts) or 1 for entry in tls),
+        ),
+        restricts_access=settings.closed or options.restricts_access,
+        client_auth=options.client_auth,
+    )
+    if excess(parsed.cost):
+        return parsed
+    secure = {host for entry in tls for host in entry.hosts or (ANY_HOST,)}
+    make = _RouteBuilder(owner, settings, secure, notes)
     routes: list[Route] = []
-    hosts = set()
-    for rule in spec.get("rules") or ():
-        host = read_host(rule.get("host") or "")
-        hosts.add(host)
+    for host, paths in rules:
         if settings.app_root:
             routes.append(make.redirect(host, Match("/", PathKind.EXACT), Redirect(url=settings.app_root)))
-        paths = (rule.get("http") or {}).get("paths") or ()
         routes += [make.route(host, make.match(path), path["backend"]) for path in paths]
-    return ParsedIngress(
-        owner,
-        tuple(routes),
-        frozenset(hosts),
-        make.route(ANY_HOST, Match(), spec["defaultBackend"]) if spec.get("defaultBackend") else None,
-        tls,
-        tuple(notes),
-        settings.canary,
-        tuple(make.alias(host) for host in hosts if host.wildcard is Labels.NONE) if settings.www else (),
+    aliases = [make.www(host) for host in hosts if host.wildcard is Labels.NONE] if settings.www else []
+    first = [route for route in routes if route.host == rules[0][0]]
+    aliases += [replace(route, host=read_host(name)) for name in settings.aliases for route in first]
+    return replace(
+        parsed,
+        routes=tuple(routes),
+        default=make.route(ANY_HOST, Match(), spec["defaultBackend"]) if spec.get("defaultBackend") else None,
+        tls=tls,
+        notes=tuple(dict.fromkeys(notes)),
+        aliases=tuple(aliases),
+        regex_hosts=frozenset(host for host, paths in rules if any(make.is_regex(path) for path in paths)),
     )
+
+
+def as_regex(match: Match) -> Match:
+    """Return the match as ingress-nginx uses it on a host with regular expressions. Exact paths stay exact."""
+    if match.kind is not PathKind.PREFIX or match.path == "/":
+        return match
+    return replace(match, kind=PathKind.REGEX, ignore_case=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,35 +128,55 @@ class _RouteBuilder:
 
     owner: Owner
     settings: AnnotationSettings
-    tls: tuple[TlsEntry, ...]
+    secure: Collection[Host]
+    """The hosts of all TLS entries. An entry without hosts counts as ANY_HOST."""
     notes: list[Note]
+
+    def is_regex(self, path: Object) -> bool:
+        return self.settings.is_regex or self.settings.rewrite_target not in ("", path.get("path") or "/")
 
     def match(self, path: Object) -> Match:
         at = path.get("path") or "/"
-        if path.get("pathType") == "Exact":
-            return Match(at, PathKind.EXACT)
-        return Match(at, PathKind.REGEX if self.settings.is_regex else PathKind.PREFIX)
+        if path.get("pathType") != "Exact":
+            return as_regex(Match(at)) if self.is_regex(path) else Match(at)
+        if self.settings.is_regex:
+            self.notes.append(Note(self.owner, "NotHonoured", "use-regex: paths of type Exact are matched exactly"))
+        return Match(at, PathKind.EXACT)
 
-    def _options(self, host: Host) -> Options:
-        secure = self.settings.redirects_to_https
+    def _options(self, host: Host, match: Match) -> Options:
+        options, secure = self.settings.options, self.settings.redirects_to_https
+        if match.path.startswith(ACME_PATH):
+            return replace(options, login=None, external_auth=None, client_auth=None)
         if secure is None:
-            secure = any(_covers(entry.hosts, host) for entry in self.tls)
-        return replace(self.settings.options, redirect_to_https=secure)
+            secure = any(each in self.secure for each in (ANY_HOST, host, host.parent))
+        attributes = options.cookie_attributes
+        if options.cookie and not any(each.startswith("Path=") for each in attributes) and _is_cookie_path(match):
+            attributes += (f"Path={match.path}",)  # other Services of the host may use the same cookie name
+        if options.cookie and secure and "Secure" not in attributes:
+            attributes += ("Secure",)
+        return replace(options, redirect_to_https=secure, cookie_attributes=attributes)
 
     def route(self, host: Host, match: Match, backend: Object) -> Route:
         if self.settings.closed:
             return Route(TABLE, self.owner, host, match, (Share(FixedResponse(403)),))
+        filters = self.settings.filters
+        if match.path == self.settings.rewrite_target or match.path.startswith(ACME_PATH):
+            filters = tuple(each for each in filters if not (isinstance(each, Rewrite) and each.path))
         share = _share(self.owner, backend, self.notes)
-        return Route(TABLE, self.owner, host, match, (share,), self.settings.filters, self._options(host))
+        return Route(TABLE, self.owner, host, match, (share,), filters, self._options(host, match))
 
     def redirect(self, host: Host, match: Match, to: Redirect) -> Route:
-        return Route(TABLE, self.owner, host, match, (Share(FixedResponse(404)),), (to,), self._options(host))
+        return Route(TABLE, self.owner, host, match, (Share(FixedResponse(404)),), (to,), self._options(host, match))
 
-    def alias(self, host: Host) -> Route:
+    def www(self, host: Host) -> Route:
         """Return the redirect to this host from its `www.` or bare counterpart."""
         other = host.name.removeprefix("www.") if host.name.startswith("www.") else f"www.{host.name}"
         to = Redirect(status=308, host=host.name)
         return Route(TABLE, self.owner, Host(other), Match(), (Share(FixedResponse(404)),), (to,))
+
+
+def _is_cookie_path(match: Match) -> bool:
+    return match.kind is not PathKind.REGEX and match.path != "/" and ";" not in match.path
 
 
 def read_host(text: str) -> Host:
@@ -140,14 +189,8 @@ def read_host(text: str) -> Host:
 def _tls(owner: Owner, spec: Object, client_auth: str) -> Iterator[TlsEntry]:
     for entry in spec.get("tls") or ():
         secret = Key(owner.namespace, entry["secretName"]) if entry.get("secretName") else None
-        yield TlsEntry(owner, secret, tuple(read_host(host) for host in entry.get("hosts") or ()), client_auth)
-
-
-def _covers(hosts: tuple[Host, ...], host: Host) -> bool:
-    """Return whether a TLS entry with these hosts covers the host. An entry without hosts covers all."""
-    return (
-        not hosts or host in hosts or (host.wildcard is Labels.NONE and any(each.matches(host.name) for each in hosts))
-    )
+        hosts = tuple(read_host(host) for host in entry.get("hosts") or () if host)
+        yield TlsEntry(owner, secret, hosts, client_auth)
 
 
 def _share(owner: Owner, backend: Object, notes: list[Note]) -> Share:
@@ -157,61 +200,3 @@ def _share(owner: Owner, backend: Object, notes: list[Note]) -> Share:
         return Share(FixedResponse(503))
     port = service.get("port") or {}
     return Share(ServicePort(owner.namespace, service["name"], str(port.get("number") or port.get("name") or "")))
-
-
-def _place(route: Route) -> str:
-    return f"{route.host.name or 'any host'}{route.match.path}"
-
-
-def merge_ingresses(
-    ingresses: Iterable[ParsedIngress],
-    certificate_of: Callable[[Key], str],
-    own_certificate: Certificate,
-    ports: tuple[int, int],
-) -> tuple[Traffic, list[Note]]:
-    """
-    Merge parsed Ingresses into Traffic, and return it with the problems found.
-
-    `certificate_of` returns a Secret's PEM, or an empty string if it is unusable. `own_certificate` is the default
-    certificate. `ports` are the HTTP and HTTPS ports.
-    """
-    by_age = sorted(ingresses, key=lambda each: each.owner)
-    notes = [note for each in by_age for note in each.notes]
-    ingresses = [each for each in by_age if each.canary is None]
-    routes = [route for each in ingresses for route in each.routes]
-    named = {route.host for route in routes}
-    routes += [alias for each in ingresses for alias in each.aliases if alias.host not in named]
-    answered = {
-        route.host for route in routes if route.match.kind is PathKind.PREFIX and route.match.normal_path == "/"
-    }
-    defaults: dict[str, Route] = {}
-    for each in ingresses:
-        if each.default is None:
-            continue
-        if not each.hosts:
-            defaults.setdefault(TABLE, each.default)
-        for host in each.hosts - answered:
-            routes.append(replace(each.default, host=host))
-            answered.add(host)
-    ordered = in_order(routes)
-    for lost, winner in shadowed(ordered):
-        notes.append(Note(lost.owner, "Shadowed", f"{_place(lost)} is served by {winner.owner}, which is older"))
-    ordered, orphans = with_canaries(ordered, [(each.canary, each.routes) for each in by_age if each.canary])
-    notes += [Note(each.owner, "NotHonoured", f"canary: no Ingress serves {_place(each)}") for each in orphans]
-    certificates = [own_certificate]
-    taken: set[Host] = set()
-    for entry in (entry for each in ingresses for entry in each.tls):
-        pem = certificate_of(entry.secret) if entry.secret else ""
-        if not pem:
-            why = f"Secret {entry.secret} has no usable certificate" if entry.secret else "secretName is not set"
-            notes.append(Note(entry.owner, "DefaultCertificate", f"Using the default certificate: {why}"))
-            continue
-        hosts = tuple(host for host in entry.hosts if host not in taken)
-        taken.update(hosts)
-        if hosts or not entry.hosts:
-            certificates.append(Certificate(str(entry.secret), pem, hosts, entry.client_auth))
-    listeners = (
-        Listener("http", ports[0], Protocol.HTTP, TABLE),
-        Listener("https", ports[1], Protocol.HTTPS, TABLE, certificates=tuple(certificates)),
-    )
-    return Traffic(listeners, ordered, defaults), notes

@@ -93,7 +93,7 @@ class IngressLeader:
             self._source.record_events(notes)
         reported = addresses(self._services.get(SERVICE), slices)
         dead = (partial(self._clean_up_slice, each) for each in (*slices, *gateways))
-        await write_all([*dead, partial(self._source.write_statuses, reported)])
+        await write_all([self._source.write_reservations, *dead, partial(self._source.write_statuses, reported)])
 
     async def _clean_up_slice(self, each: Object) -> None:
         """Delete the EndpointSlice of a deleted node, or mark it not ready if the node is not ready."""

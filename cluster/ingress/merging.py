@@ -1,9 +1,10 @@
 """Merge the traffic of Ingresses and Gateways, and describe problems to report to their owners. No I/O."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from cluster.ingress.routes import Endpoint, Owner, ServicePort, Traffic, in_order
+from cluster.machinery.objects import Key, Object
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +25,20 @@ def services_of(parts: Iterable[Traffic]) -> frozenset[ServicePort]:
         for target in (*(share.target for share in route.shares), *(mirror.target for mirror in route.mirrors))
         if isinstance(target, ServicePort)
     )
+
+
+def external_name_notes(traffic: Traffic, service: Callable[[Key], Object | None]) -> set[Note]:
+    """Report ExternalName backends. They are not served, because they could name any other namespace's Service."""
+    return {
+        Note(route.owner, "UnsupportedBackend", f"Service {target.service} has the type ExternalName and returns 503")
+        for route in (*traffic.routes, *traffic.defaults.values())
+        for target in (share.target for share in route.shares)
+        if isinstance(target, ServicePort) and is_external_name(service(Key(target.namespace, target.service)))
+    }
+
+
+def is_external_name(service: Object | None) -> bool:
+    return ((service or {}).get("spec") or {}).get("type") == "ExternalName"
 
 
 def joined(

@@ -2,6 +2,11 @@
 
 from dataclasses import dataclass, field
 
+DEFAULT_TIMEOUT = 60
+"""Seconds to wait for a Pod's response."""
+MAX_HEADER_BYTES = 32768
+"""HAProxy's buffer size, which limits the headers of a request or response."""
+
 
 @dataclass(frozen=True, slots=True)
 class Cors:
@@ -16,6 +21,8 @@ class Cors:
     credentials: bool = True
     max_age: int = 1_728_000
     """Seconds."""
+    as_nginx: bool = False
+    """Follow ingress-nginx instead of Gateway API: send `*` literally, and let a wildcard match one label."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +39,7 @@ class ExternalAuth:
     """External authentication: another server is queried for every request, and a 2xx response allows it."""
 
     url: str
-    """May contain `$host`, `$scheme` and `$request_uri`, as may `login`."""
+    """May contain nginx variables, as may `login`."""
     login: str = ""
     """Sign-in URL for unauthenticated clients. If empty, they get the authentication server's status."""
     headers: tuple[str, ...] = ()
@@ -66,6 +73,11 @@ class Options:
     """Maximum request body size; 0 means unlimited."""
     requests_per_second: int = 0
     """Request rate limit per client; 0 means unlimited."""
+    requests_per_minute: int = 0
+    burst: int = 5
+    """The multiple of a rate limit that a client may send in one burst."""
+    unlimited: tuple[str, ...] = ()
+    """Client CIDRs that are exempt from rate and connection limits."""
     connections: int = 0
     """Concurrent connection limit per client; 0 means unlimited."""
     login: BasicAuth | None = None
@@ -74,6 +86,16 @@ class Options:
     cors: Cors | None = None
     cookie: str = ""
     """Name of the session affinity cookie. If empty, affinity is off."""
+    cookie_attributes: tuple[str, ...] = ()
+    """Attributes of that cookie, such as `Max-Age=60`."""
+    hash_by: str = ""
+    """If set, requests with the same value of this text, which may contain nginx variables, go to the same Pod."""
+    balance: str = ""
+    """An HAProxy load balancing algorithm. If empty, the less busy of two random Pods is used."""
+
+    @property
+    def restricts_access(self) -> bool:
+        return bool(self.allowed or self.denied or self.login or self.external_auth or self.client_auth)
 
 
 DEFAULT_OPTIONS = Options()

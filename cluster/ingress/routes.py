@@ -4,14 +4,20 @@ The routing model for incoming traffic: ports, hosts, matches, filters and Servi
 Ingresses and Gateways are translated into this model, and cluster.ingress.haproxy implements it.
 
 A request arrives at a Listener. The most specific host in the Listener's table is selected, then that host's first
-matching route in `priority` order. If none matches, the request goes to the table's default route or gets 404.
+matching route in `priority` order. If none matches, a Gateway listener tries the less specific hosts. Finally the
+request goes to the table's default route or gets 404.
 """
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum
+from urllib.parse import unquote
 
 from cluster.ingress.options import DEFAULT_OPTIONS, Options
+
+_SLASHES = re.compile(r"//+")
+_LITERAL = re.compile(r"[A-Za-z0-9/_~-]+")
 
 
 class Protocol(StrEnum):
@@ -64,6 +70,16 @@ class Host:
             return bool(first) and rest == self.name
         return host.endswith(f".{self.name}") and host != f".{self.name}"
 
+    def __str__(self) -> str:
+        if self.wildcard is Labels.NONE:
+            return self.name
+        return f"*.{self.name}" if self.name else "any host"
+
+    @property
+    def parent(self) -> "Host":
+        """The Ingress wildcard that matches this host."""
+        return Host(self.name.partition(".")[2], Labels.ONE) if self.wildcard is Labels.NONE else self
+
     @property
     def precedence(self) -> tuple[bool, int]:
         """Sort key: exact names first, then the longest wildcard."""
@@ -99,6 +115,8 @@ class Listener:
     """The first certificate is the default."""
     outer_port: int = 0
     """The port that clients connect to, sent to backends as X-Forwarded-Port. 0 means the same as `port`."""
+    falls_through: bool = False
+    """Whether a request that matches no route of its host continues to the routes of less specific hosts."""
 
 
 class PathKind(StrEnum):
@@ -126,22 +144,46 @@ class Match:
     """If empty, any method matches."""
     headers: tuple[ValueMatch, ...] = ()
     query: tuple[ValueMatch, ...] = ()
+    ignore_case: bool = False
+    """Applies only to a regular expression for the path."""
+
+    @property
+    def is_caseless_prefix(self) -> bool:
+        """Whether the path is a case-insensitive regular expression without special characters."""
+        return self.kind is PathKind.REGEX and self.ignore_case and _LITERAL.fullmatch(self.path) is not None
+
+    @property
+    def expressions(self) -> int:
+        """The number of regular expressions that HAProxy evaluates for this match."""
+        in_path = self.kind is PathKind.REGEX and not self.is_caseless_prefix
+        return in_path + sum(each.is_regex for each in (*self.headers, *self.query))
 
     @property
     def is_plain(self) -> bool:
         """Whether the match depends only on a literal path, so that a map lookup is enough."""
-        return self.kind is not PathKind.REGEX and not (self.method or self.headers or self.query)
+        return not (self.method or self.headers or self.query or self.expressions)
 
     @property
     def normal_path(self) -> str:
-        """The path without a trailing slash for a prefix match, since `/foo` and `/foo/` are equivalent."""
-        return (self.path.rstrip("/") or "/") if self.kind is PathKind.PREFIX else self.path
+        """
+        The path in the form in which requests are matched: decoded except for spaces, and without repeated slashes.
+
+        A prefix has no trailing slash, since `/foo` and `/foo/` are equivalent.
+        """
+        path = self.path
+        if self.kind is PathKind.REGEX:
+            return path
+        if "%" in path or "//" in path or " " in path:
+            path = _SLASHES.sub("/", unquote(path, errors="surrogateescape")).replace(" ", "%20")
+        return (path.rstrip("/") or "/") if self.kind is PathKind.PREFIX else path
 
 
 @dataclass(frozen=True, slots=True)
 class Header:
     name: str
     value: str
+    has_variables: bool = False
+    """Whether nginx variables in the value are replaced."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,12 +221,13 @@ class Redirect:
     """0 means the default port of the new scheme, or the listener's port if the scheme is unchanged."""
     path: NewPath | None = None
     url: str = ""
-    """A complete target URL, which overrides the other fields."""
+    """A complete target URL, which overrides the other fields. It may contain nginx variables."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rewrite:
     host: str = ""
+    """May contain nginx variables."""
     path: NewPath | None = None
 
 
@@ -240,6 +283,23 @@ class Route:
     @property
     def mirrors(self) -> tuple[Mirror, ...]:
         return tuple(one for one in self.filters if isinstance(one, Mirror))
+
+    @property
+    def location(self) -> str:
+        """The host and path, for messages."""
+        return f"{self.host}{self.match.path}"
+
+    def without_match(self) -> "Route | None":
+        """
+        Return the replacement for a route whose match is invalid, or None if it can be dropped.
+
+        A route that restricts access is replaced by a closed route for the directory that its path starts with.
+        """
+        if not self.options.restricts_access and self.shares != (Share(FixedResponse(403)),):
+            return None
+        start = _LITERAL.match(self.match.path[:256])
+        directory = start[0].rpartition("/")[0] if start and start[0].startswith("/") else ""
+        return replace(self.closed(), match=Match(directory or "/"))
 
     def closed(self) -> "Route":
         """

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.machinery.names import dns_label, dns_subdomain
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, Forbidden, NotFound
 
@@ -20,6 +21,10 @@ MAX_READ_RATE = 50.0  # reads per second for all Secrets together
 READERS = 8
 TRIES = 5
 """Attempts to read a forbidden Secret. The authorizer may see a new Ingress slightly later than this process."""
+MAX_WAIT = 3.0
+"""Seconds for which unread Secrets may delay route changes. After that, they count as missing until they are read."""
+MAX_INITIAL_WAIT = 60.0
+"""The same after a start, when all Secrets are unread and HAProxy still serves the previous routes."""
 
 
 class ReferencedSecrets:
@@ -37,18 +42,36 @@ class ReferencedSecrets:
         """Secrets not read yet -> number of forbidden attempts."""
         self._due: asyncio.Queue[Key] = asyncio.Queue()
         self._followed: dict[Key, asyncio.Task[None]] = {}
+        self._initial_deadline: float | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._has_waited = False
 
     def get(self, key: Key) -> Object | None:
         """Return the Secret, or None if it is missing or not read yet. `changed` is called once it has been read."""
-        if key.name and key not in self._known and key not in self._unread:
+        if key not in self._known and key not in self._unread and _is_valid(key):
             self._unread[key] = 0
             self._due.put_nowait(key)
         return self._known.get(key)
 
     @property
     def settled(self) -> bool:
-        """Whether every requested Secret has been looked up."""
-        return not self._unread
+        """Whether every requested Secret has been looked up, or the wait for the remaining ones is over."""
+        if not self._unread:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer, self._has_waited = None, False
+            return True
+        if self._timer is None:
+            loop = asyncio.get_running_loop()
+            if self._initial_deadline is None:
+                self._initial_deadline = loop.time() + MAX_INITIAL_WAIT
+            self._timer = loop.call_at(max(loop.time() + MAX_WAIT, self._initial_deadline), self._stop_waiting)
+        return self._has_waited
+
+    def _stop_waiting(self) -> None:
+        log.warning("serving routes without %d Secrets that have not been read yet", len(self._unread))
+        self._has_waited = True
+        self._changed()
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -126,3 +149,8 @@ class ReferencedSecrets:
     def _sync_after(self, seconds: float, key: Key) -> None:
         least = len(self._known) / MAX_READ_RATE
         asyncio.get_running_loop().call_later(max(seconds, least), self._due.put_nowait, key)
+
+
+def _is_valid(key: Key) -> bool:
+    """Return whether a Secret can have this name. Annotations can contain any text."""
+    return len(key.name) <= 253 and not dns_subdomain(key.name) and not dns_label(key.namespace)

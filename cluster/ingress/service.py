@@ -21,12 +21,13 @@ from cluster.ingress.gateway.source import GatewaySource, Node, SharedState
 from cluster.ingress.haproxy.configuration import Refusal
 from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.haproxy.manager import HaproxyManager
+from cluster.ingress.ingress_merge import merge_ingresses
 from cluster.ingress.ingress_source import IngressSource
-from cluster.ingress.ingresses import merge_ingresses
 from cluster.ingress.leader import IngressLeader
-from cluster.ingress.merging import Note
+from cluster.ingress.limits import MAX_PROBLEMS, shortened
+from cluster.ingress.merging import Note, external_name_notes, is_external_name
 from cluster.ingress.node_endpoints import addresses_for_service, is_node_slice, offer, slice_of
-from cluster.ingress.routes import Certificate, Traffic
+from cluster.ingress.routes import Certificate, Owner, Traffic
 from cluster.ingress.secrets import ReferencedSecrets
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
@@ -55,6 +56,8 @@ class IngressSettings:
     default_certificate: Key
     """Secret with the default certificate. If it is missing, an untrusted one is generated."""
     healthz: tuple[str, int]
+    reserve_hosts: bool = False
+    """Whether each Ingress host belongs to the namespace that used it first."""
 
 
 async def _allow_all(_: web.BaseRequest) -> bool:
@@ -81,7 +84,13 @@ class IngressService:
         self._nodes = Informer(client, resources.NODES)
         self._secrets = ReferencedSecrets(client, self._trigger_sync)
         self._ingresses = IngressSource(
-            client, self._events, self._secrets.get, self._default_certificate, settings.ports, self._trigger_sync
+            client,
+            self._events,
+            self._secrets.get,
+            self._default_certificate,
+            settings.ports,
+            self._trigger_sync,
+            settings.reserve_hosts,
         )
         self._gateways = GatewaySource(
             client,
@@ -125,6 +134,8 @@ class IngressService:
     def _address_changed(self, service: Object) -> None:
         if key_of(service) == SERVICE:
             self._leader.trigger_sync()
+        elif is_external_name(service):
+            self._trigger_sync()
 
     def _node_changed(self, each: Object) -> None:
         if each["kind"] == "Node" or is_node_slice(each):
@@ -136,19 +147,24 @@ class IngressService:
 
     def _traffic_of_ingresses(self) -> Traffic | None:
         """Return None until the Ingresses and the Secrets they refer to have been loaded."""
-        if not (self._ingresses.ingresses.has_synced and self._ingresses.classes.has_synced):
+        if not all(informer.has_synced for informer in self._ingresses.informers):
             return None
         traffic, notes = self._ingresses.traffic()
         if not self._secrets.settled:
             return None
-        self._notes = notes
+        self._notes = [*notes, *external_name_notes(traffic, self._services.get)]
         self._leader.trigger_sync()
         return traffic
 
     def _refused(self, refusals: Iterable[Refusal]) -> None:
         refusals = list(refusals)
         self._gateways.refused(refusals)
-        self._refusals = [Note(each.owner, "Refused", f"HAProxy rejected it: {each.why}") for each in refusals]
+        reasons: dict[Owner, dict[str, None]] = {}
+        for each in refusals:
+            reasons.setdefault(each.owner, {})[shortened(f"HAProxy rejected it: {each.why}")] = None
+        self._refusals = [
+            Note(owner, "Refused", why) for owner, own in reasons.items() for why in list(own)[:MAX_PROBLEMS]
+        ]
         self._leader.trigger_sync()
 
     async def run(self) -> None:
@@ -163,7 +179,7 @@ class IngressService:
         ):
             for informer in (self._services, self._slices, self._nodes):
                 tasks.create_task(informer.run(), name=f"watch {informer.resource.plural}")
-            for informer in (self._ingresses.ingresses, self._ingresses.classes):
+            for informer in self._ingresses.informers:
                 tasks.create_task(self._follow(informer), name=f"watch {informer.resource.plural}")
             tasks.create_task(self._secrets.run(), name="Secrets")
             tasks.create_task(self._events.run(), name="Events")

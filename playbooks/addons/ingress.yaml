@@ -73,6 +73,15 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: hanse:cl
 subjects:
   - {apiGroup: rbac.authorization.k8s.io, kind: User, name: system:cluster-ingress}
 ---
+# The namespace of each Ingress host. cluster-ingress fills it if it runs with --reserve-hosts.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: ingress-hosts
+  namespace: kube-system
+  labels:
+    addonmanager.kubernetes.io/mode: EnsureExists
+---
 # Leader election for writing statuses.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -82,6 +91,7 @@ metadata:
 rules:
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, update], resourceNames: [ingress]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
+  - {apiGroups: [""], resources: [configmaps], verbs: [get, list, watch, update], resourceNames: [ingress-hosts]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -25,10 +25,10 @@ def find(traffic: Traffic, request: Request) -> Route | None:
     matching = [each for each in traffic.listeners if each.port == request.port and each.host.matches(host)]
     if not matching:
         return None
-    table = min(matching, key=lambda each: each.host.precedence).table
+    listener = min(matching, key=lambda each: each.host.precedence)
+    table = listener.table
     hosts = {route.host for route in traffic.routes if route.table == table and route.host.matches(host)}
-    if hosts:
-        closest = min(hosts, key=lambda each: each.precedence)
+    for closest in sorted(hosts, key=lambda each: each.precedence)[: None if listener.falls_through else 1]:
         for route in traffic.routes:
             if route.table == table and route.host == closest and _matches(route.match, request):
                 return route
@@ -48,7 +48,7 @@ def _matches_path(match: Match, path: str) -> bool:
     if match.kind is PathKind.EXACT:
         return path == match.path
     if match.kind is PathKind.REGEX:
-        return re.match(match.path, path) is not None
+        return re.match(match.path, path, re.IGNORECASE if match.ignore_case else 0) is not None
     return f"{path}/".startswith(f"{match.path.rstrip('/')}/")
 
 

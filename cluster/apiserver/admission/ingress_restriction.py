@@ -4,12 +4,15 @@ IngressRestriction: limits which Services and EndpointSlices the ingress control
 The controller can write only the Services of Gateways, and EndpointSlices that point those Services, or the shared
 Ingress Service, at nodes. It runs on every node under one user name, so a compromised node must not be able to redirect
 other traffic. cluster.apiserver.authorization.ingress decides by object name; this plugin checks contents.
+
+The target ports of a Gateway's Service are ports of the nodes, so other users cannot choose them.
 """
 
 from cluster.api import resources
 from cluster.api.gateway_api.kinds import GATEWAYS
 from cluster.api.ingress_names import (
     GATEWAY_MANAGER,
+    GATEWAY_PORTS,
     GATEWAY_SERVICE_LABEL,
     INGRESS_MANAGER,
     MANAGER_LABEL,
@@ -29,9 +32,14 @@ class IngressRestriction(Plugin):
     resources = frozenset({"services", "endpointslices.discovery.k8s.io"})
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if request.user.name != USER:
-            return
         is_service = request.resource.plural == "services"
+        if request.user.name != USER:
+            if is_service and "system:masters" not in request.user.groups and _claims_node_ports(request):
+                why = (
+                    f"only the ingress controller can set the label {GATEWAY_SERVICE_LABEL} or a Gateway's target ports"
+                )
+                raise refuse(request, why)
+            return
         if request.old is not None and not (_is_gateway_service if is_service else _is_managed_by_ingress)(request.old):
             raise refuse(request, "the ingress controller can only modify objects that it created")
         if request.obj is None or request.operation == DELETE:
@@ -42,14 +50,22 @@ class IngressRestriction(Plugin):
 
     async def _service_violation(self, service: Object) -> str:
         """Return the requirement that the Service violates, or an empty string."""
-        metadata, spec = service["metadata"], spec_of(service)
-        owner: Object = next((one for one in metadata.get("ownerReferences") or () if one["kind"] == GATEWAYS.kind), {})
-        gateway = await self._find(GATEWAYS, Key(metadata["namespace"], owner.get("name") or ""))
-        if not _is_gateway_service(service) or gateway is None or gateway["metadata"]["uid"] != owner.get("uid"):
+        spec = spec_of(service)
+        if not await self._belongs_to_gateway(service):
             return f"Services that belong to a Gateway and have the label {GATEWAY_SERVICE_LABEL}"
         if spec.get("type") != "LoadBalancer" or spec.get("selector") or spec.get("externalIPs"):
             return "Services of type LoadBalancer without a selector or external IPs"
+        if not all(_is_gateway_port(port) for port in _target_ports(service)):
+            return f"target ports from {GATEWAY_PORTS[0]} to {GATEWAY_PORTS[-1]}"
         return ""
+
+    async def _belongs_to_gateway(self, service: Object) -> bool:
+        if not _is_gateway_service(service):
+            return False
+        metadata = service["metadata"]
+        owner: Object = next((one for one in metadata.get("ownerReferences") or () if one["kind"] == GATEWAYS.kind), {})
+        gateway = await self._find(GATEWAYS, Key(metadata["namespace"], owner.get("name") or ""))
+        return gateway is not None and gateway["metadata"]["uid"] == owner.get("uid")
 
     async def _slice_violation(self, endpoint_slice: Object) -> str:
         metadata = endpoint_slice["metadata"]
@@ -58,9 +74,11 @@ class IngressRestriction(Plugin):
         if (
             not _is_managed_by_ingress(endpoint_slice)
             or service is None
-            or not (key == SERVICE or _is_gateway_service(service))
+            or not (key == SERVICE or await self._belongs_to_gateway(service))
         ):
             return "its own EndpointSlices, for Gateway Services and the shared Ingress Service"
+        if key != SERVICE and not all(_is_gateway_port(one.get("port")) for one in endpoint_slice.get("ports") or ()):
+            return f"Gateway endpoints with ports from {GATEWAY_PORTS[0]} to {GATEWAY_PORTS[-1]}"
         for endpoint in endpoint_slice.get("endpoints") or ():
             node = await self._find(resources.NODES, Key("", endpoint.get("nodeName") or ""))
             known = {one["address"] for one in ((node or {}).get("status") or {}).get("addresses") or ()}
@@ -75,6 +93,24 @@ class IngressRestriction(Plugin):
             return found or (await self.reader.get_current(resource, key.namespace, key.name) if key.name else None)
         except KeyError:
             return None
+
+
+def _claims_node_ports(request: AdmissionRequest) -> bool:
+    """Return whether the request adds or removes the label of a Gateway's Service, or adds a target port to one."""
+    new, old = request.obj, request.old
+    if new is None or request.operation == DELETE:
+        return False
+    if old is None or not _is_gateway_service(old):
+        return _is_gateway_service(new)
+    return not _is_gateway_service(new) or not _target_ports(new) <= _target_ports(old)
+
+
+def _target_ports(service: Object) -> set[object]:
+    return {port.get("targetPort") for port in spec_of(service).get("ports") or ()}
+
+
+def _is_gateway_port(port: object) -> bool:
+    return isinstance(port, int) and port in GATEWAY_PORTS
 
 
 def _is_gateway_service(service: Object) -> bool:

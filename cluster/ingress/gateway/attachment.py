@@ -63,7 +63,10 @@ def _is_namespace_allowed(route: Object, listener: GatewayListener, snapshot: Sn
         case "All":
             return True
         case "Selector":
-            return selector_of(allowed.get("selector")).matches(snapshot.labels(namespace))
+            try:
+                return selector_of(allowed.get("selector")).matches(snapshot.labels(namespace))
+            except ValueError:  # the CRD does not validate selectors; an invalid one selects nothing
+                return False
         case "Same":
             return bool(namespace == listener.gateway["metadata"]["namespace"])
         case _:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from cluster.ingress.gateway.conditions import Condition
 from cluster.ingress.gateway.references import target_of
 from cluster.ingress.gateway.snapshot import Snapshot
+from cluster.ingress.merging import is_external_name
 from cluster.ingress.routes import Filter, FixedResponse, Mirror, ServicePort, Share
 from cluster.machinery.objects import Key, Object
 
@@ -80,6 +81,10 @@ def _port_of(route: Object, reference: Object, snapshot: Snapshot) -> tuple[Cond
     service = snapshot.service(target)
     if service is None:
         return unresolved("BackendNotFound", f"Service {target} not found")
+    if is_external_name(service):
+        return unresolved(
+            "UnsupportedProtocol", f"the Service {target} has the type ExternalName, which is not supported"
+        )
     port = next((one for one in service["spec"].get("ports") or () if one["port"] == reference.get("port")), None)
     if port is None:
         return unresolved("BackendNotFound", f"the Service {target} has no port {reference.get('port')}")

@@ -6,18 +6,25 @@ that all nodes agree. Names and labels follow GEP-1762.
 """
 
 import hashlib
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
 from cluster.api.gateway_api.kinds import GATEWAYS, GROUP
-from cluster.api.ingress_names import GATEWAY_MANAGER, GATEWAY_SERVICE_LABEL, MANAGER_LABEL, SERVICE_LABEL
+from cluster.api.ingress_names import (
+    GATEWAY_MANAGER,
+    GATEWAY_PORTS,
+    GATEWAY_SERVICE_LABEL,
+    MANAGER_LABEL,
+    SERVICE_LABEL,
+)
 from cluster.ingress.gateway.snapshot import ServiceBinding
 from cluster.ingress.gateway.translation import TranslatedGateway, refusal
+from cluster.ingress.limits import MAX_GATEWAY_PORTS
 from cluster.ingress.node_endpoints import slice_name
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.net.families import family_of
 
-FIRST_PORT = 17000
-"""Below the NodePort range and the kernel's ephemeral port range."""
+FIRST_PORT = GATEWAY_PORTS.start
 GATEWAY_LABEL = f"{GROUP}/gateway-name"
 _LONGEST_NAME = 63
 
@@ -32,14 +39,54 @@ def service_name(gateway: Object) -> str:
     return f"{name[: _LONGEST_NAME - 9]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
 
+def is_gateway_service(service: Object) -> bool:
+    """Return whether the Service has the label of Gateway Services. `verified_services` checks that claim."""
+    return GATEWAY_SERVICE_LABEL in (service["metadata"].get("labels") or {})
+
+
+def verified_services(services: Iterable[Object], gateways: Iterable[Object]) -> list[Object]:
+    """
+    Return the Services whose owner is an existing Gateway, without any target port that is not theirs to use.
+
+    A target port must be in the range for Gateways. If several Services name a port, the oldest keeps it.
+    """
+    owners = {(one["metadata"]["namespace"], one["metadata"]["name"], one["metadata"]["uid"]) for one in gateways}
+    taken: set[int] = set()
+    found = []
+    for service in sorted(filter(is_gateway_service, services), key=_age):
+        owner = _owner(service)
+        if owner is None or (service["metadata"]["namespace"], owner["name"], owner.get("uid")) not in owners:
+            continue
+        ports = []
+        for port in service["spec"].get("ports") or ():
+            target = port.get("targetPort")
+            if isinstance(target, int) and target in GATEWAY_PORTS and target not in taken:
+                taken.add(target)
+                ports.append(port)
+        found.append({**service, "spec": {**service["spec"], "ports": ports}})
+    return found
+
+
+def claimed_ports(services: Iterable[Object]) -> set[int]:
+    """Return the target ports of all labeled Services. Unverified ones count, since they may get an owner again."""
+    ports = (port for one in services if is_gateway_service(one) for port in one["spec"].get("ports") or ())
+    return {port["targetPort"] for port in ports if isinstance(port.get("targetPort"), int)}
+
+
+def _age(service: Object) -> tuple[str, Key]:
+    return service["metadata"].get("creationTimestamp") or "", key_of(service)
+
+
+def _owner(service: Object) -> Object | None:
+    return next((one for one in service["metadata"].get("ownerReferences") or () if one["kind"] == "Gateway"), None)
+
+
 def bindings(services: Iterable[Object]) -> dict[Key, ServiceBinding]:
-    """Return the addresses and port mappings of Gateway Services, keyed by Gateway."""
+    """Return the addresses and port mappings of verified Gateway Services, keyed by Gateway."""
     found = {}
     for service in services:
-        owner = next(
-            (one for one in service["metadata"].get("ownerReferences") or () if one["kind"] == "Gateway"), None
-        )
-        if owner is None or GATEWAY_SERVICE_LABEL not in (service["metadata"].get("labels") or {}):
+        owner = _owner(service)
+        if owner is None or not is_gateway_service(service):
             continue
         ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
         found[Key(service["metadata"]["namespace"], owner["name"])] = ServiceBinding(
@@ -49,26 +96,33 @@ def bindings(services: Iterable[Object]) -> dict[Key, ServiceBinding]:
     return found
 
 
-def desired_services(gateways: Iterable[TranslatedGateway], present: Mapping[Key, ServiceBinding]) -> list[Object]:
-    """Return a Service for each Gateway that has a usable listener. Existing target ports are kept."""
-    taken = {port for binding in present.values() for port in binding.ports.values()}
+def desired_services(
+    gateways: Iterable[TranslatedGateway], present: Mapping[Key, ServiceBinding], claimed: Collection[int] = ()
+) -> list[Object]:
+    """
+    Return a Service for each Gateway that has a usable listener. Existing target ports are kept.
+
+    New target ports are not in `claimed`. A listener gets none if its namespace has reached the limit.
+    """
+    taken = {*claimed, *(port for binding in present.values() for port in binding.ports.values())}
+    free = (port for port in GATEWAY_PORTS if port not in taken)
+    used = Counter(key.namespace for key, binding in present.items() for _ in binding.ports)
     found = []
     for translated in sorted(gateways, key=lambda one: key_of(one.gateway)):
-        ports = sorted({listener.port for listener in translated.listeners if listener.is_served})
-        if not ports or refusal(translated.gateway) is not None:
+        if refusal(translated.gateway) is not None:
             continue
-        binding = present.get(key_of(translated.gateway)) or ServiceBinding()
-        target_ports = {port: binding.ports.get(port) or _free_port(taken) for port in ports}
-        found.append(_service(translated.gateway, target_ports))
+        key = key_of(translated.gateway)
+        binding = present.get(key) or ServiceBinding()
+        target_ports = {}
+        for port in sorted({listener.port for listener in translated.listeners if listener.is_served}):
+            if port in binding.ports:
+                target_ports[port] = binding.ports[port]
+            elif used[key.namespace] < MAX_GATEWAY_PORTS and (target := next(free, None)):
+                target_ports[port] = target
+                used[key.namespace] += 1
+        if target_ports:
+            found.append(_service(translated.gateway, target_ports))
     return found
-
-
-def _free_port(taken: set[int]) -> int:
-    port = FIRST_PORT
-    while port in taken:
-        port += 1
-    taken.add(port)
-    return port
 
 
 def _service(gateway: Object, target_ports: Mapping[int, int]) -> Object:
@@ -118,6 +172,7 @@ def differs(have: Object, wanted: Object) -> bool:
     return (
         ports != desired
         or not same_address
+        or (_owner(have) or {}).get("uid") != wanted["metadata"]["ownerReferences"][0]["uid"]
         or any(
             not (wanted["metadata"][key].items() <= (have["metadata"].get(key) or {}).items())
             for key in ("labels", "annotations")

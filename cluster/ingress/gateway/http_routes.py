@@ -1,5 +1,6 @@
 """Translate HTTPRoute rules into the route model."""
 
+import math
 import re
 from collections.abc import Iterable
 
@@ -13,7 +14,7 @@ from cluster.machinery.objects import Object
 
 _PATHS = {"Exact": PathKind.EXACT, "PathPrefix": PathKind.PREFIX, "RegularExpression": PathKind.REGEX}
 _EVERYTHING: Object = {}
-_DURATION = re.compile(r"([0-9]+)(h|ms|m|s)")
+_DURATION = re.compile(r"([0-9]{1,9})(h|ms|m|s)")
 _SECONDS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
 
 
@@ -63,10 +64,10 @@ def values_of(matches: Iterable[Object], *, fold: bool) -> tuple[ValueMatch, ...
 
 
 def _timeout(rule: Object) -> float:
-    """Return the shorter of the request and backendRequest timeouts in seconds, or 0 if neither is set."""
+    """Return the shorter of the two timeouts in seconds, or 0 if neither is set. `0s` disables a timeout."""
     timeouts = rule.get("timeouts") or {}
-    wanted = (seconds(timeouts.get(key) or "") for key in ("request", "backendRequest"))
-    return min(filter(None, wanted), default=0.0)
+    wanted = (seconds(timeouts[key]) or math.inf for key in ("request", "backendRequest") if timeouts.get(key))
+    return min(wanted, default=0.0)
 
 
 def seconds(duration: str) -> float:

@@ -14,17 +14,20 @@ from functools import partial
 
 from cluster.api import resources
 from cluster.api.gateway_api import kinds
-from cluster.api.ingress_names import GATEWAY_SERVICE_LABEL
+from cluster.api.ingress_names import GATEWAY_MANAGER, MANAGER_LABEL, SERVICE_LABEL
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.client.served_kinds import ServedKinds
 from cluster.ingress.gateway.gateway_service import (
     bindings,
+    claimed_ports,
     desired_services,
     differs,
+    is_gateway_service,
     slice_of_node,
     stale_services,
+    verified_services,
 )
 from cluster.ingress.gateway.references import Grants
 from cluster.ingress.gateway.snapshot import Snapshot
@@ -151,7 +154,7 @@ class GatewaySource:
                 service=shared_state.services.get,
                 secret=shared_state.secret,
                 labels=self._labels,
-                bindings=bindings(shared_state.services.list()),
+                bindings=bindings(self._verified()),
             )
         )
         if not shared_state.secrets_known():
@@ -162,6 +165,9 @@ class GatewaySource:
             shared_state.changed()
         return True
 
+    def _verified(self) -> list[Object]:
+        return verified_services(self._shared.services.list(), self._kinds.list(kinds.GATEWAYS))
+
     def _labels(self, namespace: str) -> dict[str, str]:
         found = self._namespaces.get(Key("", namespace)) or {}
         return dict((found.get("metadata") or {}).get("labels") or {})
@@ -171,7 +177,7 @@ class GatewaySource:
     async def _write(self) -> None:
         """On the leader, attempt all writes, then raise the first ApiError."""
         if self._shared.leads():
-            await write_all([*self._class(), *self._services(), *self._status_writes()])
+            await write_all([*self._class(), *self._services(), *self._unverified_slices(), *self._status_writes()])
 
     def _class(self) -> Iterator[Write]:
         """Create the default GatewayClass if Gateway API is installed."""
@@ -187,22 +193,29 @@ class GatewaySource:
 
     def _services(self) -> Iterator[Write]:
         services = self._shared.services
-        present = services.list()
-        for wanted in desired_services(self._translation.gateways, bindings(present)):
+        present = self._verified()
+        for wanted in desired_services(self._translation.gateways, bindings(present), claimed_ports(services.list())):
             key = key_of(wanted)
             have = services.get(key)
             if have is None:
                 yield partial(self._client.create, resources.SERVICES, wanted)
-            elif GATEWAY_SERVICE_LABEL not in (have["metadata"].get("labels") or {}):
+            elif not is_gateway_service(have):
                 log.warning("cannot create Gateway Service %s: an unrelated Service has that name", key)
             elif differs(have, wanted):
                 change = {"metadata": wanted["metadata"], "spec": wanted["spec"]}
                 yield partial(self._client.patch, resources.SERVICES, key.name, change, namespace=key.namespace)
-        gateways = {key_of(one) for one in self._kinds.list(kinds.GATEWAYS)}
         for service in stale_services(present, {key_of(one.gateway) for one in self._translation.gateways}):
-            if next(iter(bindings([service]))) in gateways:  # the Gateway now has another class
-                key = key_of(service)
-                yield partial(self._client.delete, resources.SERVICES, key.name, namespace=key.namespace)
+            key = key_of(service)  # its Gateway now has another class
+            yield partial(self._client.delete, resources.SERVICES, key.name, namespace=key.namespace)
+
+    def _unverified_slices(self) -> Iterator[Write]:
+        """Delete the EndpointSlices that point at nodes for a Service that has no Gateway or no valid port."""
+        verified = {key_of(service) for service in self._verified() if service["spec"]["ports"]}
+        for each in self._shared.slices.list():
+            key, labels = key_of(each), each["metadata"].get("labels") or {}
+            service = Key(key.namespace, labels.get(SERVICE_LABEL) or "")
+            if labels.get(MANAGER_LABEL) == GATEWAY_MANAGER and service not in verified:
+                yield partial(self._client.delete, resources.ENDPOINT_SLICES, key.name, namespace=key.namespace)
 
     def _status_writes(self) -> Iterator[Write]:
         for obj, status in self._statuses(format_time(datetime.datetime.now(datetime.UTC))):
@@ -232,8 +245,8 @@ class GatewaySource:
         """Register this node's HAProxy as an endpoint of every Gateway's Service. Raises ApiError."""
         wanted = (
             slice_of_node(service, self._node.name, address, ready)
-            for service in self._shared.services.list()
-            if bindings([service])
+            for service in self._verified()
+            if service["spec"]["ports"]
             for address in addresses_for_service(service, self._node.addresses)
         )
         await write_all(partial(offer, self._client, self._shared.slices, one) for one in wanted)

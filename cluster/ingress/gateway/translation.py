@@ -4,6 +4,7 @@ Translate Gateways and their routes into HAProxy traffic and status information.
 A route's status has one entry per parent managed by this controller and keeps other controllers' entries.
 """
 
+import logging
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -18,6 +19,7 @@ from cluster.ingress.gateway.listeners import GatewayListener, listeners_of
 from cluster.ingress.gateway.rules import Rule
 from cluster.ingress.gateway.snapshot import ServiceBinding, Snapshot
 from cluster.ingress.gateway.stream_routes import stream_rules
+from cluster.ingress.limits import BYTES_PER_ROUTE, Budgets, Cost
 from cluster.ingress.routes import (
     Filter,
     Host,
@@ -30,6 +32,8 @@ from cluster.ingress.routes import (
     in_order,
 )
 from cluster.machinery.objects import Key, Object, key_of
+
+log = logging.getLogger(__name__)
 
 RULES: Mapping[str, Callable[[Object, Snapshot], list[Rule]]] = {
     "HTTPRoute": http_rules,
@@ -82,7 +86,7 @@ class Translation:
 def translate(snapshot: Snapshot) -> Translation:
     managed_classes = managed_class_names(snapshot.classes)
     gateways = {key_of(one): one for one in snapshot.gateways if one["spec"]["gatewayClassName"] in managed_classes}
-    listeners = {key: listeners_of(gateway, snapshot) for key, gateway in gateways.items()}
+    listeners = {key: _listeners(gateway, snapshot) for key, gateway in gateways.items()}
     routes = tuple(_translated_routes(snapshot, listeners))
     counted = Counter(
         listener.table
@@ -109,13 +113,45 @@ def translate(snapshot: Snapshot) -> Translation:
     )
 
 
+def _listeners(gateway: Object, snapshot: Snapshot) -> tuple[GatewayListener, ...]:
+    try:
+        return listeners_of(gateway, snapshot)
+    except Exception:  # one Gateway must not stop the others; its status reports that no listener is served
+        log.exception("cannot translate Gateway %s", key_of(gateway))
+        return ()
+
+
 def _translated_routes(
     snapshot: Snapshot, listeners: Mapping[Key, Sequence[GatewayListener]]
 ) -> Iterable[TranslatedRoute]:
-    for route in snapshot.routes:
+    budgets = Budgets()
+    for route in sorted(snapshot.routes, key=_owner):
         attached = tuple(attachments(route, listeners, snapshot))
-        if attached:
-            yield TranslatedRoute(route, attached, tuple(RULES[route["kind"]](route, snapshot)))
+        if not attached:
+            continue
+        try:
+            translated = TranslatedRoute(route, attached, tuple(RULES[route["kind"]](route, snapshot)))
+            why = budgets.charge(route["metadata"]["namespace"], _cost(translated))
+        except Exception as error:  # one route must not stop the others
+            log.exception("cannot translate %s", _owner(route))
+            why = f"{type(error).__name__} while translating the route"
+        yield TranslatedRoute(route, attached, (Rule((), (), error=why),)) if why else translated
+
+
+def _cost(translated: TranslatedRoute) -> Cost:
+    """Return the cost of a route without expanding it: every match is repeated for each listener and host."""
+    copies = sum(len(hosts) for each in translated.attached for _, hosts in each.places)
+    routes = expressions = 0
+    for rule in translated.rules:
+        shared = len(repr((rule.shares, rule.filters, rule.options.cors)))
+        routes += sum(1 + (shared + len(repr(match))) // BYTES_PER_ROUTE for match in rule.matches)
+        expressions += sum(match.expressions for match in rule.matches)
+    return Cost(routes=copies * routes, expressions=copies * expressions)
+
+
+def _owner(route: Object) -> Owner:
+    metadata = route["metadata"]
+    return Owner(metadata["creationTimestamp"], metadata["namespace"], metadata["name"], route["kind"])
 
 
 def _open_listeners(gateways: Iterable[TranslatedGateway]) -> Iterable[Listener]:
@@ -133,6 +169,7 @@ def _open_listeners(gateways: Iterable[TranslatedGateway]) -> Iterable[Listener]
                     host=listener.host,
                     certificates=listener.certificates,
                     outer_port=listener.port,
+                    falls_through=True,
                 )
 
 
@@ -148,8 +185,7 @@ def refusal(gateway: Object) -> Condition | None:
 
 
 def _routes(translated: TranslatedRoute) -> Iterable[Route]:
-    metadata = translated.route["metadata"]
-    owner = Owner(metadata["creationTimestamp"], metadata["namespace"], metadata["name"], translated.route["kind"])
+    owner = _owner(translated.route)
     places: dict[tuple[str, Host], GatewayListener] = {}  # two parentRefs may name one listener
     for attachment in translated.attached:
         for listener, hosts in attachment.places:

@@ -1,5 +1,6 @@
 -- External authentication: queries the server at txn.auth_url and stores the status in txn.auth_status and each
--- response header in txn.auth_NAME. Without a response the status stays 0 and the request is denied.
+-- response header in txn.auth_header_NAME. It connects to txn.auth_server, the address that the rules have checked.
+-- Without a response the status stays 0 and the request is denied.
 
 local not_passed_on = { ["content-length"] = true, ["transfer-encoding"] = true, ["connection"] = true, ["host"] = true }
 
@@ -14,17 +15,23 @@ local function ask(txn)
       end
     end
   end
-  local original = txn.sf:ssl_fc() == 1 and "https" or "http"
-  headers["x-original-url"] = { original .. "://" .. txn.sf:req_hdr("host") .. txn.sf:pathq() }
+  local uri = txn:get_var("txn.uri") or "/"
+  headers["x-original-url"] = { txn.sf:req_fhdr("x-forwarded-proto") .. "://" .. txn.sf:req_fhdr("host") .. uri }
+  headers["x-auth-request-redirect"] = { uri }
   headers["x-original-method"] = { txn.sf:method() }
-  local answer = core.httpclient():get({ url = txn:get_var("txn.auth_url"), headers = headers, timeout = 10000 })
+  local answer = core.httpclient():get({
+    url = txn:get_var("txn.auth_url"),
+    dst = txn:get_var("txn.auth_server"),
+    headers = headers,
+    timeout = 10000,
+  })
   if not answer or not answer.status then
     return
   end
   txn:set_var("txn.auth_status", answer.status)
   for name, values in pairs(answer.headers or {}) do
     for _, value in pairs(values) do
-      txn:set_var("txn.auth_" .. name:lower():gsub("[^a-z0-9]", "_"), value)
+      txn:set_var("txn.auth_header_" .. name:lower():gsub("[^a-z0-9]", "_"), value, true)
     end
   end
 end

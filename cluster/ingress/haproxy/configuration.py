@@ -4,30 +4,47 @@ Render Traffic as an HAProxy configuration, lookup maps and certificates. No I/O
 One map lookup turns a request's host and listener table into a site, and another turns site and path into a backend.
 Maps, backend servers and certificate contents can change at runtime. Everything else is the "structure", and changing
 it requires a reload. Sites that match on regular expressions or on more than the path get one rule per route instead of
-map entries.
+map entries. If a Gateway's site has no matching route, the lookup is repeated for the next less specific site.
 
 After a reload, the old worker serves one more request on each keep-alive connection, up to a minute later. It no longer
 receives endpoint updates, so it sends those requests to the Service's cluster IP.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from itertools import chain, groupby
+from itertools import chain
 from pathlib import Path
 
-from cluster.ingress.haproxy.filters import lines_of, mirror_pool, users_of
+from cluster.ingress.haproxy.access import userlist_of
+from cluster.ingress.haproxy.filters import lines_of, mirror_pool
 from cluster.ingress.haproxy.global_sections import (
     AUTHORIZE,
+    BODY_LIMIT,
     BY_SERVICE,
-    HERE,
+    FORBIDDEN,
     MIRROR,
     NOWHERE,
     HaproxySettings,
     global_lines,
 )
-from cluster.ingress.haproxy.quoting import InvalidConfigValue, argument, digest, map_key, quoted, token
+from cluster.ingress.haproxy.quoting import (
+    HERE,
+    InvalidConfigValue,
+    argument,
+    digest,
+    directive,
+    fingerprint,
+    map_key,
+    quoted,
+    regex,
+    token,
+)
+from cluster.ingress.haproxy.request_paths import NORMALIZATION
 from cluster.ingress.haproxy.streams import POOL_LINES, PROTOCOLS, stream_port
+from cluster.ingress.limits import MAX_PATH_BYTES
 from cluster.ingress.routes import (
+    ANY_HOST,
+    Certificate,
     Endpoint,
     FixedResponse,
     Host,
@@ -45,7 +62,12 @@ from cluster.ingress.routes import (
 )
 
 SITES, WILDCARDS, EXACT, PREFIXES = "sites.map", "wildcards.map", "exact.map", "prefixes.map"
-MAPS = (SITES, WILDCARDS, EXACT, PREFIXES)
+CASELESS, PARENTS, AUTHORITIES = "caseless.map", "parents.map", "authorities.map"
+MAPS = (EXACT, PREFIXES, CASELESS, PARENTS, AUTHORITIES, SITES, WILDCARDS)
+"""In update order: the paths of a new site are in place before the site receives requests."""
+_HOSTS_PER_LINE = 100
+"""A line of a crt-list has at most 65,535 bytes."""
+_MAX_FILE_NAME = 200
 SERVER_PROTOCOLS = {
     "HTTP": "",
     "HTTPS": " ssl verify none",
@@ -66,12 +88,16 @@ class Pool:
     server_options: str = ""
     has_affinity: bool = False
     """Whether session affinity is on, which the Service's cluster IP would not preserve."""
+    has_cookie: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
     text: str
     owner: Owner | None = None
+
+    def __post_init__(self) -> None:
+        directive(self.text)  # errors are attributed by line number, so a Line is exactly one line
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,16 +118,18 @@ class Configuration:
     """Path relative to the generation's directory -> content."""
     lists: dict[str, str]
     """Files that HAProxy reads only at startup: one crt-list per port, and Lua programs."""
-    splits: dict[str, list[Line]] = field(default_factory=dict)
-    """Rules for weighted traffic splitting between backends."""
-    users: dict[str, tuple[Owner, tuple[tuple[str, str], ...]]] = field(default_factory=dict)
-    """Basic authentication users, by userlist name."""
+    choices: dict[str, dict[int, list[Line]]] = field(default_factory=dict)
+    """Rules that choose a destination, by table and by the number of less specific sites to fall through to."""
+    splits: dict[str, dict[str, list[Line]]] = field(default_factory=dict)
+    """Rules for weighted traffic splitting between backends, by table and name."""
+    users: dict[str, tuple[Owner, tuple[str, ...]]] = field(default_factory=dict)
+    """The lines of each userlist for basic authentication."""
     refusals: list[Refusal] = field(default_factory=list)
 
     @property
     def structure(self) -> str:
         """A digest that changes only when a reload is required."""
-        return digest(
+        return fingerprint(
             [line.text for line in self.head],
             [(pool.name, pool.lines, pool.server_options) for pool in self.pools.values()],
             self.lists,
@@ -112,88 +140,144 @@ class Configuration:
 def configure(traffic: Traffic, haproxy_settings: HaproxySettings) -> Configuration:
     """Build the configuration. Routes that cannot be expressed are reported in `refusals` and return 503."""
     config = Configuration([], {}, {name: {} for name in MAPS}, {}, {})
-    choices: list[Line] = []
     streams = {listener.table for listener in traffic.listeners if listener.protocol in PROTOCOLS}
-    for (_, host), group in groupby(
-        sorted(
-            (route for route in traffic.routes if route.table not in streams),
-            key=lambda route: (route.table, route.host.name, route.host.wildcard.value),
-        ),
-        lambda route: (route.table, route.host),
-    ):
-        choices += _site(config, host, list(group))
+    falling = {listener.table for listener in traffic.listeners if listener.falls_through}
+    tables: dict[str, dict[Host, list[Route]]] = {}
+    for route in traffic.routes:
+        tables.setdefault(route.table, {}).setdefault(route.host, []).append(route)
+    for table in sorted(tables.keys() - streams):
+        sites = tables[table]
+        for host in sorted(sites, key=lambda each: (each.name, each.wildcard.value)):
+            _site(config, sites[host], list(_less_specific(host, sites)) if table in falling else [])
+    # HAProxy uses the first suffix that matches.
+    config.maps[WILDCARDS] = dict(sorted(config.maps[WILDCARDS].items(), key=lambda entry: -len(entry[0])))
     for table, route in sorted(traffic.defaults.items()):
-        unset = "!{ var(txn.to) -m found }"
-        rule = f"http-request set-var(txn.to) str({_destination(config, route)}) if {unset}"
-        choices.append(Line(f"{rule} {{ var(txn.table) -m str -- {quoted(table)} }}", route.owner))
+        rule = f"http-request set-var(txn.to) str({_destination(config, route)}) if !{_found('to')}"
+        condition = f"{{ var(txn.table) -m str -- {_table_name(table)} }}"
+        config.choices.setdefault(table, {}).setdefault(0, []).append(Line(f"{rule} {condition}", route.owner))
     config.pools = {name: _with_cluster_ip_fallback(pool, traffic.addresses) for name, pool in config.pools.items()}
     everything = (*traffic.routes, *traffic.defaults.values())
     programs = [AUTHORIZE] if any(route.options.external_auth for route in everything) else []
     if any(route.mirrors for route in everything):
         programs.append(MIRROR)
+    if any(route.options.max_body_bytes for route in everything):
+        programs.append(BODY_LIMIT)
     config.lists |= {name: Path(__file__).with_name(name).read_text() for name in programs}
-    config.head += [
-        Line(text) for text in global_lines(haproxy_settings, programs, any(r.options.client_auth for r in everything))
-    ]
+    config.lists[FORBIDDEN] = "".join(f"{network}\n" for network in haproxy_settings.forbidden_destinations)
+    client_auth = any(route.options.client_auth for route in everything)
+    config.head += map(Line, global_lines(haproxy_settings, programs, client_auth, bool(config.users)))
     for name, (owner, users) in sorted(config.users.items()):
         config.head.append(Line(f"userlist {name}"))
-        config.head += [Line(f"  user {token(user)} password {quoted(password)}", owner) for user, password in users]
-    usable = [each for each in traffic.listeners if each.certificates or each.protocol is not Protocol.HTTPS]
-    for port in sorted({each.port for each in usable}):
-        listeners = [each for each in usable if each.port == port]
+        config.head += [Line(f"  {user}", owner) for user in users]
+    ports: dict[int, list[Listener]] = {}
+    for each in traffic.listeners:
+        if each.certificates or each.protocol is not Protocol.HTTPS:
+            ports.setdefault(each.port, []).append(each)
+    for port, listeners in sorted(ports.items()):
         if listeners[0].protocol in PROTOCOLS:
-            stream = stream_port(haproxy_settings.listening(port), port, listeners, traffic.routes)
+            routes = (route for each in listeners for site in tables.get(each.table, {}).values() for route in site)
+            stream = stream_port(haproxy_settings.listening(port), port, listeners, routes)
             config.head += [Line(text, owner) for text, owner in stream.lines]
             config.pools |= {name: Pool(name, *target, POOL_LINES) for name, target in stream.pools.items()}
         else:
-            config.head += _frontend(config, haproxy_settings, port, listeners, choices)
+            config.head += _frontend(config, haproxy_settings, port, listeners)
     return config
 
 
 # --- routes -------------------------------------------------------------------------------------------------------
 
 
-def _site(config: Configuration, host: Host, routes: list[Route]) -> list[Line]:
-    """Configure all routes of one host in one table."""
-    table = routes[0].table
-    site = f"{host.name}|{table}" if host.wildcard is Labels.NONE else f"*.{host.name}|{table}"
-    rules: list[Line] = []
-    entries: list[tuple[str, str, str]] = []
-    plain = all(route.match.is_plain for route in routes)
+def _found(variable: str) -> str:
+    return f"{{ var(txn.{variable}) -m found }}"
+
+
+def _table_name(table: str) -> str:
+    """Return the table's name in map keys. It has no slash, so that no path can extend it into another table's."""
+    return argument(table).replace("/", ":")
+
+
+def _site_name(host: Host, table: str) -> str:
+    return map_key(f"{'' if host.wildcard is Labels.NONE else '*.'}{host.name}|{_table_name(table)}")
+
+
+def _less_specific(host: Host, hosts: Collection[Host]) -> Iterator[Host]:
+    """Yield the wildcards among `hosts` that cover the host, most specific first."""
+    name = host.name
+    while name := name.partition(".")[2]:
+        if Host(name, Labels.MANY) in hosts:
+            yield Host(name, Labels.MANY)
+    if host != ANY_HOST and ANY_HOST in hosts:
+        yield ANY_HOST
+
+
+def _site(config: Configuration, routes: list[Route], parents: list[Host]) -> None:
+    """Configure all routes of one host in one table. `parents` are the hosts to fall through to."""
+    table, host = routes[0].table, routes[0].host
+    try:
+        site = _site_name(host, table)
+    except InvalidConfigValue as why:
+        config.refusals += [Refusal(route.owner, str(why)) for route in routes]
+        return
+    rules = config.choices.setdefault(table, {}).setdefault(len(parents), [])
+    matchable = list(_matchable(config, routes))
+    matches = [route.match for route, _ in matchable]
+    # Two maps cannot tell which has the longer match.
+    is_mixed = any(match.kind is PathKind.REGEX for match in matches) and any(
+        match.kind is PathKind.PREFIX and match.normal_path != "/" for match in matches
+    )
+    is_plain = not is_mixed and all(match.is_plain for match in matches)
+    for route, conditions in matchable:
+        to = _destination(config, route)
+        if is_plain:
+            name, key = _map_entry(route.match)
+            config.maps[name].setdefault(map_key(f"{site}{key}"), to)  # routes are in priority order: the first wins
+        else:
+            on_site = f"{{ var(txn.site) -m str -- {quoted(site)} }}"
+            rules.append(
+                Line(f"http-request set-var(txn.to) str({to}) if !{_found('to')} {on_site} {conditions}", route.owner)
+            )
+    if parents:
+        config.maps[PARENTS][f"{site}|{len(parents)}"] = _site_name(parents[0], table)
+    if host.wildcard is Labels.MANY:
+        config.maps[WILDCARDS][site.removeprefix("*" if host.name else "*.")] = site
+    else:
+        config.maps[SITES][site] = site
+
+
+def _matchable(config: Configuration, routes: list[Route]) -> Iterator[tuple[Route, str]]:
+    """Yield each route with its conditions, replacing or dropping the routes whose match is invalid."""
     for route in routes:
         try:
-            to = _destination(config, route)
-            if plain:
-                kind = EXACT if route.match.kind is PathKind.EXACT else PREFIXES
-                path = route.match.path if kind == EXACT else f"{route.match.path.rstrip('/')}/"
-                entries.append((kind, map_key(f"{site}{path}"), to))
-            else:
-                conditions = " ".join(_conditions(route.match))
-                rules.append(
-                    Line(
-                        f"http-request set-var(txn.to) str({to}) if !{{ var(txn.to) -m found }} "
-                        f"{{ var(txn.site) -m str -- {quoted(site)} }} {conditions}",
-                        route.owner,
-                    )
-                )
+            yield route, " ".join(_conditions(route.match))
         except InvalidConfigValue as why:
             config.refusals.append(Refusal(route.owner, str(why)))
-    if host.wildcard is Labels.MANY:
-        config.maps[WILDCARDS][f".{host.name}|{table}" if host.name else f"|{table}"] = site
-    else:
-        config.maps[SITES][map_key(site)] = site
-    for name, key, to in entries:
-        config.maps[name].setdefault(key, to)  # routes are in priority order: the first wins
-    return rules
+            if replacement := route.without_match():
+                yield replacement, " ".join(_conditions(replacement.match))
+
+
+def _map_entry(match: Match) -> tuple[str, str]:
+    """Return the map and the path in its key."""
+    if match.kind is PathKind.EXACT:
+        return EXACT, match.normal_path
+    if match.kind is PathKind.REGEX:
+        return CASELESS, match.path.lower()
+    return PREFIXES, f"{match.normal_path.rstrip('/')}/"
 
 
 def _conditions(match: Match) -> Iterator[str]:
-    if match.kind is PathKind.EXACT:
-        yield f"{{ path -m str -- {quoted(match.path)} }}"
+    path = match.normal_path
+    if len(directive(path).encode()) > MAX_PATH_BYTES:
+        raise InvalidConfigValue(f"the path {path[:50]!r}... is longer than {MAX_PATH_BYTES} bytes")
+    if match.is_caseless_prefix:
+        yield f"{{ var(txn.path) -i -m beg -- {quoted(path)} }}"
     elif match.kind is PathKind.REGEX:
-        yield f"{{ path -m reg -- {quoted(match.path if match.path.startswith('^') else f'^{match.path}')} }}"
-    elif match.normal_path != "/":
-        yield f"{{ path,concat(/) -m beg -- {quoted(f'{match.normal_path}/')} }}"
+        yield f"{{ var(txn.path) -m reg -- {regex(f'^{path}', ignore_case=match.ignore_case)} }}"
+    elif not path.startswith("/"):
+        raise InvalidConfigValue(f"the path {path[:50]!r} does not start with a slash")
+    elif match.kind is PathKind.EXACT:
+        yield f"{{ var(txn.path) -m str -- {quoted(path)} }}"
+    elif path != "/":
+        yield f"{{ var(txn.path),concat(/) -m beg -- {quoted(f'{path}/')} }}"
     if match.method:
         yield f"{{ method -m str -- {quoted(match.method)} }}"
     for header in match.headers:
@@ -204,7 +288,7 @@ def _conditions(match: Match) -> Iterator[str]:
 
 def _value(sample: str, match: ValueMatch) -> str:
     if match.is_regex:
-        return f"{{ {sample} -m reg -- {quoted(f'^(?:{match.value})$')} }}"
+        return f"{{ {sample} -m reg -- {regex(f'^(?:{match.value})$')} }}"
     return f"{{ {sample} -m str -- {quoted(match.value)} }}"
 
 
@@ -224,15 +308,14 @@ def _requested_destination(config: Configuration, route: Route) -> str:
         shares = [Share(FixedResponse(500))]
     pools = [_pool(route, share) for share in shares]
     if route.options.login:
-        for user, password in route.options.login.users:
-            token(user), quoted(password)
-        config.users.setdefault(users_of(route.options), (route.owner, route.options.login.users))
+        userlist, users, _ = userlist_of(route.options.login)
+        config.users.setdefault(userlist, (route.owner, users))
     pools_of_copies = [Pool(mirror_pool(one.target), one.target, route.owner) for one in route.mirrors]
     for pool in (*pools, *pools_of_copies):
         config.pools.setdefault(pool.name, pool)
     if len(pools) == 1:
         return pools[0].name
-    name = f"split-{digest([(pool.name, share.weight) for pool, share in zip(pools, shares, strict=True)])}"
+    name = f"split-{fingerprint([(pool.name, share.weight) for pool, share in zip(pools, shares, strict=True)])}"
     total, drawn = sum(share.weight for share in shares), 0
     is_it = f"{{ var(txn.to) -m str {name} }}"
     lines = [Line(f"http-request set-var(txn.draw) rand({total}) if {is_it}", route.owner)]
@@ -240,14 +323,16 @@ def _requested_destination(config: Configuration, route: Route) -> str:
         drawn += share.weight
         condition = f"{is_it} {{ var(txn.draw) -m int lt {drawn} }}"
         lines.append(Line(f"http-request set-var(txn.to) str({pool.name}) if {condition}", route.owner))
-    config.splits[name] = lines
+    config.splits.setdefault(route.table, {})[name] = lines
     return name
 
 
 def _pool(route: Route, share: Share) -> Pool:
     filters = (*route.filters, *share.filters)
-    lines = tuple(lines_of(filters, route.options, route.match))
+    lines: tuple[str, ...] = lines_of(filters, route.options, route.match, route.owner.namespace)
     options = SERVER_PROTOCOLS[route.options.server_protocol]
+    if route.options.hash_by:  # by default, the position on the hash ring depends on the order of the servers
+        options += " hash-key addr-port"
     if isinstance(share.target, FixedResponse):
         name = f"answer_{share.target.status}"
         text = "content-type text/plain string 'The backend Service is not available.'"
@@ -255,8 +340,10 @@ def _pool(route: Route, share: Share) -> Pool:
     else:
         name = f"{share.target.namespace}_{share.target.service}_{share.target.port}"
     if lines or options:
-        name += f"_{digest(lines, options)}"
-    return Pool(name, share.target, route.owner, lines, options, bool(route.options.cookie))
+        is_shared = isinstance(share.target, FixedResponse)  # the name has no namespace
+        name += f"_{(fingerprint if is_shared else digest)(lines, options)}"
+    has_affinity = bool(route.options.cookie or route.options.hash_by)
+    return Pool(argument(name), share.target, route.owner, lines, options, has_affinity, bool(route.options.cookie))
 
 
 def _with_cluster_ip_fallback(pool: Pool, addresses: Mapping[ServicePort, Endpoint]) -> Pool:
@@ -275,7 +362,6 @@ def _frontend(
     haproxy_settings: HaproxySettings,
     port: int,
     listeners: list[Listener],
-    choices: Iterable[Line],
 ) -> Iterator[Line]:
     """Yield the frontend of one port, for all listeners on it."""
     secure = listeners[0].protocol is Protocol.HTTPS
@@ -286,20 +372,17 @@ def _frontend(
             bind += " no-tls-tickets"  # a session authenticated for one host must not resume on another
     yield Line(f"frontend port-{port}")
     yield Line(bind)
-    found = "{{ var(txn.{}) -m found }}".format
     texts = [
-        "set-var(txn.host) req.hdr(host),host_only,lower",
-        "set-var(txn.path) path",
+        "set-var(txn.host) req.fhdr(host),host_only,lower,rtrim(.)",
+        *NORMALIZATION,
         *_tables(listeners),
         "set-var(txn.key) var(txn.host),concat(|,txn.table)",
         f"set-var(txn.site) var(txn.key),map_str({HERE}/{SITES})",
-        f"""set-var(txn.site) 'var(txn.key),regsub("^[^.|]+","*"),map_str({HERE}/{SITES})' if !{found("site")}""",
-        f"set-var(txn.site) var(txn.key),map_end({HERE}/{WILDCARDS}) if !{found('site')}",
-        "set-var(txn.place) var(txn.site),concat(,txn.path)",
-        f"set-var(txn.to) var(txn.place),map_str({HERE}/{EXACT})",
-        f"set-var(txn.to) var(txn.place),concat(/),map_beg({HERE}/{PREFIXES}) if !{found('to')}",
+        f"""set-var(txn.site) 'var(txn.key),regsub("^[^.|]+","*"),map_str({HERE}/{SITES})' if !{_found("site")}""",
+        f"set-var(txn.site) var(txn.key),map_end({HERE}/{WILDCARDS}) if !{_found('site')}",
+        *_authorities(config, listeners),
         f"set-header X-Forwarded-Proto {'https' if secure else 'http'}",
-        "set-header X-Forwarded-Host %[req.hdr(host)]",
+        "set-header X-Forwarded-Host %[req.fhdr(host)]",
         f"set-header X-Forwarded-Port {listeners[0].outer_port or '%[dst_port]'}",
         "set-header X-Forwarded-For %[src]",
         "set-header X-Real-IP %[src]",
@@ -307,9 +390,42 @@ def _frontend(
         "disable-l7-retry unless { method GET HEAD OPTIONS PUT DELETE }",
     ]
     yield from (Line(f"  http-request {text}") for text in texts)
-    yield from (Line(f"  {line.text}", line.owner) for line in (*choices, *chain.from_iterable(config.splits.values())))
-    yield Line(f"  use_backend %[var(txn.to)] if {found('to')}")
+    tables = list(dict.fromkeys(listener.table for listener in listeners))
+    splits = chain.from_iterable(lines for table in tables for lines in config.splits.get(table, {}).values())
+    yield from (Line(f"  {line.text}", line.owner) for line in (*_choices(config, tables), *splits))
+    yield Line(f"  use_backend %[var(txn.to)] if {_found('to')}")
     yield Line(f"  default_backend {NOWHERE}")
+
+
+def _choices(config: Configuration, tables: list[str]) -> Iterator[Line]:
+    """Yield the rules that set `txn.to`, from the sites with the most parents to those without any."""
+    by_depth = [config.choices.get(table, {}) for table in tables]
+    unset = f"if !{_found('to')}"
+    for depth in range(max(chain.from_iterable(by_depth), default=0), -1, -1):
+        for lookup in (
+            f"concat(,txn.path),map_str({HERE}/{EXACT})",
+            f"concat(,txn.path),lower,map_beg({HERE}/{CASELESS})",
+            f"concat(,txn.path,/),map_beg({HERE}/{PREFIXES})",
+        ):
+            yield Line(f"http-request set-var(txn.to) var(txn.site),{lookup} {unset}")
+        for rules in by_depth:
+            yield from rules.get(depth, ())
+        if depth:
+            yield Line(
+                f"http-request set-var(txn.site) var(txn.site),concat(|{depth}),map_str({HERE}/{PARENTS}) {unset}"
+            )
+
+
+def _authorities(config: Configuration, listeners: list[Listener]) -> Iterator[str]:
+    """Yield rules that set `txn.authorities` to the fingerprint of the client CAs that verify the host's clients."""
+    certificates = [certificate for listener in listeners for certificate in listener.certificates]
+    if any(certificate.client_auth for certificate in certificates):
+        for certificate in certificates:
+            for host in certificate.hosts:
+                config.maps[AUTHORITIES].setdefault(map_key(str(host)), fingerprint(certificate.client_auth))
+        lookup = f"map_str({HERE}/{AUTHORITIES})"
+        yield f"set-var(txn.authorities) var(txn.host),{lookup}"
+        yield f"""set-var(txn.authorities) 'var(txn.host),regsub("^[^.]+","*"),{lookup}' if !{_found("authorities")}"""
 
 
 def _tables(listeners: list[Listener]) -> Iterator[str]:
@@ -322,7 +438,7 @@ def _tables(listeners: list[Listener]) -> Iterator[str]:
             condition = f" {{ var(txn.host) -m end -- {quoted(f'.{host.name}')} }}"
         else:
             condition = ""
-        yield f"set-var(txn.table) str({argument(listener.table)}) if !{{ var(txn.table) -m found }}{condition}"
+        yield f"set-var(txn.table) str({_table_name(listener.table)}) if !{{ var(txn.table) -m found }}{condition}"
 
 
 def _certificates(config: Configuration, port: int, listeners: list[Listener]) -> str:
@@ -330,17 +446,25 @@ def _certificates(config: Configuration, port: int, listeners: list[Listener]) -
     name, lines = f"port-{port}.list", []
     for listener in listeners:
         for certificate in listener.certificates:
-            file = f"certificates/{certificate.name.replace('/', '_')}.pem"
+            file = _certificate_file(certificate)
             config.certificates[file] = certificate.pem
             hosts = [f"*.{host.name}" if host.wildcard is not Labels.NONE else host.name for host in certificate.hosts]
             client_auth = []
             if certificate.client_auth:
-                authorities = f"authorities-{digest(certificate.client_auth)}.pem"
+                authorities = f"authorities-{fingerprint(certificate.client_auth)}.pem"
                 config.lists[authorities] = certificate.client_auth
                 client_auth = [f"[ca-file {HERE}/{authorities} verify optional]"]
-            lines.append(" ".join([f"{HERE}/{file}", *client_auth, *map(map_key, hosts)]))
+            for start in range(0, len(hosts) or 1, _HOSTS_PER_LINE):
+                names = map(map_key, hosts[start : start + _HOSTS_PER_LINE])
+                lines.append(" ".join([f"{HERE}/{file}", *client_auth, *names]))
     config.lists[name] = "".join(f"{line}\n" for line in dict.fromkeys(lines))
     return name
+
+
+def _certificate_file(certificate: Certificate) -> str:
+    """Return the path of a certificate. A Secret's namespace and name can be too long for a file name."""
+    name = argument(certificate.name).replace("/", "_")
+    return f"certificates/{name if len(name) <= _MAX_FILE_NAME else fingerprint(name)}.pem"
 
 
 # --- rendering ---
@@ -357,7 +481,7 @@ def render_lines(
     lines = [config.head[0], Line(f"  description {generation}"), *config.head[1:]]
     for pool in config.pools.values():
         lines.append(Line(f"backend {pool.name}", pool.owner))
-        if isinstance(pool.target, ServicePort):
+        if isinstance(pool.target, ServicePort) and not any(text.startswith("balance ") for text in pool.lines):
             lines.append(Line("  balance random(2)"))
         lines += [Line(f"  {text}", pool.owner) for text in pool.lines]
         if isinstance(pool.target, ServicePort):

@@ -6,20 +6,23 @@ HAProxy.
 """
 
 import asyncio
+import contextlib
 import re
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.ingress.haproxy.configuration import Configuration, Line, render_lines
-from cluster.ingress.haproxy.global_sections import HERE
+from cluster.ingress.haproxy.quoting import HERE
+from cluster.ingress.limits import shortened
 from cluster.ingress.routes import Endpoint, Owner, ServicePort
 from cluster.process.atomic_file import write_atomically
 
 MAIN = "haproxy.cfg"
 """The active configuration file, next to the generation directories."""
-_PARSING = re.compile(r"\[\S+?:(\d+)\]")
+CHECK_TIMEOUT = 120.0  # seconds for HAProxy to check a configuration
+_LINE_NUMBER = re.compile(r"/haproxy\.cfg:(\d{1,9})\]")
 _CERTIFICATE = re.compile(r"certificates/([\w.-]+)\.pem")
 
 Endpoints = Mapping[ServicePort, tuple[Endpoint, ...]]
@@ -34,6 +37,26 @@ class Invalid:
     """Owners of the rejected lines, with the error for each."""
     certificates: frozenset[str]
     """Rejected certificates, as file names without `.pem`."""
+
+
+def read_errors(output: str, lines: Sequence[Line]) -> Invalid:
+    """
+    Attribute HAProxy's alerts to the owners of the rejected lines.
+
+    An alert names its line first and may then quote user input, which must not shift the blame to anyone else.
+    """
+    alerts = [line for line in output.split("\n") if line.startswith("[ALERT]")]
+    owners: dict[Owner, str] = {}
+    certificates: set[str] = set()
+    for alert in alerts:
+        found = _LINE_NUMBER.search(alert)
+        if found is None or not 0 < int(found[1]) <= len(lines):
+            continue
+        if owner := lines[int(found[1]) - 1].owner:
+            owners[owner] = shortened(alert[found.end() :].lstrip(" :"))
+        else:
+            certificates.update(_CERTIFICATE.findall(alert))
+    return Invalid("\n".join(map(shortened, alerts)) or output, owners, frozenset(certificates))
 
 
 class Generations:
@@ -64,13 +87,7 @@ class Generations:
                 shutil.rmtree(generation.folder)
         if not output:
             return None
-        alerts = [line for line in output.splitlines() if "ALERT" in line]
-        owners = {}
-        for alert in alerts:
-            for number in _PARSING.findall(alert):
-                if 0 < int(number) <= len(generation.lines) and (owner := generation.lines[int(number) - 1].owner):
-                    owners[owner] = alert.rpartition("] : ")[2]
-        return Invalid("\n".join(alerts) or output, owners, frozenset(_CERTIFICATE.findall("\n".join(alerts))))
+        return read_errors(output, generation.lines)
 
     async def has_valid(self) -> bool:
         """Return whether the active configuration exists and is valid."""
@@ -81,8 +98,20 @@ class Generations:
             self._binary, "-c", "-f", str(configuration),
             stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
         )  # fmt: skip
-        output = (await process.communicate())[0].decode(errors="replace")
+        try:
+            async with asyncio.timeout(CHECK_TIMEOUT):
+                output = (await process.communicate())[0].decode(errors="replace")
+        except TimeoutError:
+            return f"HAProxy did not finish checking the configuration within {CHECK_TIMEOUT:g} s"
+        finally:
+            if process.returncode is None:
+                with contextlib.suppress(ProcessLookupError):
+                    process.kill()
+                await process.wait()
         return output or "HAProxy failed without output" if process.returncode else ""
+
+    def discard(self, generation: "Generation") -> None:
+        shutil.rmtree(generation.folder)
 
     def activate(self, generation: "Generation") -> None:
         write_atomically(self.main, generation.main.read_bytes(), mode=0o600)
@@ -125,6 +154,6 @@ class Generation:
         if self._written.get(name) != (found := hash(text)):
             new = self.folder / f"{name}.new"
             new.touch(mode=0o600)
-            new.write_text(text)
+            new.write_text(text, encoding="utf-8")
             new.rename(self.folder / name)
             self._written[name] = found

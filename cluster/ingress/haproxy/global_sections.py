@@ -4,12 +4,21 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.ingress.destinations import NODE_LOCAL_NETWORKS
+from cluster.ingress.haproxy.quoting import HERE
+from cluster.ingress.options import DEFAULT_TIMEOUT, MAX_HEADER_BYTES
+
 NOWHERE = "nowhere"
 BY_SERVICE = "service"
 """Name of the backend server that is the Service's cluster IP instead of a Pod."""
-AUTHORIZE, MIRROR = "authorize.lua", "mirror.lua"
-HERE = "@here@"
-"""Placeholder for the generation's directory, replaced when the files are written."""
+AUTHORIZE, MIRROR, BODY_LIMIT = "authorize.lua", "mirror.lua", "body_limit.lua"
+RESOLVERS = "default"
+FORBIDDEN = "forbidden-destinations.list"
+LOGINS, HASHING = "logins", "hashing"
+"""Tables of credentials that were valid, and of the time that each namespace spent on checking passwords."""
+HASHING_BUDGET = 2000
+"""Estimated milliseconds of password checks that a namespace may use in ten seconds."""
+TUNNEL_TIMEOUT = 3600  # seconds
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +34,9 @@ class HaproxySettings:
     """Cluster DNS address for resolving external authentication servers. If empty, the host's resolver is used."""
     user: str = ""
     """User that the workers run as. If empty, the user that starts HAProxy."""
+    name_server_port: int = 53
+    forbidden_destinations: tuple[str, ...] = NODE_LOCAL_NETWORKS
+    """Networks that the name of an external authentication server must not resolve to."""
 
     def listening(self, port: int) -> str:
         """Return the arguments of the `bind` directive for a port."""
@@ -37,11 +49,14 @@ class HaproxySettings:
         return f"unix@{self.socket.with_name('mirror.sock')}"
 
 
-def global_lines(settings: HaproxySettings, programs: Collection[str], client_auth: bool) -> Iterator[str]:
+def global_lines(
+    settings: HaproxySettings, programs: Collection[str], client_auth: bool, basic_auth: bool
+) -> Iterator[str]:
     yield "global"
     yield f"  stats socket {settings.socket} mode 600 level admin"
     yield "  hard-stop-after 1h"
-    yield "  tune.bufsize 32768"
+    yield "  expose-experimental-directives"  # for normalize-uri
+    yield f"  tune.bufsize {MAX_HEADER_BYTES}"
     yield "  tune.ssl.default-dh-param 2048"
     if client_auth:
         yield "  tune.ssl.cachesize 0"  # same reason as no-tls-tickets
@@ -50,21 +65,25 @@ def global_lines(settings: HaproxySettings, programs: Collection[str], client_au
         yield "  httpclient.ssl.verify none"
     if settings.user:
         yield f"  user {settings.user}"
-    yield from (f"  lua-load {HERE}/{name}" for name in programs)
+    for name in programs:  # a program that is loaded per thread needs no global lock
+        yield f"  {'lua-load-per-thread' if name == BODY_LIMIT else 'lua-load'} {HERE}/{name}"
     if MIRROR in programs:
         yield f"  set-var proc.mirror str({settings.mirror_socket})"
-    if AUTHORIZE in programs and settings.name_server:
-        yield "resolvers default"
-        yield f"  nameserver cluster {settings.name_server}:53"
+    if AUTHORIZE in programs:
+        yield f"resolvers {RESOLVERS}"
+        if settings.name_server:
+            yield f"  nameserver cluster {settings.name_server}:{settings.name_server_port}"
+        else:
+            yield "  parse-resolv-conf"
     yield from (
         "defaults",
         "  mode http",
         "  timeout connect 2s",
         "  timeout client 60s",
-        "  timeout server 60s",
+        f"  timeout server {DEFAULT_TIMEOUT}s",
         "  timeout http-request 30s",
         "  timeout http-keep-alive 75s",
-        "  timeout tunnel 1h",
+        f"  timeout tunnel {TUNNEL_TIMEOUT}s",
         # Without this option, a reload drops requests on keep-alive connections.
         "  option idle-close-on-response",
         # Retry on a different Pod, because the one that refused is probably terminating.
@@ -83,5 +102,10 @@ def global_lines(settings: HaproxySettings, programs: Collection[str], client_au
         yield "  http-request set-var(txn.to) req.hdr(x-hanse-mirror)"
         yield "  http-request del-header x-hanse-mirror"
         yield "  use_backend %[var(txn.to)]"
+    if basic_auth:
+        yield f"backend {LOGINS}"
+        yield "  stick-table type string len 64 size 100k expire 10m store gpt0"
+        yield f"backend {HASHING}"
+        yield "  stick-table type string len 64 size 100k expire 1m store gpc(1),gpc_rate(1,10s)"
     yield f"backend {NOWHERE}"
     yield "  http-request return status 404 content-type text/plain string 'No route matches this request.'"

@@ -12,7 +12,7 @@ import logging
 import os
 import signal
 import time
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -20,9 +20,9 @@ from cluster.client.metrics import Counter
 from cluster.ingress.haproxy.configuration import MAPS, Configuration, Refusal, configure
 from cluster.ingress.haproxy.generations import Endpoints, Generation, Generations
 from cluster.ingress.haproxy.global_sections import HaproxySettings
-from cluster.ingress.haproxy.quoting import digest
+from cluster.ingress.haproxy.quoting import fingerprint
 from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
-from cluster.ingress.routes import Endpoint, Owner, ServicePort, Traffic
+from cluster.ingress.routes import Endpoint, Owner, Route, ServicePort, Traffic
 
 log = logging.getLogger(__name__)
 
@@ -82,7 +82,7 @@ class HaproxyManager:
         self._rejected: dict[tuple[Owner, str], str] = {}
         """(owner, digest of its routes) -> why HAProxy rejects them. These routes return 503."""
         self._unmatchable: set[tuple[Owner, str]] = set()
-        """Rejected owners whose host, path or header matches are invalid too. Their routes are omitted."""
+        """Rejected owners whose host, path or header matches are invalid too. Their routes are replaced."""
         self._bad_certificates: set[str] = set()
         """Digests of certificates that HAProxy cannot load."""
 
@@ -120,6 +120,7 @@ class HaproxyManager:
                 await self._change(self._generation.folder, before, config)
             except RuntimeRefused as why:
                 log.warning("reloading HAProxy because a runtime change failed: %s", why)
+                self._running = before  # if the reload fails too, the next attempt repeats the change
                 config = await self._reload(traffic)
         rejections = (Refusal(owner, why) for (owner, _), why in self._rejected.items())
         return Applied((*config.refusals, *rejections))
@@ -181,7 +182,8 @@ class HaproxyManager:
             return
         async with self._socket.worker(generation.name, 0 if self._reloading else HANDOVER_TIMEOUT) as worker:
             for pool in pools:
-                unused = await worker.set_servers(pool.name, self._endpoints.get(service, ()), pool.server_options)
+                endpoints = self._endpoints.get(service, ())
+                unused = await worker.set_servers(pool.name, endpoints, pool.server_options, pool.has_cookie)
                 self._unused |= {(pool.name, name) for name in unused}
                 CHANGES.inc("endpoints")
 
@@ -240,20 +242,48 @@ class HaproxyManager:
                 return config, generation
             message = invalid.said
             log.error("HAProxy rejected the configuration: %s", message)
-            for owner, why in invalid.owners.items():
-                rejected_key = owner, _routes_of(traffic, owner)
-                if rejected_key in self._rejected:
-                    self._unmatchable.add(rejected_key)
-                self._rejected.setdefault(rejected_key, why)
-            bad = {digest(config.certificates[f"certificates/{name}.pem"]) for name in invalid.certificates}
+            files = (f"certificates/{name}.pem" for name in invalid.certificates)
+            bad = {fingerprint(config.certificates[file]) for file in files if file in config.certificates}
+            owners = dict(invalid.owners)
+            if not owners and not bad:
+                culprit = await self._bisect(self._without_rejected(traffic))
+                if culprit is None:
+                    break
+                if isinstance(culprit, Owner):
+                    owners[culprit] = "the configuration is invalid with these routes; see the log of cluster-ingress"
+                else:
+                    bad.add(culprit)
             self._bad_certificates |= bad
-            if not invalid.owners and not bad:
-                break
+            for owner, routes in _fingerprints(traffic, owners).items():
+                if (owner, routes) in self._rejected:
+                    self._unmatchable.add((owner, routes))
+                self._rejected.setdefault((owner, routes), owners[owner])
         raise ReloadFailed(f"HAProxy keeps the previous configuration: {message}")
 
+    async def _bisect(self, traffic: Traffic) -> Owner | str | None:
+        """
+        Find the cause of an error that names no line: an owner, or the fingerprint of a certificate.
+
+        Return None if the configuration is invalid without any of them.
+        """
+        pems = dict.fromkeys(fingerprint(one.pem) for each in traffic.listeners for one in each.certificates)
+        suspects: list[Owner | str] = [*pems, *sorted({route.owner for route in _all_routes(traffic)})]
+        valid, invalid = -1, len(suspects)  # numbers of suspects with which the configuration is valid and invalid
+        while invalid - valid > 1:
+            middle = (valid + invalid) // 2
+            config = configure(_without(traffic, set(suspects[middle:])), self._places)
+            generation = self._generations.make(config, traffic.endpoints)
+            if await self._generations.check(generation) is None:
+                self._generations.discard(generation)
+                valid = middle
+            else:
+                invalid = middle
+        return suspects[invalid - 1] if invalid else None
+
     def _clear_changed_rejections(self, traffic: Traffic) -> None:
+        current = _fingerprints(traffic, {owner for owner, _ in self._rejected})
         for owner, routes in list(self._rejected):
-            if _routes_of(traffic, owner) != routes:
+            if current[owner] != routes:
                 del self._rejected[owner, routes]
                 self._unmatchable.discard((owner, routes))
 
@@ -261,28 +291,49 @@ class HaproxyManager:
         rejected, unmatchable = ({owner for owner, _ in those} for those in (self._rejected, self._unmatchable))
         if not rejected and not self._bad_certificates:
             return traffic
-        listeners = tuple(
-            dataclasses.replace(
-                each, certificates=tuple(c for c in each.certificates if digest(c.pem) not in self._bad_certificates)
-            )
-            for each in traffic.listeners
+        routes = (
+            route.without_match()
+            if route.owner in unmatchable
+            else route.closed()
+            if route.owner in rejected
+            else route
+            for route in traffic.routes
         )
         return dataclasses.replace(
-            traffic,
-            listeners=listeners,
-            routes=tuple(
-                route.closed() if route.owner in rejected else route
-                for route in traffic.routes
-                if route.owner not in unmatchable
-            ),
+            _without(traffic, self._bad_certificates),
+            routes=tuple(filter(None, routes)),
             defaults={table: route for table, route in traffic.defaults.items() if route.owner not in rejected},
         )
+
+
+def _without(traffic: Traffic, excluded: Collection[Owner | str]) -> Traffic:
+    """Remove the routes of these owners and the certificates with these fingerprints."""
+    listeners = tuple(
+        dataclasses.replace(
+            each, certificates=tuple(one for one in each.certificates if fingerprint(one.pem) not in excluded)
+        )
+        for each in traffic.listeners
+    )
+    return dataclasses.replace(
+        traffic,
+        listeners=listeners,
+        routes=tuple(route for route in traffic.routes if route.owner not in excluded),
+        defaults={table: route for table, route in traffic.defaults.items() if route.owner not in excluded},
+    )
 
 
 def _differing(known: Endpoints, wanted: Endpoints) -> set[ServicePort]:
     return {service for service, endpoints in wanted.items() if known.get(service) != endpoints}
 
 
-def _routes_of(traffic: Traffic, owner: Owner) -> str:
-    owned = (route for route in (*traffic.routes, *traffic.defaults.values()) if route.owner == owner)
-    return digest(*owned)
+def _all_routes(traffic: Traffic) -> tuple[Route, ...]:
+    return (*traffic.routes, *traffic.defaults.values())
+
+
+def _fingerprints(traffic: Traffic, owners: Collection[Owner]) -> dict[Owner, str]:
+    """Return a fingerprint of each owner's routes. It covers the passwords and CAs, which `repr` leaves out."""
+    owned: dict[Owner, list[Route]] = {owner: [] for owner in owners}
+    for route in _all_routes(traffic) if owned else ():
+        if route.owner in owned:
+            owned[route.owner].append(route)
+    return {owner: fingerprint(routes, hash(tuple(routes))) for owner, routes in owned.items()}

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.ingress.haproxy.global_sections import BY_SERVICE
+from cluster.ingress.haproxy.quoting import directive
 from cluster.ingress.routes import Endpoint
 
 PAYLOAD = 12_000
@@ -39,7 +40,7 @@ class Worker:
         self._reader, self._writer = reader, writer
 
     async def query(self, command: str) -> str:
-        self._writer.write(f"{command}\n".encode())
+        self._writer.write(f"{directive(command)}\n".encode())
         async with asyncio.timeout(COMMAND_TIMEOUT):
             return (await self._reader.readuntil(_PROMPT)).removesuffix(_PROMPT).decode()
 
@@ -54,18 +55,20 @@ class Worker:
                 found.append(Server(fields[3], not int(fields[6]) & _MAINTENANCE))
         return found
 
-    async def set_servers(self, backend: str, wanted: Sequence[Endpoint], options: str) -> list[str]:
+    async def set_servers(self, backend: str, wanted: Sequence[Endpoint], options: str, has_cookie: bool) -> list[str]:
         """
         Set a backend's servers. Removed servers get no new requests and finish their current ones.
 
-        Return the names of servers that remain unused until a reload. They are not deleted, because HAProxy 2.6 crashes
-        if a request is about to retry a deleted server (HAProxy issue 2298).
+        Return the names of servers that remain unused until a reload. They are not deleted, because HAProxy refuses
+        to delete a server that still has connections.
         """
         have = {server.name: server for server in await self.servers(backend)}
         names = {f"{endpoint.address}:{endpoint.port}": endpoint for endpoint in wanted}
         for name in names:
             if name not in have:
                 await self._execute(f"add server {backend}/{name} {name}{options}", "New server registered.")
+                if has_cookie:  # a server that is added at runtime has no cookie value until they are recomputed
+                    await self._execute(f"enable dynamic-cookie backend {backend}")
                 await self._execute(f"enable server {backend}/{name}")
             elif not have[name].serves:
                 await self._execute(f"set server {backend}/{name} state ready")
@@ -141,6 +144,8 @@ class RuntimeSocket:
 
     async def set_certificate(self, path: Path, pem: str) -> None:
         lines = "\n".join(line for line in pem.splitlines() if line.strip())
+        if len(lines) > PAYLOAD:
+            raise RuntimeRefused(f"{path} is too large for a runtime command")
         message = await self.query(f"set ssl cert {path} <<\n{lines}\n")
         if "Transaction" not in message:
             raise RuntimeRefused(f"set ssl cert {path}: {message.strip()}")
@@ -163,10 +168,10 @@ def _portions(lines: Iterable[str]) -> Iterable[str]:
     part: list[str] = []
     size = 0
     for line in lines:
-        if part and size + len(line) > PAYLOAD:
+        if part and size + len(line.encode()) > PAYLOAD:
             yield "\n".join(part) + "\n"
             part, size = [], 0
         part.append(line)
-        size += len(line) + 1
+        size += len(line.encode()) + 1
     if part:
         yield "\n".join(part) + "\n"

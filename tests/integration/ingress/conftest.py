@@ -8,15 +8,17 @@ import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import aiohttp
 import pytest
 from aiohttp import web
 
 from cluster.ingress.haproxy.global_sections import HaproxySettings
-from cluster.ingress.haproxy.manager import HaproxyManager
+from cluster.ingress.haproxy.manager import Applied, HaproxyManager
 from cluster.ingress.routes import Endpoint, Listener, Protocol, Traffic
 from tests.ports import free_port, free_ports
+from tests.waiting import TIMEOUT, until
 
 IPV4, IPV6 = "127.0.0.1", "::1"
 
@@ -74,6 +76,17 @@ async def pods(*names: str, address: str = IPV4) -> AsyncIterator[list[Pod]]:
         yield made
 
 
+class SettledManager(HaproxyManager):
+    """Returns from `apply` only when the old worker, which has the old routes, accepts no more connections."""
+
+    log: Path
+
+    async def apply(self, traffic: Traffic) -> Applied:
+        applied = await super().apply(traffic)
+        await until(lambda: self.log.read_text().count("Proxy nowhere stopped") >= self.reloads)
+        return applied
+
+
 @dataclass
 class Front:
     """HAProxy, and a client of it."""
@@ -97,12 +110,22 @@ class Front:
 
 @pytest.fixture
 async def front(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Front]:
+    async with running_haproxy(tmp_path, monkeypatch) as made:
+        yield made
+
+
+@contextlib.asynccontextmanager
+async def running_haproxy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, **settings: Any) -> AsyncIterator[Front]:
+    """Run HAProxy with its files in `tmp_path`. `settings` are fields of HaproxySettings."""
     program, (port, metrics_port) = haproxy_program(), free_ports(2)
     if program.startswith(os.environ.get("HANSE_ETCD_BIN") or "/nowhere"):
         monkeypatch.setenv("LD_LIBRARY_PATH", str(Path(program).parents[1] / "lib"))  # the release ships its libraries
     addresses = (IPV4, IPV6) if has_ipv6() else (IPV4,)
-    haproxy_settings = HaproxySettings(socket=tmp_path / "socket", bind_addresses=addresses, metrics_port=metrics_port)
-    manager = HaproxyManager(haproxy_settings, tmp_path / "files", tmp_path / "pid", program)
+    haproxy_settings = HaproxySettings(
+        socket=tmp_path / "socket", bind_addresses=addresses, metrics_port=metrics_port, **settings
+    )
+    manager = SettledManager(haproxy_settings, tmp_path / "files", tmp_path / "pid", program)
+    manager.log = tmp_path / "log"
     async with aiohttp.ClientSession() as session:
         made = Front(port, manager, session, metrics_port)
         await manager.prepare(Traffic((made.listener,)))
@@ -110,6 +133,9 @@ async def front(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         with (tmp_path / "log").open("wb") as log:
             process = await asyncio.create_subprocess_exec(program, *arguments, stdout=log, stderr=log)
         try:
+            async with asyncio.timeout(TIMEOUT):
+                while not await manager.serves():  # noqa: ASYNC110
+                    await asyncio.sleep(0.02)
             yield made
         finally:
             process.terminate()

@@ -15,7 +15,8 @@ from aiohttp import web
 from cluster.cli_support.grafana.render import dashboard
 from cluster.ingress.haproxy.manager import MIN_RELOAD_INTERVAL
 from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
-from cluster.ingress.ingresses import merge_ingresses, read_ingress
+from cluster.ingress.ingress_merge import merge_ingresses
+from cluster.ingress.ingresses import read_ingress
 from cluster.ingress.options import Cors, ExternalAuth, Options
 from cluster.ingress.routes import (
     Certificate,

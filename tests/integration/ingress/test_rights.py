@@ -8,17 +8,20 @@ import pytest
 from cluster.api import resources
 from cluster.api.gateway_api import kinds
 from cluster.api.ingress_names import SERVICE
+from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.ingress.gateway.source import GatewaySource, Node, SharedState
+from cluster.ingress.ingress_source import INGRESSES, IngressSource
 from cluster.ingress.node_endpoints import offer, slice_of
+from cluster.ingress.routes import Certificate
 from cluster.machinery.manifests import read_manifests
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden, NotFound
 from tests.gateway_api import FILE, definitions, undescribed
 from tests.integration.conftest import TOKEN, serving
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until
 
 INGRESS_TOKEN = "token-of-the-ingress"
 NODE: Object = {"metadata": {"name": "node-1"}, "spec": {}}
@@ -66,6 +69,8 @@ async def test_ingress_has_only_the_permissions_it_needs(store_url: str, tmp_pat
             lease = {"metadata": {"name": SERVICE.name, "namespace": SERVICE.namespace}, "spec": {}}
             await ingress.update(resources.LEASES, await ingress.create(resources.LEASES, lease))
 
+            await _check_host_reservation(admin, ingress)
+
             change = {"spec": {"selector": {"app": "mine"}}}
             with pytest.raises(Forbidden, match="can only modify objects that it created"):
                 await ingress.patch(resources.SERVICES, "web", change, namespace="default")
@@ -76,6 +81,38 @@ async def test_ingress_has_only_the_permissions_it_needs(store_url: str, tmp_pat
             for task in running:
                 task.cancel()
             await asyncio.gather(*running, return_exceptions=True)
+
+
+async def _check_host_reservation(admin: ApiClient, ingress: ApiClient) -> None:
+    """The controller can record reservations, and an older Ingress cannot take a recorded host."""
+
+    def rules(host: str) -> Object:
+        backend = {"service": {"name": "web", "port": {"number": 80}}}
+        paths = [{"path": "/", "pathType": "Prefix", "backend": backend}]
+        return {"spec": {"rules": [{"host": host, "http": {"paths": paths}}]}}
+
+    for namespace, host in (("default", "team.test"), ("kube-public", "shop.test")):
+        await admin.create(INGRESSES, {"metadata": {"name": "web", "namespace": namespace}, **rules(host)})
+    events = EventRecorder(ingress, "ingress")
+    source = IngressSource(
+        ingress, events, lambda _: None, lambda: Certificate("own", ""), (80, 443), lambda: None, True
+    )
+    running = [asyncio.create_task(informer.run()) for informer in source.informers]
+    try:
+        await until(lambda: all(informer.has_synced for informer in source.informers))
+        source.traffic()
+        await source.write_reservations()
+        await until(lambda: source.informers[-1].list()[0].get("data"))
+        assert source.informers[-1].list()[0]["data"] == {"team.test": "default", "shop.test": "kube-public"}
+        await admin.patch(INGRESSES, "web", rules("shop.test"), namespace="default")
+        await until(lambda: source.traffic()[1])
+        traffic, notes = source.traffic()
+        assert [(note.owner.namespace, note.reason) for note in notes] == [("default", "HostReserved")]
+        assert [route.owner.namespace for route in traffic.routes] == ["kube-public"]
+    finally:
+        for task in running:
+            task.cancel()
+        await asyncio.gather(*running, return_exceptions=True)
 
 
 async def _prepare(admin: ApiClient) -> None:

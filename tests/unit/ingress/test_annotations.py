@@ -8,6 +8,7 @@ from cluster.ingress.routes import (
     HeaderFilter,
     NewPath,
     PathChange,
+    PathKind,
     Redirect,
     Rewrite,
     ServicePort,
@@ -71,12 +72,15 @@ def test_basic_authentication() -> None:
 
 
 def test_rewrites() -> None:
-    def rewritten(target: str) -> tuple[object, bool]:
-        settings = read_annotations({f"{NGINX}rewrite-target": target}, lambda _: NO_SECRET)
-        return settings.filters, settings.is_regex
+    def rewritten(target: str, at: str) -> tuple[object, PathKind]:
+        made = ingress({"a": [path(at, "web")]})
+        made["metadata"]["annotations"] = {f"{NGINX}rewrite-target": target}
+        (route,) = translated(made)[0].routes
+        return route.filters, route.match.kind
 
-    assert rewritten("/") == ((Rewrite(path=NewPath(PathChange.FULL, "/")),), False)
-    assert rewritten("/$2") == ((Rewrite(path=NewPath(PathChange.REGEX, r"/\2")),), True)
+    assert rewritten("/", "/app") == ((Rewrite(path=NewPath(PathChange.FULL, "/")),), PathKind.REGEX)
+    assert rewritten("/$2", "/a(/|$)(.*)") == ((Rewrite(path=NewPath(PathChange.REGEX, r"/\2")),), PathKind.REGEX)
+    assert rewritten("/", "/") == ((), PathKind.PREFIX)
 
 
 def test_custom_headers() -> None:

@@ -6,7 +6,8 @@ import pytest
 
 from cluster.ingress.haproxy.configuration import configure
 from cluster.ingress.haproxy.global_sections import HaproxySettings
-from cluster.ingress.ingresses import merge_ingresses, read_ingress
+from cluster.ingress.ingress_merge import merge_ingresses
+from cluster.ingress.ingresses import read_ingress
 from cluster.ingress.routes import Certificate, ServicePort
 from cluster.machinery.objects import Object
 from tests.fakes.ingress_requests import Request, find

@@ -3,7 +3,8 @@ from typing import Any
 import pytest
 
 from cluster.api.ingress_classes import CONTROLLER, is_managed_ingress
-from cluster.ingress.ingresses import merge_ingresses, read_ingress
+from cluster.ingress.ingress_merge import merge_ingresses
+from cluster.ingress.ingresses import read_ingress
 from cluster.ingress.merging import Note
 from cluster.ingress.routes import Certificate, Host, ServicePort, Traffic
 from cluster.machinery.objects import Key

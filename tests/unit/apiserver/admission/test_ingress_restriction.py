@@ -82,6 +82,8 @@ UNMANAGED_SLICE = changed(NODE_SLICES[0], metadata={"labels": {"kubernetes.io/se
         ("services", gate(selector={"app": "database"}), None),
         ("services", gate(externalIPs=["192.0.2.53"]), None),
         ("services", gate(type="ExternalName"), gate()),
+        ("services", gate(ports=[{"name": "port-80", "port": 80, "targetPort": 10256}]), None),
+        (SLICES, changed(NODE_SLICES[0], ports=[{"name": "port-80", "port": 10256}]), None),
         (SLICES, changed(NODE_SLICES[0], endpoints=FOREIGN), None),
         (SLICES, changed(NODE_SLICES[1], endpoints=FOREIGN), NODE_SLICES[1]),
         (SLICES, changed(NODE_SLICES[0], metadata=WEB_SERVICE_METADATA), None),
@@ -96,3 +98,28 @@ async def test_ingress_controller_cannot_write_other_objects(
     operation = "DELETE" if obj is None else "UPDATE" if old else "CREATE"
     assert not await allowed(request(obj, operation, resource=resource, old=old, user=INGRESS))
     assert await allowed(request(obj, operation, resource=resource, old=old))  # allowed for an administrator
+
+
+@pytest.mark.parametrize(
+    ("obj", "old", "is_allowed"),
+    [
+        (gate(), None, False),
+        (gate(), gate(labels={}), False),
+        (gate(labels={}), gate(), False),
+        (gate(ports=[{"name": "port-80", "port": 80, "targetPort": 17001}]), gate(), False),
+        (gate(loadBalancerSourceRanges=["192.0.2.0/24"]), gate(), True),
+        (gate(labels={}), None, True),
+        (None, gate(), True),
+    ],
+)
+async def test_users_cannot_choose_node_ports_for_a_gateway_service(
+    obj: Object | None, old: Object | None, is_allowed: bool
+) -> None:
+    operation = "DELETE" if obj is None else "UPDATE" if old else "CREATE"
+    asked = request(obj, operation, resource="services", old=old, user=UserInfo("ada", ("system:authenticated",)))
+    admission = chain(FakeObjects(named("Namespace", "shop")))
+    if is_allowed:
+        await admission.validate(asked)
+    else:
+        with pytest.raises(Forbidden, match="only the ingress controller can set"):
+            await admission.validate(asked)

@@ -4,13 +4,16 @@ from cluster.api.ingress_names import GATEWAY_SERVICE_LABEL
 from cluster.ingress.gateway.gateway_service import (
     FIRST_PORT,
     bindings,
+    claimed_ports,
     desired_services,
     differs,
     service_name,
     slice_of_node,
     stale_services,
+    verified_services,
 )
 from cluster.ingress.gateway.snapshot import ServiceBinding
+from cluster.ingress.limits import MAX_GATEWAY_PORTS
 from cluster.machinery.objects import Key, Object
 from tests.unit.ingress.gateway.cluster import Cluster
 
@@ -96,3 +99,24 @@ def test_node_slice_has_the_service_ports() -> None:
     assert second["metadata"]["name"] != found["metadata"]["name"]
     assert found["ports"] == [{"name": "port-80", "port": FIRST_PORT, "protocol": "TCP"}]
     assert found["endpoints"][0]["nodeName"] == "node-1"
+
+
+def test_only_services_of_existing_gateways_with_their_own_ports_are_believed() -> None:
+    translated = Cluster(gateway("a", 80) + gateway("b", 80)).translated().gateways
+    gateways = [one.gateway for one in translated]
+    first, second = desired_services(translated, {})
+    assert verified_services([first, second], gateways) == [first, second]
+    for target in (10256, "http", FIRST_PORT):
+        second["spec"]["ports"][0]["targetPort"] = target
+        assert places(verified_services([second, first], gateways)) == {"a-hanse": {80: FIRST_PORT}, "b-hanse": {}}
+    first["metadata"]["ownerReferences"][0]["uid"] = "invented"
+    assert verified_services([first], gateways) == []
+    assert places(desired_services(translated[:1], {}, claimed_ports([first]))) == {"a-hanse": {80: FIRST_PORT + 1}}
+
+
+def test_namespace_gets_a_limited_number_of_ports() -> None:
+    present = {
+        Key("shop", "old"): ServiceBinding((), {port: FIRST_PORT + port for port in range(MAX_GATEWAY_PORTS - 1)})
+    }
+    (service,) = desired_services(Cluster(gateway("a", 80, 443)).translated().gateways, present)
+    assert [port["port"] for port in service["spec"]["ports"]] == [80]

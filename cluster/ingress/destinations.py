@@ -1,0 +1,45 @@
+"""Decide which addresses HAProxy may contact for a URL that a user supplies. No I/O."""
+
+import ipaddress
+import re
+from dataclasses import dataclass
+
+NODE_LOCAL_NETWORKS = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "::/127", "fe80::/10", "fd00:ec2::/32")
+"""Loopback, link-local and instance metadata addresses, which belong to the node and not to any tenant."""
+_URL = re.compile(
+    r"(https?)://(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.-]+|\$(?:host|http_host|best_http_host)|\$\{host\})"
+    r"(?::([0-9]{1,5}))?(?:$|/|\?|\$request_uri)"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    host: str
+    """An IP address, a DNS name, or empty for the host of the request."""
+    port: int
+    is_address: bool
+
+
+def destination_of(url: str) -> Destination:
+    """Return the server that an HTTP or HTTPS URL names. Raises ValueError."""
+    found = _URL.match(url)
+    port = int(found[3] or (443 if found[1] == "https" else 80)) if found else 0
+    if not found or not 0 < port < 1 << 16 or " " in url:
+        raise ValueError(f"{url!r} is not a valid URL")
+    if found[2].startswith("$"):
+        return Destination("", port, False)
+    try:
+        return Destination(str(ipaddress.ip_address(found[2].strip("[]"))), port, True)
+    except ValueError:
+        if found[2].startswith("["):
+            raise
+        return Destination(found[2].lower().rstrip("."), port, False)
+
+
+def is_node_local(destination: Destination) -> bool:
+    """Return whether the destination is known to be on the node. HAProxy checks DNS names after resolving them."""
+    if not destination.is_address:
+        return destination.host.rpartition(".")[2] == "localhost"
+    address = ipaddress.ip_address(destination.host)
+    address = getattr(address, "ipv4_mapped", None) or address
+    return any(address in ipaddress.ip_network(network) for network in NODE_LOCAL_NETWORKS)

@@ -1,0 +1,234 @@
+"""
+Merge parsed Ingresses into one routing table. No I/O.
+
+Among identical rules, the oldest wins. Unmatched requests for a host go to the default backend of its Ingress. Settings
+that ingress-nginx applies to a whole host apply to that host's routes in the same namespace.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from cluster.ingress.canaries import with_canaries
+from cluster.ingress.certificates import names_in
+from cluster.ingress.ingresses import ACME_PATH, TABLE, ParsedIngress, as_regex, read_host
+from cluster.ingress.limits import MAX_PROBLEMS, Budgets, Cost, shortened
+from cluster.ingress.merging import Note
+from cluster.ingress.nginx.passwords import milliseconds_to_check
+from cluster.ingress.options import BasicAuth, ClientAuth
+from cluster.ingress.reservations import holder_of, reserve
+from cluster.ingress.routes import (
+    ANY_HOST,
+    Certificate,
+    FixedResponse,
+    Host,
+    Listener,
+    Match,
+    Owner,
+    PathKind,
+    Protocol,
+    Route,
+    Share,
+    Traffic,
+    in_order,
+    shadowed,
+)
+from cluster.machinery.objects import Key
+
+ADMIN_NAMESPACE = "kube-system"
+"""Its default backend may serve the unmatched paths of reserved hosts."""
+
+_Site = tuple[str, Host]
+"""A namespace and one of its hosts."""
+
+
+@dataclass(slots=True)
+class Reservations:
+    """Turns on host reservation for a merge."""
+
+    recorded: Mapping[str, str]
+    """The data of the ConfigMap."""
+    held: Mapping[Host, str] | None = None
+    """Set by the merge: the namespace of each host."""
+
+
+def merge_ingresses(
+    ingresses: Iterable[ParsedIngress],
+    certificate_of: Callable[[Key], str],
+    own_certificate: Certificate,
+    ports: tuple[int, int],
+    reservations: Reservations | None = None,
+) -> tuple[Traffic, list[Note]]:
+    """
+    Merge parsed Ingresses into Traffic, and return it with the problems found.
+
+    `certificate_of` returns a Secret's PEM, or an empty string if it is unusable. `own_certificate` is the default
+    certificate. `ports` are the HTTP and HTTPS ports.
+    """
+    by_age = sorted(ingresses, key=lambda each: each.owner)
+    notes: list[Note] = []
+    by_age, unprotected = _within_limits(_with_regex_hosts(by_age), notes)
+    held: Mapping[Host, str] = {}
+    if reservations is None:
+        notes += _shared_hosts(by_age)
+    else:
+        claims = [(each.owner.namespace, _claimed(each)) for each in by_age if each.canary is None]
+        reservations.held = held = reserve(claims, reservations.recorded)
+        by_age = [_without_foreign_hosts(each, held, notes) for each in by_age]
+    notes += [note for each in by_age for note in each.notes]
+    primary = [each for each in by_age if each.canary is None]
+    client_auth = {
+        (each.owner.namespace, host): each.client_auth
+        for each in reversed(primary)
+        if each.client_auth
+        for host in each.hosts
+    }
+    routes, default = _routes(primary, held)
+    ordered = in_order(_secured(route, client_auth, unprotected) for route in routes)
+    for lost, winner in shadowed(ordered):
+        notes.append(Note(lost.owner, "Shadowed", f"{lost.location} is served by {winner.owner}, which is older"))
+    ordered, problems = with_canaries(ordered, [(each.canary, each.routes) for each in by_age if each.canary])
+    notes += [Note(route.owner, "NotHonoured", f"canary: {problem}") for route, problem in problems]
+    certificates = (own_certificate, *_certificates(primary, certificate_of, held, client_auth, notes))
+    listeners = (
+        Listener("http", ports[0], Protocol.HTTP, TABLE),
+        Listener("https", ports[1], Protocol.HTTPS, TABLE, certificates=certificates),
+    )
+    return Traffic(listeners, ordered, {TABLE: default} if default else {}), list(_bounded(notes))
+
+
+def _with_regex_hosts(ingresses: Sequence[ParsedIngress]) -> Iterator[ParsedIngress]:
+    sites = {(each.owner.namespace, host) for each in ingresses if each.canary is None for host in each.regex_hosts}
+    for each in ingresses:
+        hosts = {host for host in each.hosts if (each.owner.namespace, host) in sites}
+        changed = [route.host in hosts and as_regex(route.match) is not route.match for route in each.routes]
+        if any(changed):
+            routes = (
+                replace(route, match=as_regex(route.match)) if is_changed else route
+                for route, is_changed in zip(each.routes, changed, strict=True)
+            )
+            yield replace(each, routes=tuple(routes))
+        else:
+            yield each
+
+
+def _within_limits(ingresses: Iterable[ParsedIngress], notes: list[Note]) -> tuple[list[ParsedIngress], set[_Site]]:
+    """Return the Ingresses within the limits, and the hosts on which a rejected one restricts access."""
+    budgets, accepted = Budgets(), []
+    unprotected: set[_Site] = set()
+    charged: set[tuple[str, BasicAuth]] = set()
+    for each in ingresses:
+        namespace = each.owner.namespace
+        expressions = sum(route.match.expressions for route in (*each.routes, *each.aliases))
+        if each.canary:
+            expressions += len(each.routes) * (each.canary.is_regex + 2 * bool(each.canary.cookie))
+        login = next(
+            (route.options.login for route in (*each.routes, each.default) if route and route.options.login), None
+        )
+        is_new = login is not None and (namespace, login) not in charged
+        hashing = sum(milliseconds_to_check(hashed) for _, hashed in login.users) if login and is_new else 0
+        if why := budgets.charge(namespace, each.cost + Cost(expressions=expressions, hashing=hashing)):
+            if each.restricts_access and each.canary is None:
+                unprotected.update((namespace, host) for host in each.hosts)
+                why += ". It restricts access, so its hosts return 503"
+            notes.append(Note(each.owner, "LimitExceeded", f"The Ingress is not served: {why}"))
+            continue
+        accepted.append(each)
+        if login:
+            charged.add((namespace, login))
+    return accepted, unprotected
+
+
+def _claimed(ingress: ParsedIngress) -> set[Host]:
+    hosts = {*ingress.hosts, *(host for entry in ingress.tls for host in entry.hosts)}
+    return hosts | {ANY_HOST} if ingress.default and not ingress.hosts else hosts
+
+
+def _without_foreign_hosts(ingress: ParsedIngress, held: Mapping[Host, str], notes: list[Note]) -> ParsedIngress:
+    hosts = _claimed(ingress) | {route.host for route in ingress.aliases}
+    foreign = {host for host in hosts if holder_of(held, host) not in (None, ingress.owner.namespace)}
+    if not foreign:
+        return ingress
+    why = "is reserved by another namespace and is not served"
+    notes += [Note(ingress.owner, "HostReserved", f"{name} {why}") for name in sorted(map(str, foreign))]
+    keeps_default = ingress.hosts - foreign if ingress.hosts else ANY_HOST not in foreign
+    return replace(
+        ingress,
+        routes=tuple(route for route in ingress.routes if route.host not in foreign),
+        aliases=tuple(route for route in ingress.aliases if route.host not in foreign),
+        hosts=ingress.hosts - foreign,
+        default=ingress.default if keeps_default else None,
+    )
+
+
+def _shared_hosts(ingresses: Iterable[ParsedIngress]) -> Iterator[Note]:
+    """Tell the oldest Ingress of each host about other namespaces that use the host."""
+    oldest: dict[Host, Owner] = {}
+    for each in ingresses:
+        for host in sorted(each.hosts - {ANY_HOST}, key=str) if each.canary is None else ():
+            first = oldest.setdefault(host, each.owner)
+            if first.namespace != each.owner.namespace:
+                yield Note(first, "HostShared", f"{host} is also used by an Ingress in {each.owner.namespace}")
+
+
+def _routes(ingresses: Sequence[ParsedIngress], held: Mapping[Host, str]) -> tuple[list[Route], Route | None]:
+    """Return the routes with aliases and default backends, and the default route of the table."""
+    routes = [route for each in ingresses for route in each.routes]
+    named = {route.host for route in routes}
+    routes += [alias for each in ingresses for alias in each.aliases if alias.host not in named]
+    answered = {
+        route.host for route in routes if route.match.kind is PathKind.PREFIX and route.match.normal_path == "/"
+    }
+    for each in ingresses:
+        if each.default is not None:
+            routes += [replace(each.default, host=host) for host in each.hosts - answered]
+            answered |= each.hosts
+    default = next((each.default for each in ingresses if each.default and not each.hosts), None)
+    if held and default and default.owner.namespace != ADMIN_NAMESPACE:
+        for host, owner in {route.host: route.owner for route in routes}.items():
+            if host not in answered and owner.namespace != default.owner.namespace:
+                routes.append(Route(TABLE, owner, host, Match(), (Share(FixedResponse(404)),)))
+    return routes, default
+
+
+def _secured(route: Route, client_auth: Mapping[_Site, ClientAuth], unprotected: set[_Site]) -> Route:
+    site = route.owner.namespace, route.host
+    if site in unprotected:
+        return route.closed()
+    if site in client_auth and not route.options.client_auth and not route.match.path.startswith(ACME_PATH):
+        return replace(route, options=replace(route.options, client_auth=client_auth[site]))
+    return route
+
+
+def _certificates(
+    ingresses: Iterable[ParsedIngress],
+    certificate_of: Callable[[Key], str],
+    held: Mapping[Host, str],
+    client_auth: Mapping[_Site, ClientAuth],
+    notes: list[Note],
+) -> Iterator[Certificate]:
+    """Yield at most one certificate per host. An entry without hosts gets the unused names in its certificate."""
+    taken: set[Host] = set()
+    for entry in sorted((entry for each in ingresses for entry in each.tls), key=lambda entry: not entry.hosts):
+        pem = certificate_of(entry.secret) if entry.secret else ""
+        if not pem:
+            why = f"Secret {entry.secret} has no usable certificate" if entry.secret else "secretName is not set"
+            notes.append(Note(entry.owner, "DefaultCertificate", f"Using the default certificate: {why}"))
+            continue
+        namespace = entry.owner.namespace
+        by_authorities: dict[str, list[Host]] = {}
+        for host in entry.hosts or map(read_host, names_in(pem)):
+            if host not in taken and holder_of(held, host) in (None, namespace):
+                taken.add(host)
+                required = client_auth.get((namespace, host))
+                by_authorities.setdefault(required.authorities if required else entry.client_auth, []).append(host)
+        for authorities, hosts in by_authorities.items():
+            yield Certificate(str(entry.secret), pem, tuple(hosts), authorities)
+
+
+def _bounded(notes: Iterable[Note]) -> Iterator[Note]:
+    counts: Counter[Owner] = Counter()
+    for note in dict.fromkeys(notes):
+        counts[note.owner] += 1
+        if counts[note.owner] <= MAX_PROBLEMS:
+            yield replace(note, message=shortened(note.message))

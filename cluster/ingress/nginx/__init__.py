@@ -1,0 +1,1 @@
+"""The values, variables and catalog of ingress-nginx annotations. No I/O."""
