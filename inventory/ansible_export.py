@@ -14,6 +14,7 @@ The roles read these variables:
 - hanse_host: name, address, roles, labels, taints, interface, snapshot_times (systemd OnCalendar= values), monitors
   (whether it runs Prometheus), measured (whether Prometheus scrapes its host metrics), ships_logs, node_ips (dual-stack
   only; both addresses, comma-separated), etcd_release (the release that its etcd member runs).
+- hanse_settings: the files and flags that result from the operator's settings; see `inventory.settings.export`.
 - hanse_release: digest of the release under /opt/hanse/releases.
 - hanse_renewed: certificates that hosts renew themselves, as paths under /etc/kubernetes/pki without .crt or .key.
 - hanse_log_files (nodes): name under /etc/kubernetes/log-shipper -> file on the operator's machine.
@@ -29,6 +30,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from inventory.model import PROMETHEUS_PORT, ClusterSpec, HostSpec, NetworkSettings, Role, url_host
+from inventory.settings.node_labels import kubelet_labels
 from inventory.snapshot_times import calendar
 
 _WITH_LOGIN = re.compile(r"(https?://)([^/?#:]*)(?::([^/?#]*))?@(.*)")
@@ -82,6 +84,15 @@ def ansible_inventory(spec: ClusterSpec, context: ExportContext) -> dict[str, An
             },
         }
     }
+
+
+def as_literal(value: Any) -> Any:
+    """Mark every string in an inventory, in Ansible's JSON notation, so that it is never evaluated as a template."""
+    if isinstance(value, Mapping):
+        return {key: as_literal(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [as_literal(item) for item in value]
+    return {"__ansible_unsafe": value} if isinstance(value, str) else value
 
 
 def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:
@@ -184,13 +195,14 @@ def _host_variables(spec: ClusterSpec, host: HostSpec, context: ExportContext) -
             "address": host.address,
             **({"node_ips": ",".join(host.addresses)} if host.second_address else {}),
             "roles": sorted(role.value for role in host.roles),
-            "labels": dict(host.labels),
+            "labels": kubelet_labels(host.labels),
             "taints": list(host.taints),
             "interface": host.interface or context.interfaces.get(host.name, ""),
             "snapshot_times": _snapshot_times(spec, host),
             "monitors": host.monitors,
             "measured": host.measured,
             "ships_logs": host.ships_logs,
+            "runs_kube_proxy": host.runs_kube_proxy,
         },
         "hanse_pki": dict(context.pki.get(host.name, {})),
     }

@@ -5,9 +5,10 @@ The loader, the JSON Schema and the docs all use this table.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
+from inventory.field import Field as Field
+from inventory.settings import fields as settings
 from inventory.snapshot_times import LONGEST
 
 LABEL_PATTERN: Final = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
@@ -25,35 +26,14 @@ DNS_NAME_PATTERN: Final = r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?"
 
 ROLES: Final = ("etcd", "control_plane", "node", "master")
 
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Field:
-    """One key of a section."""
-
-    kind: str
-    """
-    One of string, integer, boolean, address, words (list of strings), labels (string map), section, sections (list of
-    sections), addresses, networks. The last two take one value, or one per IP family separated by a comma.
-    """
-    meaning: str
-    default: Any = None
-    """None if the field has no default or is required."""
-    required: bool = False
-    choices: tuple[str, ...] = ()
-    """Allowed values of a string, or of each list item."""
-    pattern: str = ""
-    words: str = ""
-    """A readable explanation of `pattern`."""
-    minimum: int | None = None
-    maximum: int | None = None
-    section: "Mapping[str, Field] | None" = None
-    """The keys of a section, or of each section in a list."""
-    switch: bool = False
-    """Whether a section also accepts `true` (enabled with defaults) and `false` (disabled)."""
-
-
 SSH: Final[Mapping[str, Field]] = {
-    "user": Field(kind="string", default="root", meaning="SSH user name."),
+    "user": Field(
+        kind="string",
+        default="root",
+        pattern=r"[^\s'\"`;&|<>(){}-][^\s'\"`;&|<>(){}]*",
+        words="a user name without spaces, quotes or brackets",
+        meaning="SSH user name.",
+    ),
     "port": Field(kind="integer", default=22, minimum=1, maximum=65535, meaning="TCP port of sshd."),
     "key": Field(
         kind="string", default="", meaning="Private key file. Defaults to the SSH agent and the default keys."
@@ -80,11 +60,16 @@ HOST: Final[Mapping[str, Field]] = {
         meaning="Roles of the host; `master` is an alias of control_plane. The default depends on the number of hosts.",
     ),
     "ssh": Field(kind="section", section=SSH, meaning="Overrides of the cluster's `ssh` settings."),
-    "labels": Field(kind="labels", meaning="Labels of the Node."),
-    "taints": Field(kind="words", meaning="Taints the Node is registered with: key=value:Effect."),
+    **settings.LABELS_AND_TAINTS,
     "interface": Field(
-        kind="string", default="", meaning="Network interface that has the address. Detected by default."
+        kind="string",
+        default="",
+        pattern=r"[-A-Za-z0-9_.:@]{0,127}",
+        words="an interface name such as eth0",
+        meaning="Network interface that has the address. Detected by default.",
     ),
+    "groups": Field(kind="words", meaning="Names of the `groups` whose settings apply; later ones take precedence."),
+    **settings.NODE,
 }
 
 ETCD: Final[Mapping[str, Field]] = {
@@ -152,8 +137,11 @@ NETWORK: Final[Mapping[str, Field]] = {
     "pod_network": Field(
         kind="string",
         default="vxlan",
-        choices=("vxlan", "host-routes"),
-        meaning="How Pod traffic is routed between nodes.",
+        choices=("vxlan", "host-routes", "none"),
+        meaning="How Pod traffic is routed between nodes. With `none`, you install a CNI plugin yourself.",
+    ),
+    "kube_proxy": Field(
+        kind="boolean", default=True, meaning="Whether nodes run kube-proxy. `false` requires `pod_network: none`."
     ),
     "load_balancer_addresses": Field(
         kind="words",
@@ -186,6 +174,7 @@ CONTROL_PLANE: Final[Mapping[str, Field]] = {
         words="ASCII (Punycode) DNS names, such as xn--mnchen-3ya.example",
         meaning="Additional DNS names or addresses (SANs) for the apiserver certificate.",
     ),
+    **settings.CONTROL_PLANE,
 }
 
 ROUTER: Final[Mapping[str, Field]] = {
@@ -307,7 +296,7 @@ CLUSTER: Final[Mapping[str, Field]] = {
     "ssh": Field(kind="section", section=SSH, meaning="Default SSH settings for all hosts."),
     "etcd": Field(kind="section", section=ETCD, meaning="etcd settings."),
     "network": Field(kind="section", section=NETWORK, meaning="Pod and Service networking."),
-    "control_plane": Field(kind="section", section=CONTROL_PLANE, meaning="How the API is reached."),
+    "control_plane": Field(kind="section", section=CONTROL_PLANE, meaning="How the API is reached and configured."),
     "bgp": Field(
         kind="section",
         section=BGP,
@@ -332,4 +321,7 @@ CLUSTER: Final[Mapping[str, Field]] = {
         switch=True,
         meaning="Monitor the cluster with Prometheus; `true` enables it with the defaults.",
     ),
+    **settings.IMAGES,
+    **settings.NODE,
+    "groups": settings.GROUPS,
 }

@@ -17,6 +17,8 @@ _TYPES: dict[str, dict[str, Any]] = {
     },
     "networks": {"type": "string", "pattern": "^[0-9a-fA-F.:]+/[0-9]{1,3}(,[0-9a-fA-F.:]+/[0-9]{1,3})?$"},
     "words": {"type": "array", "items": {"type": "string"}},
+    "text": {"type": "string"},
+    "values": {"type": "object", "additionalProperties": {"type": ["string", "number", "boolean"]}},
     "labels": {"type": "object", "additionalProperties": {"type": "string"}},
 }
 
@@ -46,7 +48,11 @@ def _field(field: Field) -> dict[str, Any]:
     if field.kind == "section":
         schema = _section(field.section or {})
         if field.switch:
-            schema = {"anyOf": [{"type": "boolean"}, schema]}
+            schema = {"anyOf": [{"type": "boolean"}, *([{"type": "string"}] if field.shorthand else []), schema]}
+        elif field.shorthand:
+            schema = {"anyOf": [{"type": "string"}, schema]}
+    elif field.kind == "map":
+        schema = {"type": "object", "additionalProperties": _section(field.section or {})}
     elif field.kind == "sections":
         schema = {"type": "array", "minItems": 1, "items": _section(field.section or {})}
     else:
@@ -58,6 +64,8 @@ def _field(field: Field) -> dict[str, Any]:
         allowed["pattern"] = f"^({field.pattern})$"
     if field.kind == "words":
         schema["items"] = {**schema["items"], **allowed}
+    elif field.kind in ("map", "values"):
+        schema["propertyNames"] = allowed
     else:
         schema |= allowed
     if field.minimum is not None:

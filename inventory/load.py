@@ -31,6 +31,7 @@ from inventory.model import (
     Role,
     SshSettings,
 )
+from inventory.settings import build as settings, fields as setting_fields
 from inventory.validate import validate
 from inventory.yaml_tree import parse
 
@@ -46,7 +47,11 @@ _KIND_NAMES = {
     "labels": "a mapping of strings to strings",
     "section": "a mapping",
     "sections": "a list of mappings",
+    "text": "a string",
+    "values": "a mapping",
+    "map": "a mapping",
 }
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 
 
 def load_cluster(
@@ -77,6 +82,8 @@ def load_cluster(
     given = checker.section(document.value, fields.CLUSTER, ()) if not document.faults else {}
     errors = [*document.faults, *checker.faults]
     spec = None
+    if not errors:
+        errors += settings.reference_errors(given, is_federation=federation is not None)
     if not errors:
         spec = _build(given, name)
         if federation:
@@ -126,15 +133,21 @@ class _Checker:
         checked: dict[str, Any] = {}
         for key, field in known.items():
             if field.switch and value.get(key) is False:
-                continue
-            if value.get(key) is not None:
+                checked[key] = None
+            elif value.get(key) is not None:
                 checked[key] = self._value(value[key], field, (*path, key))
             elif field.required:
                 self.faults.append(FieldError(path, f'"{key}" is missing: {field.meaning}'))
         return checked
 
     def _value(self, value: Any, field: Field, path: Path) -> Any:
+        if field.kind in ("map", "values"):
+            return self._mapping(value, field, path)
+        if field.kind == "text":
+            return value if isinstance(value, str) else self._wrong_kind(value, field.kind, path)
         if field.kind == "section":
+            if field.shorthand and isinstance(value, str):
+                value = {field.shorthand: value}
             return self.section({} if field.switch and value is True else value, field.section or {}, path)
         if field.kind == "sections":
             if not isinstance(value, list) or not value:
@@ -146,6 +159,26 @@ class _Checker:
         if field.kind == "labels":
             return self._labels(value, path)
         return self._plain(value, field, path)
+
+    def _mapping(self, value: Any, field: Field, path: Path) -> dict[str, Any]:
+        """Check a mapping whose keys the operator chooses. Numbers and booleans become strings."""
+        if not isinstance(value, dict):
+            self._wrong_kind(value, field.kind, path)
+            return {}
+        checked: dict[str, Any] = {}
+        for key, item in value.items():
+            here = (*path, key)
+            if field.choices and key not in field.choices:
+                hint = did_you_mean(key, field.choices) or f"; valid keys are {', '.join(field.choices)}"
+                self.faults.append(FieldError(here, f"unknown key{hint}"))
+            else:
+                self._text(key, field, here)
+            if field.kind == "map":
+                checked[key] = self.section({} if item is None else item, field.section or {}, here)
+            else:
+                text = str(item).lower() if isinstance(item, bool | int | float) else item
+                checked[key] = self._plain(text, Field(kind="string", meaning=""), here)
+        return checked
 
     def _plain(self, value: Any, field: Field, path: Path) -> Any:
         if field.kind == "boolean":
@@ -166,7 +199,11 @@ class _Checker:
         return value
 
     def _text(self, value: str, field: Field, path: Path) -> None:
-        if field.kind == "address":
+        if _CONTROL_CHARACTER.search(value):
+            self.faults.append(FieldError(path, f"{value!r} contains a line break or another control character"))
+        elif field.kind in ("address", "addresses", "networks") and "%" in value:
+            self.faults.append(FieldError(path, f'"{value}" has an IPv6 zone, which is not supported'))
+        elif field.kind == "address":
             self._address(value, path)
         elif field.kind == "addresses":
             self._families([self._address(one, path) for one in value.split(",")], value, path)
@@ -237,13 +274,12 @@ def _build(given: Mapping[str, Any], name: str) -> ClusterSpec:
         network["pod_network"] = PodNetwork(network["pod_network"])
     if "load_balancer_addresses" in network:
         network["load_balancer_addresses"] = tuple(network["load_balancer_addresses"])
-    control_plane = dict(given.get("control_plane", {}))
+    control_plane = {k: v for k, v in given.get("control_plane", {}).items() if k not in setting_fields.CONTROL_PLANE}
     if "extra_names" in control_plane:
         control_plane["extra_names"] = tuple(control_plane["extra_names"])
-    ssh = given.get("ssh", {})
     return ClusterSpec(
         name=name or given.get("name", "dev"),
-        hosts=tuple(_build_host(host, ssh) for host in given["hosts"]),
+        hosts=tuple(_build_host(host, given) for host in given["hosts"]),
         provider=Provider.STATIC,
         kubernetes_version=given.get("kubernetes_version", "1.36"),
         etcd=EtcdSettings(**given.get("etcd", {})),
@@ -251,9 +287,10 @@ def _build(given: Mapping[str, Any], name: str) -> ClusterSpec:
         control_plane=ControlPlaneSettings(**control_plane),
         logs=LogSettings(**given.get("logs", {})),
         addons=tuple(given.get("addons", [])),
-        monitoring=_monitoring(given["monitoring"]) if "monitoring" in given else None,
+        monitoring=_monitoring(given["monitoring"]) if given.get("monitoring") is not None else None,
         bgp=_bgp(given["bgp"]) if "bgp" in given else None,
         components=tuple(_component(name, build) for name, build in given.get("components", {}).items()),
+        settings=settings.cluster_settings(given),
     )
 
 
@@ -275,7 +312,8 @@ def _monitoring(given: Mapping[str, Any]) -> MonitoringSettings:
     return MonitoringSettings(**settings)
 
 
-def _build_host(given: Mapping[str, Any], ssh: Mapping[str, Any]) -> HostSpec:
+def _build_host(given: Mapping[str, Any], cluster: Mapping[str, Any]) -> HostSpec:
+    layers = settings.layers_of(given, cluster)
     roles = frozenset(Role.CONTROL_PLANE if role == "master" else Role(role) for role in given.get("roles", []))
     address, _, second_address = given["address"].partition(",")
     return HostSpec(
@@ -283,8 +321,10 @@ def _build_host(given: Mapping[str, Any], ssh: Mapping[str, Any]) -> HostSpec:
         address=address,
         second_address=str(ipaddress.ip_address(second_address)) if second_address else "",
         roles=roles,
-        ssh=SshSettings(**{**ssh, **given.get("ssh", {})}),
-        labels=given.get("labels", {}),
-        taints=tuple(given.get("taints", [])),
+        ssh=SshSettings(**{**cluster.get("ssh", {}), **given.get("ssh", {})}),
+        labels=settings.merged(layers, "labels"),
+        taints=settings.merged_taints(layers),
+        settings=settings.node_settings(layers),
+        runs_kube_proxy=cluster.get("network", {}).get("kube_proxy", True),
         interface=given.get("interface", ""),
     )

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
+from inventory.settings_model import ClusterSettings, NodeSettings
+
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
@@ -60,6 +62,8 @@ class PodNetwork(StrEnum):
     """An overlay tunnel, with no requirements on the host network."""
     HOST_ROUTES = "host-routes"
     """Plain routes; the hosts must share one network segment."""
+    NONE = "none"
+    """The operator installs a CNI plugin."""
 
 
 class Hop(NamedTuple):
@@ -109,7 +113,7 @@ class HostSpec:
     ssh: SshSettings = SshSettings()
     labels: Mapping[str, str] = field(default_factory=dict)
     taints: tuple[str, ...] = ()
-    """`key=value:Effect` or `key:Effect`, set when the Node is registered."""
+    """`key=value:Effect` or `key:Effect`."""
     interface: str = ""
     """Network interface that has `address`; detected on the host if empty."""
     monitors: bool = False
@@ -121,6 +125,10 @@ class HostSpec:
     """Whether the host runs the log shipper. Derived from the cluster's `logs`."""
     tells_routes: bool = False
     """Whether the host announces routes with BGP. Derived from the cluster's `bgp`."""
+    runs_kube_proxy: bool = True
+    """Whether the host, if it is a node, runs kube-proxy. Derived from the cluster's `network`."""
+    settings: NodeSettings = field(default_factory=NodeSettings)
+    """The settings of the cluster, the host's groups and the host, merged."""
 
     def has(self, role: Role) -> bool:
         return role in self.roles
@@ -179,6 +187,7 @@ class NetworkSettings:
     """Addresses, networks and ranges to allocate to Services of type LoadBalancer."""
     ingress: bool | None = None
     """Whether nodes serve Ingresses. None defers to the command line or the default."""
+    kube_proxy: bool = True
 
     @property
     def service_networks(self) -> tuple[Network, ...]:
@@ -362,6 +371,9 @@ class ClusterSpec:
     """None outside a cloud, or if the masters have no cloud role."""
     quorum_formed: bool = False
     """Whether etcd has been bootstrapped. If so, a member without data joins instead of forming a new etcd cluster."""
+    settings: ClusterSettings = field(default_factory=ClusterSettings)
+    defaults_version: int = 0
+    """Which defaults apply: see `inventory.settings.defaults`."""
 
     @property
     def kind(self) -> str:

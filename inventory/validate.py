@@ -13,6 +13,7 @@ from itertools import combinations
 from inventory.errors import FieldError, Path, not_allowed
 from inventory.fields import CLUSTER_NAME_HINT, CLUSTER_NAME_PATTERN, LABEL_PATTERN
 from inventory.model import ZONE_PROVIDERS, ClusterSpec, HostSpec, Network, Role, ZoneSettings
+from inventory.settings.validate import validate_settings
 from inventory.snapshot_times import SHORTEST
 from inventory.topology import MAX_ETCD_MEMBERS, even_member_count_message, validate_federation_size
 
@@ -29,7 +30,8 @@ _ZONE_WORD = re.compile(r"[A-Za-z0-9._:=/\[\]-]*")
 _TAINT = re.compile(r"[A-Za-z0-9][-A-Za-z0-9_./]*(=[-A-Za-z0-9_.]*)?:(NoSchedule|PreferNoSchedule|NoExecute)")
 _LABEL_KEY = re.compile(r"([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?")
 _LABEL_VALUE = re.compile(r"([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?")
-_BASTION = re.compile(r"([^@\s]+@)?[^@:\s]+(:\d{1,5})?")
+_BASTION = re.compile(r"(\w[-\w.]*@)?\w[-\w.]*(:\d{1,5})?")
+"""Only characters that a shell takes literally, because the bastion becomes part of a ProxyCommand."""
 
 
 def validate(spec: ClusterSpec) -> list[FieldError]:
@@ -40,6 +42,7 @@ def validate(spec: ClusterSpec) -> list[FieldError]:
     errors += _unique(spec)
     errors += _federation(spec) if spec.federation else _roles(spec)
     errors += _hosts(spec)
+    errors += validate_settings(spec)
     errors += _virtual_address(spec) if spec.federation else _networks(spec)
     if spec.etcd.election_timeout < 5 * spec.etcd.heartbeat_interval:
         least = 5 * spec.etcd.heartbeat_interval

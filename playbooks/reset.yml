@@ -18,4 +18,5 @@
           - role: etcd_member
           - role: container_runtime
           - role: certificates
+          - role: host_settings
           - role: host_baseline

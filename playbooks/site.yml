@@ -12,6 +12,8 @@
     # Runs before the certificates role, because its user owns some of the certificates.
     - role: monitoring
       when: "'federation' not in hanse_host.roles"
+    # Mounts the data directories before other roles write to them.
+    - role: host_settings
     - role: certificates
     - role: container_runtime
       when: "'federation' not in hanse_host.roles"

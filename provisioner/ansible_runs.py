@@ -25,6 +25,7 @@ from typing import Any
 import psutil
 
 import playbooks
+from inventory.ansible_export import as_literal
 from provisioner.errors import HostUnfitError, HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import raise_together
 from provisioner.remove_tree import remove_tree
@@ -103,7 +104,7 @@ class Ansible:
         self._results |= {name: HostResult() for name in _host_names(inventory)}
         partial = self.folder / "hosts.new"
         with contextlib.suppress(FileNotFoundError):  # Ansible has already exited; the error is raised below
-            partial.write_text(json.dumps(inventory))
+            partial.write_text(json.dumps(as_literal(inventory)))
             partial.rename(self._inventory)
         status, output = await asyncio.shield(self._ended)
         _require_all(self._playbook, self._results, status, output)

@@ -104,6 +104,8 @@ class Change:
     """The name of the phase."""
     what: str
     host: str = ""
+    diff: str = ""
+    """The lines that a changed file loses and gains, each starting with - or +."""
 
     def __str__(self) -> str:
         return f"{self.host}: {self.what}" if self.host else self.what
@@ -116,6 +118,8 @@ class FileChanges:
     paths: tuple[str, ...]
     inputs: Mapping[str, str] = field(default_factory=dict)
     """Unit -> hash of its inputs, for units whose file changes. A process started with other inputs needs a restart."""
+    diffs: Mapping[str, str] = field(default_factory=dict)
+    """Path -> `Change.diff`."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -137,6 +141,8 @@ class Observed:
     """Host name -> (hash of inputs, hash of files) after the last installation."""
     api: Sequence[str] = ()
     """A message for each API object that is missing or differs."""
+    images: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """Host name -> a message for each image archive to import or to release."""
 
     def of(self, host: HostSpec) -> HostFacts:
         return self.facts.get(host.name, FRESH)
@@ -162,7 +168,9 @@ def make_plan(spec: ClusterSpec, observed: Observed) -> tuple[Change, ...]:
             if known
             else ["install the roles' files"]
         )
-        changes += [Change(Phase.CONFIGURE_HOSTS, text, host.name) for text in texts]
+        diffs = {f"change {path}": diff for path, diff in known.diffs.items()} if known else {}
+        changes += [Change(Phase.CONFIGURE_HOSTS, text, host.name, diffs.get(text, "")) for text in texts]
+    changes += [Change(Phase.START_RUNTIME, text, name) for name, texts in observed.images.items() for text in texts]
     for phase in PHASES:
         for host in hosts_of(phase, spec):
             changes += [Change(phase, text, host.name) for text in _unit_changes(phase, host, observed)]

@@ -3,6 +3,7 @@
 import dataclasses
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from inventory.model import ClusterSpec, HostSpec
 from provisioner.ansible_runs import Ansible
@@ -35,6 +36,8 @@ class Run:
     """A federation's zone keys from the command line; None leaves them unchanged."""
     operator_files: Mapping[str, bytes] | None = field(default=None, repr=False)
     """The files read by `phases.operator_files`; None leaves them unchanged."""
+    staged_files: Path | None = None
+    """A directory with `operator_files` that settings use instead of the stored files, for a trial or a dry run."""
     ready: list[Ansible] = field(default_factory=list)
     """Ansible processes started in advance, for the next file installation."""
 

@@ -90,6 +90,8 @@ class ClusterRecord:
     """Whether monitoring is enabled, if set on the command line. None defers to the inventory."""
     destroying: bool = False
     """Whether a destroy has started. The cluster may have lost quorum, so only another destroy may follow."""
+    defaults_version: int = 0
+    """The version of the defaults that it was created with; see `inventory.settings.defaults`."""
 
 
 class ClusterHome:

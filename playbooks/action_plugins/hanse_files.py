@@ -8,7 +8,8 @@ each remote task costs more than the files that it writes.
 matching pattern applies. `copies_renewed` lists certificate and key pairs, without suffix, that the host renews itself;
 they are overwritten only when the operator's copy changes. Files with keys get mode 0600 and all others 0644, unless
 `copies_mode` is set, in which case changes are also reported by file name. The content is sent in the payload that is
-piped over SSH, never in argv, a variable or a log.
+piped over SSH, never in argv, a variable or a log. The same holds for an entry of `files` with a `source`: a file on
+the operator's machine that is appended to the entry's `content`.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ class ActionModule(ActionBase):  # type: ignore[misc]  # ansible publishes no ty
         if "roles" not in arguments:
             roles = [json.loads(line) for line in wanted.read_text().splitlines()]
             contents = {path: content for role in roles for path, content in self._take_copies(role)}
+            contents |= {path: content for role in roles for path, content in self._take_sources(role)}
             arguments |= {"roles": roles, "contents": contents}
         result.update(self._execute_module("hanse_files", module_args=arguments, task_vars=task_vars))
         result.pop("invocation", None)
@@ -63,9 +65,19 @@ class ActionModule(ActionBase):  # type: ignore[misc]  # ansible publishes no ty
         ]
         return [(f"{root}/{name}", _read(source, name)) for name, source in copies.items()]
 
+    def _take_sources(self, role: dict[str, Any]) -> list[tuple[str, str]]:
+        """Return the host path and base64 content of each file with a `source`, and move it to `secrets`."""
+        files = [file for file in role.get("files", []) if file.get("source")]
+        role["files"] = [file for file in role.get("files", []) if not file.get("source")]
+        role["secrets"] += [
+            {"path": file["path"], "mode": file["mode"], "owner": file.get("owner", "root"), "named": True}
+            for file in files
+        ]
+        return [(file["path"], _read(file["source"], file["path"], file["content"])) for file in files]
 
-def _read(source: str, name: str) -> str:
+
+def _read(source: str, name: str, prefix: str = "") -> str:
     try:
-        return base64.b64encode(Path(source).read_bytes()).decode()
+        return base64.b64encode(prefix.encode() + Path(source).read_bytes()).decode()
     except OSError as failure:
         raise AnsibleActionFail(f"cannot read {source} for {name}: {failure}") from failure

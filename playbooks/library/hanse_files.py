@@ -10,6 +10,7 @@ absent` removes exactly the recorded files.
 from __future__ import annotations
 
 import base64
+import errno
 import fcntl
 import grp
 import hashlib
@@ -65,6 +66,9 @@ options:
   modules: {description: Kernel modules to load before O(sysctl_file) is applied., type: list, elements: str}
   relabel: {description: Directories to relabel for SELinux when the role changes., type: list, elements: str}
   reload: {description: Path to the running service of the host that is reloaded when the file changes., type: dict}
+  exclusive: {description: Fail instead of replacing a file that the role did not create., type: bool}
+  sysctls: {description: Kernel parameters to set now. A parameter that is dropped gets its old value back., type: dict}
+  mounts: {description: Mount point to the directory that is bind-mounted there. It must be empty at first., type: dict}
 author: [Hanse]
 """
 EXAMPLES = r"""
@@ -88,14 +92,22 @@ NOTHING: dict[str, Any] = {
     "reload": {},
     "release": "",
     "sysctl_file": "",
+    "exclusive": False,
+    "mounts": {},
 }
 RECORDS = Path("/var/lib/hanse/files")
 FORMAT = 1
 """
 The format of the records. An older Hanse rejects a newer format when it gathers facts; see cluster.stored_formats.
 """
+ORIGINAL_SYSCTLS = Path("/var/lib/hanse/original-sysctls.json")
+SYSCTL_DIR = Path("/proc/sys")
 UNIT_DIR = Path("/etc/systemd/system")
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+class RejectedError(Exception):
+    """A setting would damage something on the host that Hanse did not create."""
 
 
 class Installer:
@@ -106,6 +118,8 @@ class Installer:
         self.paths: list[str] = []
         self.diffs: list[dict[str, str]] = []
         self.units_changed = False
+        self.contents: dict[str, bytes] = {}
+        """The wanted content of the files of all roles so far. A unit's inputs may belong to an earlier role."""
 
     def note(self, path: Path, before: str = "", after: str = "") -> None:
         self.paths.append(str(path))
@@ -140,6 +154,8 @@ class Installer:
         if before != content:
             if secret:
                 self.paths.append(str(path) if wanted.get("named") else SECRETS)
+            elif not int(wanted.get("mode", "0644"), 8) & 0o4 or (before and not path.stat().st_mode & 0o4):
+                self.note(path)  # a private file may contain a password
             else:
                 self.note(path, (before or b"").decode(errors="replace"), content.decode(errors="replace"))
             if self.check:
@@ -217,9 +233,14 @@ class Installer:
             if not self.check:
                 path.unlink()
         elif path.is_dir() and not any(path.iterdir()):
-            self.note(path, "directory\n")
-            if not self.check:
-                path.rmdir()
+            try:
+                if not self.check:
+                    path.rmdir()
+            except OSError as error:
+                if error.errno != errno.EBUSY:  # a mount point stays
+                    raise
+            else:
+                self.note(path, "directory\n")
 
 
 def wants_of(unit: dict[str, Any]) -> list[Path]:
@@ -261,7 +282,9 @@ def write_files(params: dict[str, Any], installer: Installer) -> None:
         installer.user(user)
     for directory in params["directories"]:
         installer.directory(directory)
-    contents = {f["path"]: f["content"].encode() for f in params["files"]}
+    contents = installer.contents
+    contents |= {f["path"]: f["content"].encode() for f in params["files"]}
+    contents |= {s["path"]: base64.b64decode(s["content"]) for s in params["secrets"]}
     for file in params["files"]:
         installer.file(file, contents[file["path"]])
     kept = kept_by_host(params, read_sent(record))
@@ -333,6 +356,55 @@ def apply_sysctl(text: str) -> list[str]:
     return changed
 
 
+def set_own_sysctls(wanted: dict[str, str], installer: Installer) -> None:
+    """Set the operator's kernel parameters, and restore the original value of those that are no longer wanted."""
+    saved = json.loads(ORIGINAL_SYSCTLS.read_text()) if ORIGINAL_SYSCTLS.exists() else {}
+    if installer.check or not (wanted or saved):
+        return
+    paths = {key: SYSCTL_DIR / key.replace(".", "/") for key in (*saved, *wanted)}
+    if unknown := [key for key in wanted if not paths[key].is_file()]:
+        raise RejectedError(f"the kernel has no parameter {', '.join(unknown)}")
+    originals = {key: paths[key].read_text().strip() for key in wanted} | saved
+    installer.write(ORIGINAL_SYSCTLS, json.dumps(originals).encode(), {})
+    for key, value in (originals | wanted).items():
+        if paths[key].exists() and paths[key].read_text().split() != value.split():
+            try:
+                paths[key].write_text(f"{value}\n")
+            except OSError as error:
+                raise RejectedError(f"cannot set {key} to {value}: {error.strerror}") from error
+            installer.paths.append(f"sysctl {key}")
+    installer.write(ORIGINAL_SYSCTLS, json.dumps({key: originals[key] for key in wanted}).encode(), {})
+
+
+def pending_mounts(mounts: dict[str, str]) -> dict[str, str]:
+    """Return the bind mounts to make. Raises RejectedError if one would hide or take over existing data."""
+    pending = {
+        target: source
+        for target, source in mounts.items()
+        if not (os.path.isdir(source) and os.path.isdir(target) and os.path.samefile(source, target))
+    }
+    points = {line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()} if pending else set()
+    for target, source in pending.items():
+        if target in points:
+            raise RejectedError(f"cannot mount {source} at {target}, which is already a mount point")
+        is_installed = (UNIT_DIR / f"{target[1:].replace('/', '-')}.mount").exists()
+        for directory in () if is_installed else (source, target):
+            if os.path.isdir(directory) and set(os.listdir(directory)) - {"lost+found"}:
+                raise RejectedError(f"cannot mount {source} at {target}, because {directory} is not empty")
+    return pending
+
+
+def reject_foreign_files(role: dict[str, Any], roles: list[dict[str, Any]]) -> None:
+    """Raise RejectedError if a file of the role belongs to another role or already exists without a record."""
+    others = {path for other in roles if other is not role for path in desired_paths({**NOTHING, **other})}
+    recorded = read_record(RECORDS / f"{role['role']}.json")
+    for path in desired_paths({**NOTHING, **role}):
+        if path in others:
+            raise RejectedError(f"{path} is one of Hanse's own files")
+        if path not in recorded and os.path.lexists(path):
+            raise RejectedError(f"{path} already exists; remove it from the host or choose another path")
+
+
 def load_modules(names: list[str]) -> None:
     """Load the modules that the kernel has. A container cannot load any; its host has to provide them."""
     modprobe = shutil.which("modprobe", path=SYSTEM_PATH)
@@ -361,8 +433,16 @@ def install_role(role: dict[str, Any], contents: dict[str, str], installer: Inst
     secrets = [{**secret, "content": contents[secret["path"]]} for secret in role.get("secrets", [])]
     wanted = {**NOTHING, **role, "secrets": secrets}
     unchanged = len(installer.paths)
+    mounts = pending_mounts(wanted["mounts"])
     write_files(wanted, installer)
+    if "sysctls" in role:
+        set_own_sysctls(role["sysctls"], installer)
     if not installer.check:
+        for target, source in mounts.items():
+            os.makedirs(source, exist_ok=True)
+            os.makedirs(target, exist_ok=True)
+            subprocess.run(["mount", "--bind", source, target], check=True, capture_output=True)
+            installer.units_changed = True
         changed = installer.paths[unchanged:]
         load_modules(wanted["modules"])
         restore_labels(wanted["relabel"] if changed else [])
@@ -389,13 +469,18 @@ def main() -> None:
             # The module keeps running after a lost connection while Ansible retries it, so serialize the runs.
             fcntl.flock(os.open(UNIT_DIR, os.O_RDONLY), fcntl.LOCK_EX)
         for role in module.params["roles"]:
+            if role.get("exclusive"):
+                reject_foreign_files(role, module.params["roles"])
+        if module.params["state"] == "absent":
+            set_own_sysctls({}, installer)
+        for role in module.params["roles"]:
             if module.params["state"] == "absent":
                 uninstall_role(role, installer)
             else:
                 install_role(role, module.params["contents"], installer)
         if installer.units_changed and not module.check_mode:
             subprocess.run(["systemctl", "daemon-reload"], check=True, capture_output=True)
-    except (OSError, KeyError, subprocess.CalledProcessError) as failure:
+    except (OSError, KeyError, RejectedError, subprocess.CalledProcessError) as failure:
         stderr = getattr(failure, "stderr", b"") or b""
         module.fail_json(msg=f"{failure} {stderr.decode(errors='replace').strip()}".strip())
     module.exit_json(changed=bool(installer.paths), paths=installer.paths, diff=installer.diffs)

@@ -22,6 +22,7 @@ from inventory.model import (
     Provider,
     ZoneSettings,
 )
+from inventory.settings import defaults
 from inventory.sources.cloud import cloud_cluster
 from inventory.sources.nspawn import ipv6_subnet, local_cluster, local_federation
 from inventory.validate import validate_zone
@@ -129,6 +130,7 @@ def describe_options(home: ClusterHome, options: ClusterOptions) -> DescribedClu
         logs=_logs(known, options),
         addons=addons,
         monitoring=_monitoring(known, options),
+        defaults_version=known.defaults_version if known else defaults.CURRENT,
     )
     record = dataclasses.replace(record, ingress=_ingress(describe_record(home, record).network, known, options))
     spec = describe_record(home, record)
@@ -343,6 +345,7 @@ def describe_record(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
     described = dataclasses.replace(
         described,
         quorum_formed=record.quorum_formed,
+        defaults_version=record.defaults_version,
         logs=record.logs if record.logs.to else described.logs,
         addons=(*described.addons, *record.addons),
     )

@@ -1,6 +1,7 @@
-"""Reject changes to the settings that `provision cluster` cannot change: IP families and host roles. Pure."""
+"""Reject changes that `provision cluster` cannot make to networks, data directories and host roles. Pure."""
 
-from inventory.model import ClusterSpec, Role
+from inventory.model import ClusterSpec, PodNetwork, Role
+from inventory.settings.export import bind_mounts
 from provisioner.errors import InventoryError
 from provisioner.state import FEDERATION, ClusterHome
 
@@ -9,6 +10,40 @@ def reject_immutable_changes(home: ClusterHome, have: ClusterSpec, wanted: Clust
     """Raise InventoryError if `wanted` changes an immutable field."""
     _reject_changed_ip_families(home, have, wanted)
     _reject_changed_members(home, have, wanted)
+    if have.quorum_formed and not have.federation:
+        _reject_changed_network(home, have, wanted)
+        _reject_changed_data_directories(home, have, wanted)
+
+
+def _reject_changed_network(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
+    old, new = have.network, wanted.network
+    is_changed = {
+        "service_cidr": old.service_networks != new.service_networks,
+        "pod_cidr": old.pod_networks != new.pod_networks,
+        "node_mask_size": old.node_mask_size != new.node_mask_size,
+        "node_mask_size_ipv6": len(old.pod_networks) > 1 and old.node_mask_size_ipv6 != new.node_mask_size_ipv6,
+        "domain": old.domain != new.domain,
+        "pod_network": (old.pod_network is PodNetwork.NONE) != (new.pod_network is PodNetwork.NONE),
+        "kube_proxy": old.kube_proxy != new.kube_proxy,
+    }
+    if name := next((name for name, changed in is_changed.items() if changed), ""):
+        raise InventoryError(
+            f"cluster {home.name} cannot change network.{name}",
+            why=f"running Pods and Services depend on its current value, {str(getattr(old, name)).lower()}",
+            next_step="Restore the previous value, or create another cluster and migrate to it.",
+        )
+
+
+def _reject_changed_data_directories(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
+    before = {host.name: bind_mounts(host) for host in have.hosts}
+    for host in wanted.hosts:
+        if before.get(host.name, bind_mounts(host)) != bind_mounts(host):
+            raise InventoryError(
+                f"cannot change the data_directories of {host.name}",
+                why="the host's services have data in the current directories",
+                next_step=f"Restore the previous value, or run `provision nodes remove {home.name} {host.name}` and "
+                "add the host again with the new one.",
+            )
 
 
 def _reject_changed_ip_families(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:

@@ -103,4 +103,5 @@ def with_absolute_paths(spec: ClusterSpec, source: str) -> ClusterSpec:
     ssh = [dataclasses.replace(host.ssh, key=absolute(host.ssh.key)) for host in spec.hosts]
     hosts = [dataclasses.replace(host, ssh=one) for host, one in zip(spec.hosts, ssh, strict=True)]
     logs = dataclasses.replace(spec.logs, credentials=absolute(spec.logs.credentials), ca=absolute(spec.logs.ca))
+    spec = dataclasses.replace(spec, settings=dataclasses.replace(spec.settings, directory=str(folder.absolute())))
     return dataclasses.replace(spec, hosts=tuple(hosts), logs=logs, addons=tuple(map(absolute, spec.addons)))

@@ -57,7 +57,9 @@ def show_plan(
     cost = expected_cost(run)
     progress.end()
     if as_json:
-        reported = [{"phase": c.phase, "host": c.host, "what": c.what} for c in changes]
+        reported = [
+            {"phase": c.phase, "host": c.host, "what": c.what, **({"diff": c.diff} if c.diff else {})} for c in changes
+        ]
         print_json({"event": "plan", "changes": reported, **({"cost": cost} if cost else {})})
         return
     phase = ""
@@ -66,6 +68,8 @@ def show_plan(
             phase = change.phase
             click.echo(display_title(phase))
         click.echo(f"  {change}")
+        for line in change.diff.splitlines():
+            click.echo(f"      {line}")
     if cost:
         click.echo(f"Estimated total cost: {cost}.")
     click.echo(f"{len(changes)} changes" if changes else f"Nothing to do: {home.kind} {home.name} is up to date.")

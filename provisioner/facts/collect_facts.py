@@ -20,6 +20,7 @@ from typing import Any
 
 PROGRAMS = ("systemctl", "tar", "useradd", "mount")
 RECORDS = "/var/lib/hanse/files"
+PRELOADED_IMAGES = "/var/lib/containerd/hanse-preloaded"
 RESOLVED_STUBS = ("127.0.0.53", "127.0.0.54")
 RESOLVED_UPSTREAMS = "/run/systemd/resolve/resolv.conf"
 
@@ -50,10 +51,10 @@ def memory() -> "tuple[int, bool]":
     return values["MemTotal"], values.get("SwapTotal", 0) > 0
 
 
-def free_space() -> "dict[str, int]":
+def free_space(data_directories: "dict[str, str]") -> "dict[str, int]":
     found = {}
     for folder in ("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/etcd"):
-        path = folder
+        path = data_directories.get(folder, folder)
         while not os.path.isdir(path):
             path = os.path.dirname(path)
         status = os.statvfs(path)
@@ -301,7 +302,7 @@ def main() -> None:
         "systemd": has_systemd,
         "memory": total,
         "swap": swap,
-        "free": free_space(),
+        "free": free_space(request.get("data_directories", {})),
         "time": time.time(),
         "listening": listening(),
         "addresses": addresses(),
@@ -312,6 +313,9 @@ def main() -> None:
         "releases": {
             name: [read_release_file(os.path.join(releases, name), file) for file in ("release.json", "packages.json")]
             for name in unpacked
+        },
+        "preloaded_images": {
+            os.path.basename(path): read_text(path).split() for path in glob.glob(f"{PRELOADED_IMAGES}/*")
         },
         "records_format": records_format(),
         "files_hash": installed_files_hash(),

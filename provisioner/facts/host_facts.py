@@ -6,13 +6,14 @@ Only `read_facts` does I/O. A host that does not exist yet has the facts `FRESH`
 
 import json
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from cluster.process.systemd import failure_reason
 from cluster.stored_formats import HOST_FILES, migrate_to_current
 from inventory.model import HostSpec, Role
+from inventory.settings.export import bind_mounts
 from provisioner.bundle.versions import ReleaseVersions, versions_in
 from provisioner.errors import HostUnfitError
 from provisioner.facts import facts_script
@@ -53,13 +54,14 @@ ALL_UNITS = (
 
 def units_of(host: HostSpec) -> tuple[str, ...]:
     """Return the units that the host should run, in start order."""
+    node_units = [unit for unit in NODE_UNITS if unit != "kube-proxy" or host.runs_kube_proxy]
     return (
         *((ETCD_UNIT,) if host.has(Role.ETCD) else ()),
         *(CONTROL_PLANE_UNITS if host.has(Role.CONTROL_PLANE) else ()),
         *(FEDERATION_UNITS if host.has(Role.FEDERATION) else ()),
         *((NAME_SERVER_UNIT,) if host.has(Role.NAME_SERVER) else ()),
         *((API_ADDRESS_UNIT,) if host.has(Role.API_ADDRESS) else ()),
-        *((*RUNTIME_UNITS, *NODE_UNITS) if host.has(Role.NODE) else ()),
+        *((*RUNTIME_UNITS, *node_units) if host.has(Role.NODE) else ()),
         *(INGRESS_UNITS if host.has(Role.INGRESS) else ()),
         *((BGP_UNIT,) if host.tells_routes else ()),
         *((NODE_EXPORTER_UNIT,) if host.measured else ()),
@@ -130,6 +132,8 @@ class HostFacts:
     """Hash of all files that the roles installed; empty if there are none."""
     certificates: Mapping[str, str] = field(default_factory=dict)
     """The PEM of each certificate that has a key, by path; empty if the key does not match."""
+    preloaded_images: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The names of the images of each imported archive, by its SHA-256."""
     units: Mapping[str, UnitFacts] = field(default_factory=dict)
 
     def unit(self, name: str) -> UnitFacts:
@@ -142,7 +146,7 @@ FRESH = HostFacts()
 
 async def read_facts(transport: Transport, host: HostSpec) -> HostFacts:
     """Collect the facts of one host. Raises HostUnreachableError, or HostUnfitError if the script fails."""
-    request = json.dumps({"units": ALL_UNITS})
+    request = json.dumps({"units": ALL_UNITS, "data_directories": bind_mounts(host)})
     before = time.time()
     result = await transport.run(["python3", "-I", "-", request], stdin=facts_script.SOURCE)
     after = time.time()
@@ -204,5 +208,6 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
         releases={digest: versions_in(release, packages) for digest, (release, packages) in data["releases"].items()},
         files_hash=data["files_hash"],
         certificates=data["certificates"],
+        preloaded_images=data.get("preloaded_images", {}),
         units=units,
     )

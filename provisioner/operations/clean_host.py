@@ -159,6 +159,15 @@ def remove_files() -> None:
             os.rmdir(folder)
 
 
+def unmount_data_directories(mounts: "list[str]") -> None:
+    """Undo the bind mounts, given as TARGET=SOURCE. The operator's directories stay."""
+    for target, _, source in (mount.partition("=") for mount in mounts):
+        if os.path.isdir(source) and os.path.isdir(target) and os.path.samefile(source, target):
+            subprocess.run(["umount", target], check=True)
+            with contextlib.suppress(OSError):  # it contains other files
+                os.rmdir(target)
+
+
 def remove_users() -> None:
     with open("/etc/passwd") as file:
         known = {line.partition(":")[0] for line in file}
@@ -170,6 +179,7 @@ def main() -> None:
     os.environ["PATH"] = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
     if sys.argv[1] == "remove":
         remove_files()
+        unmount_data_directories(sys.argv[3:])
         remove_users()
     elif os.path.isdir(RECORDS):
         kill_containers()

@@ -24,7 +24,7 @@ async def run_pod(client: ApiClient, node: str) -> None:
             pod = await _created(client, name, node)
         except ApiError as error:  # this apiserver may be the one that is restarting
             return str(error)
-        return "" if pod.get("status", {}).get("phase") == "Running" else _why(pod)
+        return "" if _has_passed(pod) else _why(pod)
 
     try:
         if why := await still_pending(pending_reason, START_TIMEOUT):
@@ -37,6 +37,19 @@ async def run_pod(client: ApiClient, node: str) -> None:
     finally:
         with contextlib.suppress(ApiError):  # a leftover Pod has an active deadline
             await client.delete(resources.PODS, name, namespace=NAMESPACE, options={"gracePeriodSeconds": 0})
+
+
+def _has_passed(pod: Object) -> bool:
+    """
+    Return whether the Pod got as far as a healthy node can take it.
+
+    A node at its Pod limit rejects it. With the admission plugin AlwaysPullImages it gets a sandbox but no image,
+    because no registry has that image.
+    """
+    status = pod.get("status") or {}
+    must_pull = any(one.get("imagePullPolicy") == "Always" for one in pod.get("spec", {}).get("containers", ()))
+    cannot_pull = must_pull and _why(pod).startswith(("ErrImagePull", "ImagePullBackOff"))
+    return status.get("phase") == "Running" or status.get("reason") == "OutOfpods" or cannot_pull
 
 
 async def _created(client: ApiClient, name: str, node: str) -> Object:

@@ -6,6 +6,7 @@ import inspect
 from collections.abc import Sequence
 
 from inventory.model import HostSpec, Role
+from inventory.settings.export import bind_mounts
 from provisioner.ansible_runs import raise_failed, start_ansible
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
@@ -48,6 +49,7 @@ async def clean_hosts(run: Run, wanted: Sequence[HostSpec]) -> list[ProvisionErr
 
 async def _clean(run: Run, host: HostSpec, step: str) -> None:
     argv = ["python3", "-I", "-", step, run.spec.control_plane.virtual_address]
+    argv += [f"{target}={source}" for target, source in bind_mounts(host).items()]
     result = await run.transport(host).run(argv, stdin=inspect.getsource(clean_host).encode())
     if result.exit_code != 0:
         raise ProvisionError(

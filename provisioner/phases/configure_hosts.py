@@ -7,6 +7,7 @@ the hosts, and both hashes are recorded after each run.
 
 import contextlib
 import datetime as dt
+import difflib
 import functools
 import hashlib
 import json
@@ -30,6 +31,7 @@ from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import host_files
 from provisioner.phases.operator_files import LOGS, kept_operator_files
 from provisioner.phases.revoke_certificates import ensure_revocations
+from provisioner.phases.settings.variables import host_settings, settings_digest
 from provisioner.plan import FileChanges
 from provisioner.run import Run
 from provisioner.state import ClusterHome
@@ -74,6 +76,7 @@ def export_inventory(
     all_group["hosts"] = {name: known for name, known in all_group["hosts"].items() if name in names}
     for host in hosts:
         all_group["hosts"][host.name]["hanse_host"] |= role_variables(run.facts_of(host), release)
+        all_group["hosts"][host.name]["hanse_settings"] = host_settings(run, host, release, name)
     for group in all_group["children"].values():
         group["hosts"] = {name: known for name, known in group["hosts"].items() if name in names}
     return inventory
@@ -95,6 +98,7 @@ def wanted_inputs(run: Run, release: str) -> dict[str, str]:
     for host in run.spec.hosts:
         digest = hashlib.sha256(f"{roles}\n{shared}\n".encode())
         digest.update(json.dumps(inventory["hosts"][host.name]["hanse_host"], sort_keys=True).encode())
+        digest.update(settings_digest(run, host, release).encode())
         for path, source in sorted(host_files(host, run.home.pki).items()):
             digest.update(path.encode())
             if Path(source).exists():
@@ -159,9 +163,21 @@ async def configure_hosts(
 async def expect_file_changes(run: Run, release: str, hosts: Sequence[HostSpec]) -> dict[str, FileChanges]:
     """Return, by host name, the changes that `configure_hosts` would make."""
     return {
-        name: FileChanges(tuple(dict.fromkeys(result.changed)), dict(_new_inputs(result)))
+        name: FileChanges(tuple(dict.fromkeys(result.changed)), dict(_new_inputs(result)), dict(_diffs(result)))
         for name, result in (await configure_hosts(run, release, hosts, check=True)).items()
     }
+
+
+def _diffs(result: HostResult) -> Iterator[tuple[str, str]]:
+    """Yield the path and the changed lines of each existing file whose content is not secret."""
+    for diff in result.diff:
+        before, after = (
+            [line for line in diff.get(side, "").splitlines() if "HANSE_INPUTS=" not in line]
+            for side in ("before", "after")
+        )
+        if before and after:
+            lines = list(difflib.unified_diff(before, after, n=0, lineterm=""))[2:]
+            yield diff["before_header"], "\n".join(line for line in lines if not line.startswith("@@"))
 
 
 def _new_inputs(result: HostResult) -> Iterator[tuple[str, str]]:

@@ -3,7 +3,7 @@
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
-from inventory.model import HostSpec, Role
+from inventory.model import HostSpec, PodNetwork, Role
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd, federation_probe, smoke
 from provisioner.operations.api_probe import operator_tls, wait_ready
@@ -31,7 +31,15 @@ async def wait_serving(run: Run, client: ApiClient, host: HostSpec) -> None:
         await _wait_federation(run, host)
     if host.has(Role.NODE):
         await _wait_node(run, client, host)
-        await smoke.run_pod(client, host.name)
+        if not await _awaits_cni_plugin(run, client, host):
+            await smoke.run_pod(client, host.name)
+
+
+async def _awaits_cni_plugin(run: Run, client: ApiClient, host: HostSpec) -> bool:
+    """Return whether the node cannot run Pods until the operator installs a CNI plugin."""
+    if run.spec.network.pod_network is not PodNetwork.NONE:
+        return False
+    return bool(not_ready(run.narrowed([host]).spec, [await client.get(resources.NODES, host.name)], strict=True))
 
 
 async def wait_api(run: Run, host: HostSpec) -> None:

@@ -9,14 +9,16 @@ from collections.abc import Mapping, Sequence
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.pki import vouching
 from cluster.settings import CONTROL_PLANE_LABEL
-from inventory.model import ClusterSpec, HostSpec, Role
+from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import BGP_UNIT, INGRESS_UNITS, NODE_EXPORTER_UNIT, NODE_UNITS, RUNTIME_UNITS
 from provisioner.operations.units import require_working, restart_units, start_units, stop_units
+from provisioner.phases.settings.images import preload_images
+from provisioner.phases.settings.node_metadata import node_change
 from provisioner.phases.ship_logs import start_log_shippers
 from provisioner.plan import units_to_restart, units_to_start, units_to_stop
 from provisioner.polling import still_pending
@@ -51,8 +53,9 @@ def require_bird(run: Run, release: str) -> None:
 
 
 async def start_runtime(run: Run) -> None:
-    """Start containerd and import the release's images."""
+    """Start containerd and import the images of the release and of the inventory."""
     await _bring_up(run, RUNTIME_UNITS)
+    await preload_images(run)
 
 
 async def start_node_services(run: Run) -> None:
@@ -122,21 +125,36 @@ async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec) -> None:
         )
 
 
-def not_ready(spec: ClusterSpec, nodes: Sequence[Object]) -> dict[str, str]:
-    """Return Node name -> reason, for every node host that is not Ready."""
+def not_ready(spec: ClusterSpec, nodes: Sequence[Object], *, strict: bool = False) -> dict[str, str]:
+    """
+    Return Node name -> reason, for every node host that is not Ready.
+
+    Unless `strict` is set, a node that only waits for the operator to install a CNI plugin is left out.
+    """
+    is_excused = spec.network.pod_network is PodNetwork.NONE and not strict
     found = {node["metadata"]["name"]: node for node in nodes}
     waiting = {}
     for host in spec.with_role(Role.NODE):
         node = found.get(host.name)
         conditions = (node or {}).get("status", {}).get("conditions", [])
         ready: Object = next((c for c in conditions if c["type"] == "Ready"), {})
-        if ready.get("status") != "True":
+        if ready.get("status") != "True" and not (is_excused and _lacks_only_a_network(ready)):
             waiting[host.name] = ready.get("message") or ("no Node object" if node is None else "no condition yet")
     return waiting
 
 
-async def label_nodes(client: ApiClient, spec: ClusterSpec) -> None:
-    """Set the labels that NodeRestriction forbids kubelets to set on themselves."""
+def _lacks_only_a_network(ready: Object) -> bool:
+    return all(part.startswith("container runtime network not ready") for part in ready.get("message", "").split("; "))
+
+
+async def label_nodes(client: ApiClient, spec: ClusterSpec, previous: ClusterSpec | None = None) -> None:
+    """Reconcile the inventory's labels and taints, and set the labels that kubelets may not set on themselves."""
+    before = {host.name: host for host in previous.hosts} if previous else {}
+    for host in spec.with_role(Role.NODE):
+        while patch := node_change(await client.get(resources.NODES, host.name), host, before.get(host.name)).patch:
+            with contextlib.suppress(Conflict):
+                await client.patch(resources.NODES, host.name, patch)
+                break
     for name, labels in (await _missing(client, spec)).items():
         await client.patch(resources.NODES, name, {"metadata": {"labels": labels}})
 
@@ -149,6 +167,10 @@ async def missing_labels(client: ApiClient, spec: ClusterSpec) -> list[str]:
             found.append(f"label Node {name} as control plane")
         if vouching.LABEL in labels:
             found.append(f"label Node {name} with its verified address")
+    hosts = {host.name: host for host in spec.with_role(Role.NODE)}
+    for node in (await client.list(resources.NODES))["items"]:
+        if host := hosts.get(node["metadata"]["name"]):
+            found += node_change(node, host).descriptions
     return found
 
 

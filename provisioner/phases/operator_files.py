@@ -4,6 +4,7 @@ Files that the operator supplies for a cluster's hosts, by their names under `Cl
     addons/NAME          manifests that the masters keep applied
     logs/credentials     credentials for the log receiver
     logs/ca.crt          the CA certificate that verifies the log receiver
+    settings/NAME        the files that registries, the control plane's settings and `files` name
 
 `provision cluster` reads and stores them, so later commands do not need the originals.
 """
@@ -16,13 +17,18 @@ from cluster.machinery.manifests import SUFFIXES, ManifestError, read_manifests
 from cluster.process.atomic_file import write_atomically
 from inventory.model import ClusterSpec
 from provisioner.errors import InventoryError
+from provisioner.phases.settings.files import read_settings_files, runtime_classes
+from provisioner.phases.settings.images import wanted_archives
 
 ADDONS, LOGS = "addons", "logs"
 
 
 def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
     """Read all files that the inventory references. Raises InventoryError if one is unreadable or invalid."""
-    found: dict[str, bytes] = {}
+    wanted_archives(spec)  # they are checked, but too large to store
+    found = read_settings_files(spec)
+    if manifest := runtime_classes(spec):
+        found[f"{ADDONS}/hanse-runtime-classes.yaml"] = manifest
     # The command line and the inventory may list the same file.
     for path in {path.resolve(): path for named in spec.addons for path in _manifests(Path(named))}.values():
         name = f"{ADDONS}/{path.name}"

@@ -329,6 +329,7 @@ def main() -> None:
         "/run",
         "/tmp",  # noqa: S108 - only inspected
     )
+    places = {folder: request.get("data_directories", {}).get(folder, folder) for folder in folders}
     units = active_units()
     result = {
         "kernel": os.uname().release,
@@ -353,11 +354,11 @@ def main() -> None:
         "controllers": controllers(),
         "seccomp": os.path.exists("/proc/sys/kernel/seccomp/actions_avail"),
         "settings": {name: text("/proc/sys/" + name) for name in SETTINGS},
-        "mounts": {folder: mount_of(folder, known) for folder in folders},
+        "mounts": {folder: mount_of(places[folder], known) for folder in folders},
         "writable": {folder: writable(folder) for folder in folders},
-        "inodes": {folder: inodes(folder) for folder in folders},
+        "inodes": {folder: inodes(places[folder]) for folder in folders},
         "free": {folder: free(folder) for folder in folders},
-        "fsync": {folder: fsync_seconds(folder) for folder in request["fsync"]},
+        "fsync": {folder: fsync_seconds(places.get(folder, folder)) for folder in request["fsync"]},
         "links": links(),
         "loadable_modules": loadable_modules(),
         "nf_tables": nf_tables(),

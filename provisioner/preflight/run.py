@@ -12,6 +12,7 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from inventory.model import HostSpec
+from inventory.settings.export import bind_mounts
 from provisioner.errors import HostUnfitError, InventoryError
 from provisioner.execution.fan_out import for_each
 from provisioner.preflight import checks, examine_host, probe_peers
@@ -57,6 +58,7 @@ async def _examine(run: Run, host: HostSpec) -> Examined:
     seconds = time.monotonic() - started
     request = {
         "fsync": ["/var/lib/etcd"],
+        "data_directories": bind_mounts(host),
         "interface": facts.addresses.get(host.address, ""),
         "resolv_conf": facts.resolv_conf,
     }

@@ -40,12 +40,15 @@ def configuration(pod_cidrs: Sequence[str], mtu: int) -> Object:
 
 
 def write_configuration(directory: Path, content: Object) -> bool:
-    """Write the file atomically and return whether it changed."""
+    """Write the file atomically and return whether it changed. Plugins that others have chained into it are kept."""
     path = directory / FILE_NAME
+    content = {**content, "plugins": [*content["plugins"], *_chained_plugins(path)]}
     wanted = orjson.dumps(content, option=orjson.OPT_INDENT_2) + b"\n"
     try:
-        if path.read_bytes() == wanted:
+        if orjson.loads(path.read_bytes()) == content:
             return False
+    except orjson.JSONDecodeError:
+        pass  # a damaged file is replaced
     except FileNotFoundError:
         directory.mkdir(parents=True, exist_ok=True)
     # The runtime reads only *.conf, *.conflist and *.json, so it never sees the temporary file.
@@ -56,6 +59,14 @@ def write_configuration(directory: Path, content: Object) -> bool:
         os.fsync(file.fileno())
     draft.replace(path)
     return True
+
+
+def _chained_plugins(path: Path) -> list[Object]:
+    """Return the entries that other programs, such as istio-cni, have added to the file."""
+    try:
+        return [plugin for plugin in orjson.loads(path.read_bytes())["plugins"] if plugin["type"] != "ptp"]
+    except (FileNotFoundError, orjson.JSONDecodeError, KeyError, TypeError):
+        return []
 
 
 def missing_plugins(directory: Path) -> list[str]:

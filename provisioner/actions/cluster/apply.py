@@ -17,9 +17,11 @@ from functools import partial
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
-from inventory.model import HostSpec, Provider, Role
+from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from provisioner.actions.action_log import admin_client
+from provisioner.actions.describe import describe_record
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
+from provisioner.actions.settings.roll_out import roll_out_settings, with_staged_files
 from provisioner.background import in_background
 from provisioner.bundle.model import UNBUILT, Bundle
 from provisioner.errors import ProvisionError
@@ -53,6 +55,8 @@ from provisioner.phases.join_nodes import (
 from provisioner.phases.operator_files import keep_operator_files, pending_operator_files
 from provisioner.phases.push_bundle import architectures_of, push_bundle, share_bundle
 from provisioner.phases.served_certificates import record_served_certificates
+from provisioner.phases.settings.images import pending_images
+from provisioner.phases.settings.own_ca import check_own_ca, install_own_ca
 from provisioner.phases.ship_logs import require_log_shipper
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
@@ -71,6 +75,11 @@ from provisioner.state import ClusterRecord
 
 async def plan_cluster(run: Run) -> tuple[Change, ...]:
     """Return the changes that `apply_cluster` would make. Changes nothing and builds nothing."""
+    with with_staged_files(run) as staged:
+        return await _plan(staged)
+
+
+async def _plan(run: Run) -> tuple[Change, ...]:
     observed, bundle = await observe(run, dry=True)
     validate_hosts(run.spec, run.facts, run.skipped_checks)
     await require_log_shipper(run, observed.release)
@@ -97,9 +106,18 @@ async def apply_cluster(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
         # Check existing hosts before writing anything. New machines are checked once they are reachable.
         validate_hosts(run.spec, run.facts, run.skipped_checks)
         await require_log_shipper(run, observed.release)
-        run.home.write_record(record)
+        known = run.home.read_record()
+        previous = describe_record(run.home, known) if known and known.quorum_formed else None
+        if previous is None:
+            run.home.write_record(record)
         with ledger.running(f"converge {run.spec.name}"):
-            await _apply(dataclasses.replace(run, progress=LoggedPhases(run.progress, ledger)), observed, bundle)
+            logged = dataclasses.replace(run, progress=LoggedPhases(run.progress, ledger))
+            if previous is not None:
+                await roll_out_settings(logged, previous)
+                keep_operator_files(run.operator_files, run.home.files)
+                run.home.write_record(record)
+                observed = dataclasses.replace(observed, recorded=read_recorded(run.home))
+            await _apply(logged, observed, bundle, previous)
     elif ledger.verb in open_runs(runs_in(read_entries(ledger.path))):
         with ledger.running(f"confirm that {run.spec.name} is up to date"):
             pass  # the interrupted run's work has since completed on its own
@@ -116,6 +134,7 @@ async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
 
     A `dry` run first prints which hosts it contacts, and builds nothing.
     """
+    check_own_ca(run)
     machines = await asyncio.to_thread(run.provider.observe, run.spec.hosts)
     running = [host for host in run.spec.hosts if machines[host.name] is MachineState.RUNNING]
     if dry:
@@ -142,6 +161,7 @@ async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
             wanted_inputs=wanted_inputs(run, bundle.digest),
             recorded=read_recorded(run.home),
             api=await _observe_api(run),
+            images=await pending_images(run),
         )
     return observed, bundle
 
@@ -202,12 +222,12 @@ async def _observe_api(run: Run) -> list[str]:
         return nothing_yet
 
 
-async def _apply(run: Run, observed: Observed, bundle: Bundle) -> None:
+async def _apply(run: Run, observed: Observed, bundle: Bundle, previous: ClusterSpec | None) -> None:
     async with (
         expecting_files(run) if needing_files(run.spec, observed) else contextlib.nullcontext(),
         contextlib.AsyncExitStack() as locks,
     ):
-        work = _Applying(run, observed, bundle, locks).phases()
+        work = _Applying(run, observed, bundle, locks).phases(previous)
 
         async def do(phase: Phase) -> None:
             if not PHASES[phase].roles or hosts_of(phase, run.spec):
@@ -225,7 +245,7 @@ class _Applying:
         self._bundle = bundle
         self._locks = locks
 
-    def phases(self) -> Mapping[Phase, Callable[[], Awaitable[None]]]:
+    def phases(self, previous: ClusterSpec | None = None) -> Mapping[Phase, Callable[[], Awaitable[None]]]:
         return {
             Phase.CREATE_MACHINES: self._create_machines,
             Phase.ISSUE_CERTIFICATES: self._issue_certificates,
@@ -235,7 +255,7 @@ class _Applying:
             Phase.START_RUNTIME: partial(self._run_phase, Phase.START_RUNTIME, start_runtime),
             Phase.START_ETCD: partial(self._run_phase, Phase.START_ETCD, start_etcd),
             Phase.START_CONTROL_PLANE: partial(self._run_phase, Phase.START_CONTROL_PLANE, start_control_plane),
-            Phase.JOIN_NODES: partial(self._run_phase, Phase.JOIN_NODES, _join_nodes),
+            Phase.JOIN_NODES: partial(self._run_phase, Phase.JOIN_NODES, partial(_join_nodes, previous=previous)),
             Phase.START_NAME_SERVERS: partial(self._run_phase, Phase.START_NAME_SERVERS, start_name_servers),
             Phase.APPLY_ADDONS: partial(self._run_phase, Phase.APPLY_ADDONS, _apply_addons),
             Phase.START_MONITORING: self._start_monitoring,
@@ -256,6 +276,7 @@ class _Applying:
     async def _issue_certificates(self) -> None:
         run = self._run
         with run.progress.phase(Phase.ISSUE_CERTIFICATES):
+            install_own_ca(run)
             await asyncio.to_thread(issue_certificates, run.spec, run.home.pki, dt.datetime.now(dt.UTC))
             keep_zone_keys(run.zone_keys, run.home.pki)
             keep_operator_files(run.operator_files, run.home.files)
@@ -314,13 +335,13 @@ async def _apply_addons(run: Run) -> None:
             run.progress.line(done)
 
 
-async def _join_nodes(run: Run) -> None:
+async def _join_nodes(run: Run, previous: ClusterSpec | None) -> None:
     async with admin_client(run) as client:
         await delete_replaced_nodes(client, run.provider.provider_ids)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(start_node_services(run))
             tasks.create_task(_wait_nodes(run, client))
-        await label_nodes(client, run.spec)
+        await label_nodes(client, run.spec, previous)
 
 
 async def _wait_nodes(run: Run, client: ApiClient) -> None:

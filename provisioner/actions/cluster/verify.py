@@ -79,7 +79,10 @@ class _Checks:
 
     async def run_all(self) -> None:
         nodes = await self._free_nodes()
-        await self._client.create(_NAMESPACES, _named("v1", "Namespace", self._namespace))
+        namespace = _named("v1", "Namespace", self._namespace)
+        # The test Pods run as root, which a cluster's default Pod security level may forbid.
+        namespace["metadata"]["labels"] = {"pod-security.kubernetes.io/enforce": "baseline"}
+        await self._client.create(_NAMESPACES, namespace)
         await self._client.create(_DEPLOYMENTS, _deployment(spread=nodes > 1), namespace=self._namespace)
         service = await self._client.create(resources.SERVICES, _service(), namespace=self._namespace)
         pods = await self._wait_pods()

@@ -12,6 +12,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.validity import read_validity
 from inventory.model import HostSpec, Role
+from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import Unfinished, unfinished_work
 from provisioner.actions.upgrade.state import UpgradeState, upgrade_state
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
@@ -60,6 +61,8 @@ class HostStatus:
     """Days until the host's first certificate expires."""
     not_renewed: list[str] = field(default_factory=list)
     """A message for each certificate whose renewal is overdue."""
+    sandboxes: str = ""
+    """The reason why the node cannot create Pod sandboxes; empty if no Pod is waiting for that reason."""
 
 
 @dataclass(slots=True)
@@ -93,20 +96,22 @@ async def read_status(run: Run) -> ClusterStatus:
     hosts = await asyncio.gather(*(_host_status(run, host, machines[host.name], taken) for host in run.spec.hosts))
     members = await _etcd_members(run)
     monitored = await _monitoring(run, hosts)
-    nodes = await _nodes(run)
+    nodes, sandbox_failures = await _nodes(run)
     why = (
         {host.name: "the API does not respond" for host in run.spec.hosts}
         if nodes is None
-        else not_ready(run.spec, nodes)
+        else not_ready(run.spec, nodes, strict=True)
     )
     for status, host in zip(hosts, run.spec.hosts, strict=True):
         if host.has(Role.NODE):
             status.node = why.get(host.name) or status.node or "Ready"
+            status.sandboxes = sandbox_failures.get(host.name, "")
             add_node_status(status, next((node for node in nodes or () if node["metadata"]["name"] == host.name), None))
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
         not s.reachable
         and not s.idle_units
+        and not s.sandboxes
         and s.etcd in ("", "healthy")
         and s.apiserver in ("", "ready")
         and s.node in ("", "Ready")
@@ -184,19 +189,19 @@ async def _etcd_members(run: Run) -> list[str]:
     return []
 
 
-async def _nodes(run: Run) -> list[Object] | None:
-    """Return the Nodes, or None if the API does not respond."""
+async def _nodes(run: Run) -> tuple[list[Object] | None, dict[str, str]]:
+    """Return the Nodes, or None if the API does not respond, and their sandbox failures."""
     path = run.home.path / "admin.conf"
     if not run.spec.with_role(Role.NODE) or not path.exists():
-        return None
+        return None, {}
     try:
         async with (
             asyncio.timeout(HOST_TIMEOUT),
             ApiClient.from_kubeconfig(str(path), user_agent="provision") as client,
         ):
-            return list((await client.list(resources.NODES))["items"])
+            return list((await client.list(resources.NODES))["items"]), await read_sandbox_failures(client)
     except (ApiError, TimeoutError, OSError):
-        return None
+        return None, {}
 
 
 def add_node_status(status: HostStatus, node: Object | None) -> None:

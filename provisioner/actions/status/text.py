@@ -111,6 +111,8 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
     remarks += _certificates(status, host)
     if host.node not in ("", "Ready") and not host.idle_units:
         remarks.append(f"node{since}: {host.node}. {_diagnosis_advice(status)}")
+    if host.sandboxes:
+        remarks.append(f"cannot create Pod sandboxes: {host.sandboxes}. Check /etc/cni/net.d and /opt/cni/bin.")
     if host.takes_no_pods and not status.unfinished:
         remarks.append(f"the Node is cordoned. Run `kubectl uncordon {host.name}` to schedule Pods on it again.")
     return remarks

@@ -200,3 +200,54 @@ def test_incomplete_pair_is_replaced_entirely(module: ModuleType, tmp_path: path
     pathlib.Path(files[1]).unlink()
 
     assert install(module, wanted).paths == [module.SECRETS] * 2
+
+
+def test_private_file_has_no_content_in_the_diff(module: ModuleType, tmp_path: pathlib.Path) -> None:
+    path = str(tmp_path / "a.conf")
+
+    private = install(module, state(files=[{"path": path, "content": "password", "mode": "0600"}]))
+    public = install(module, state(files=[{"path": path, "content": "public"}]))
+
+    assert private.paths == public.paths == [path]
+    assert "password" not in repr([private.diffs, public.diffs])
+
+
+def test_exclusive_role_takes_over_no_file(module: ModuleType, tmp_path: pathlib.Path) -> None:
+    role = state(files=[{"path": str(tmp_path / "a.conf"), "content": "a"}])
+    with pytest.raises(module.RejectedError, match="Hanse's own"):
+        module.reject_foreign_files(role, [role, {**role, "role": "other"}])
+
+    install(module, role)
+    module.reject_foreign_files(role, [role])
+
+    with pytest.raises(module.RejectedError, match="already exists"):
+        module.reject_foreign_files({**role, "role": "new"}, [])
+
+
+def test_directory_with_data_is_not_mounted(module: ModuleType, tmp_path: pathlib.Path) -> None:
+    mounts = {str(tmp_path / "target"): str(tmp_path / "disk")}
+    (tmp_path / "disk" / "lost+found").mkdir(parents=True)
+    assert module.pending_mounts(mounts) == mounts
+
+    (tmp_path / "disk" / "photos").mkdir()
+
+    with pytest.raises(module.RejectedError, match="is not empty"):
+        module.pending_mounts(mounts)
+
+
+def test_dropped_sysctl_gets_its_original_value(
+    module: ModuleType, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "SYSCTL_DIR", tmp_path)
+    monkeypatch.setattr(module, "ORIGINAL_SYSCTLS", tmp_path / "originals.json")
+    (tmp_path / "vm").mkdir()
+    (tmp_path / "vm/swappiness").write_text("60\n")
+    seen = []
+
+    for wanted in ({"vm.swappiness": "1"}, {"vm.swappiness": "2"}, {}):
+        module.set_own_sysctls(wanted, module.Installer(False))
+        seen.append((tmp_path / "vm/swappiness").read_text())
+
+    assert seen == ["1\n", "2\n", "60\n"]
+    with pytest.raises(module.RejectedError, match=r"no parameter vm\.swapiness"):
+        module.set_own_sysctls({"vm.swapiness": "1"}, module.Installer(False))

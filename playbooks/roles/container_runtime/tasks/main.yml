@@ -5,16 +5,21 @@
   hanse_files:
     role: container_runtime
     release: "{{ hanse_release }}"
-    directories:
-      - {path: /etc/containerd}
-      - {path: /etc/cni}
-      - {path: /etc/cni/net.d}
-    files:
-      - path: /etc/containerd/config.toml
-        content: "{{ lookup('ansible.builtin.template', 'config.toml.j2') }}"
+    directories: "{{ container_runtime_directories + hanse_settings.container_runtime.directories }}"
+    files: "{{ container_runtime_files + hanse_settings.container_runtime.files }}"
     units:
       - name: containerd.service
         content: "{{ lookup('ansible.builtin.template', 'containerd.service.j2') }}"
-        inputs: [/etc/containerd/config.toml]
+        inputs: "{{ ['/etc/containerd/config.toml'] + hanse_settings.inputs.containerd }}"
       - name: hanse-images.service
         content: "{{ lookup('ansible.builtin.template', 'hanse-images.service.j2') }}"
+  vars:
+    container_runtime_directories:
+      - {path: /etc/containerd}
+      - {path: /etc/cni}
+      - {path: /etc/cni/net.d}
+    container_runtime_files:
+      - path: /etc/containerd/config.toml
+        content: "{{ lookup('ansible.builtin.template', 'config.toml.j2') }}"
+        source: "{{ hanse_settings.containerd.logins }}"
+        mode: "{{ '0600' if hanse_settings.containerd.logins else '0644' }}"

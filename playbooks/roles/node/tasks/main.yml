@@ -16,6 +16,7 @@
       + (node_bgp_files if hanse_cluster.bgp is defined else []) }}
     units: >-
       {{ node_units + (node_ingress_units if 'ingress' in hanse_host.roles else [])
+      + (node_proxy_units if hanse_host.runs_kube_proxy else [])
       + (node_bgp_units if hanse_cluster.bgp is defined else []) }}
     reload: {/etc/NetworkManager/conf.d/90-hanse.conf: NetworkManager.service}
   vars:
@@ -50,11 +51,12 @@
     node_units:
       - name: kubelet.service
         content: "{{ lookup('ansible.builtin.template', 'kubelet.service.j2') }}"
-        inputs: [/var/lib/kubelet/config.yaml]
-      - name: kube-proxy.service
-        content: "{{ lookup('ansible.builtin.template', 'kube-proxy.service.j2') }}"
+        inputs: "{{ ['/var/lib/kubelet/config.yaml'] + hanse_settings.inputs.kubelet }}"
       - name: cluster-dns.service
         content: "{{ lookup('ansible.builtin.template', 'cluster-dns.service.j2') }}"
+    node_proxy_units:
+      - name: kube-proxy.service
+        content: "{{ lookup('ansible.builtin.template', 'kube-proxy.service.j2') }}"
     node_ingress_files:
       - path: /etc/kubernetes/cluster-ingress.conf
         content: >-

@@ -1,0 +1,102 @@
+"""Build the settings from an inventory whose values have the right format."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from inventory.errors import FieldError, Path, did_you_mean
+from inventory.settings import fields
+from inventory.settings_model import (
+    Audit,
+    ClusterSettings,
+    ExtraFile,
+    NodeSettings,
+    Oidc,
+    OwnAuthority,
+    PodSecurity,
+    PullProxy,
+    Registry,
+    Runtime,
+)
+
+Given = Mapping[str, Any]
+
+
+def reference_errors(cluster: Given, *, is_federation: bool) -> list[FieldError]:
+    """Report groups that do not exist, files without exactly one content, and settings that a federation lacks."""
+    groups = cluster.get("groups", {})
+    errors = [
+        FieldError(("hosts", number, "groups", index), f'`groups` has no group "{name}"{did_you_mean(name, groups)}')
+        for number, host in enumerate(cluster["hosts"])
+        for index, name in enumerate(host.get("groups", ()))
+        if name not in groups
+    ]
+    layers: list[tuple[Path, Given]] = [((), cluster)]
+    layers += [(("groups", name), group) for name, group in groups.items()]
+    layers += [(("hosts", number), host) for number, host in enumerate(cluster["hosts"])]
+    errors += [
+        FieldError((*path, "files", index), 'specify either "source" or "content"')
+        for path, layer in layers
+        for index, file in enumerate(layer.get("files", ()))
+        if ("source" in file) == ("content" in file)
+    ]
+    if is_federation:
+        used = [(*path, key) for path, layer in layers for key in layer if key in fields.NODE or key in fields.IMAGES]
+        used += [("control_plane", key) for key in cluster.get("control_plane", {}) if key in fields.CONTROL_PLANE]
+        errors += [FieldError(path, "this setting is not supported on a federation's hosts") for path in used]
+    return errors
+
+
+def cluster_settings(cluster: Given) -> ClusterSettings:
+    plane = cluster.get("control_plane", {})
+    audit = None
+    if "audit" in plane:
+        audit = Audit(enabled=False) if plane["audit"] is None else Audit(**plane["audit"])
+    return ClusterSettings(
+        registries={host: Registry(**_frozen(given)) for host, given in cluster.get("registries", {}).items()},
+        pull_proxy=PullProxy(**_frozen(cluster["pull_proxy"])) if "pull_proxy" in cluster else None,
+        image_archives=tuple(cluster.get("image_archives", ())),
+        oidc=Oidc(**_frozen(plane["oidc"])) if "oidc" in plane else None,
+        audit=audit,
+        enabled_admission_plugins=tuple(plane.get("admission", {}).get("enable", ())),
+        disabled_admission_plugins=tuple(plane.get("admission", {}).get("disable", ())),
+        pod_security=PodSecurity(**_frozen(plane["pod_security"])) if "pod_security" in plane else None,
+        extra_args=plane.get("extra_args", {}),
+        ca=OwnAuthority(**plane["ca"]) if "ca" in plane else None,
+    )
+
+
+def layers_of(host: Given, cluster: Given) -> list[Given]:
+    """Return the sections that configure a host, from lowest to highest precedence."""
+    return [cluster, *(cluster["groups"][name] for name in host.get("groups", ())), host]
+
+
+def node_settings(layers: Sequence[Given]) -> NodeSettings:
+    files = {file["path"]: ExtraFile(**file) for layer in layers for file in layer.get("files", ())}
+    return NodeSettings(
+        kubelet=merged(layers, "kubelet"),
+        extra_args=merged(layers, "extra_args"),
+        data_directories=merged(layers, "data_directories"),
+        runtimes={name: Runtime(**given) for name, given in merged(layers, "runtimes").items()},
+        sysctls=merged(layers, "sysctls"),
+        files=tuple(files.values()),
+    )
+
+
+def merged(layers: Sequence[Given], key: str) -> dict[str, Any]:
+    """Merge the layers' mappings under `key` at every depth. Other values replace those of earlier layers."""
+    mappings = [layer[key] for layer in layers if key in layer]
+    return {
+        name: merged(mappings, name) if isinstance(value, dict) else value
+        for mapping in mappings
+        for name, value in mapping.items()
+    }
+
+
+def merged_taints(layers: Sequence[Given]) -> tuple[str, ...]:
+    """A taint replaces an earlier one with the same key and effect."""
+    taints = (taint for layer in layers for taint in layer.get("taints", ()))
+    return tuple({(taint.split("=")[0].split(":")[0], taint.rpartition(":")[2]): taint for taint in taints}.values())
+
+
+def _frozen(given: Given) -> dict[str, Any]:
+    return {key: tuple(value) if isinstance(value, list) else value for key, value in given.items()}

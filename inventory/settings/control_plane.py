@@ -1,0 +1,112 @@
+"""The apiserver's flags and files that result from the settings. Pure."""
+
+import yaml
+
+from inventory.model import ClusterSpec
+from inventory.settings import defaults
+from inventory.settings.host_file import HEADER, HostFile, stored_name
+from inventory.settings_model import Audit, Oidc, PodSecurity
+
+AUDIT_LOG = "/var/log/hanse/audit/audit.log"
+_AUDIT_POLICY = "/etc/kubernetes/audit-policy.yaml"
+_ADMISSION = "/etc/kubernetes/admission.yaml"
+_OIDC_CA = "/etc/kubernetes/oidc-ca.crt"
+
+_DEFAULT_POLICY = f"""{HEADER}\
+# Records who changed what and what users read, but no contents and no routine traffic of the cluster's services.
+apiVersion: audit.k8s.io/v1
+kind: Policy
+omitStages: [RequestReceived]
+rules:
+  - level: None
+    nonResourceURLs: ["/healthz*", "/livez*", "/readyz*", /version, /metrics, "/openapi/*", "/api*"]
+  - level: None
+    resources:
+      - {{group: coordination.k8s.io, resources: [leases]}}
+      - {{group: "", resources: [events]}}
+      - {{group: events.k8s.io, resources: [events]}}
+  - level: None
+    userGroups: ["system:nodes"]
+    resources:
+      - {{group: "", resources: [nodes/status, pods/status]}}
+  - level: Metadata
+    resources:
+      - {{group: "", resources: [secrets, pods/exec, pods/attach, pods/portforward, nodes/proxy]}}
+  - level: None
+    userGroups: ["system:nodes", "system:serviceaccounts"]
+    verbs: [get, list, watch]
+  - level: None
+    users: ["system:kube-controller-manager", "system:kube-scheduler", "system:kube-proxy"]
+    verbs: [get, list, watch]
+  - level: Metadata
+"""
+
+
+def audit_of(spec: ClusterSpec) -> Audit | None:
+    """Return the audit settings in effect, or None if the cluster writes no audit log."""
+    audit = spec.settings.audit or Audit(enabled=spec.defaults_version >= defaults.AUDIT_LOG)
+    return audit if audit.enabled else None
+
+
+def apiserver_flags(spec: ClusterSpec) -> dict[str, str]:
+    """Return the flags that follow, and so override, those in the unit's template."""
+    settings = spec.settings
+    flags = _oidc_flags(settings.oidc) if settings.oidc else {}
+    if audit := audit_of(spec):
+        flags |= {
+            "audit-policy-file": _AUDIT_POLICY,
+            "audit-log-path": AUDIT_LOG,
+            "audit-log-maxage": str(audit.max_age_days),
+            "audit-log-maxbackup": str(audit.max_backups),
+            "audit-log-maxsize": str(audit.max_megabytes),
+        }
+    if settings.enabled_admission_plugins:
+        flags["enable-admission-plugins"] = ",".join(("NodeRestriction", *settings.enabled_admission_plugins))
+    if settings.disabled_admission_plugins:
+        disabled = ("NetworkPoliciesUnenforced", *settings.disabled_admission_plugins)
+        flags["disable-admission-plugins"] = ",".join(disabled)
+    if settings.pod_security:
+        flags["admission-control-config-file"] = _ADMISSION
+    return flags | dict(settings.extra_args.get("apiserver", {}))
+
+
+def apiserver_files(spec: ClusterSpec) -> list[HostFile]:
+    settings, files = spec.settings, []
+    if audit := audit_of(spec):
+        own = HostFile(_AUDIT_POLICY, source=stored_name(audit.policy))
+        files.append(own if audit.policy else HostFile(_AUDIT_POLICY, _DEFAULT_POLICY))
+    if settings.oidc and settings.oidc.ca:
+        files.append(HostFile(_OIDC_CA, source=stored_name(settings.oidc.ca)))
+    if settings.pod_security:
+        files.append(HostFile(_ADMISSION, _admission_configuration(settings.pod_security)))
+    return files
+
+
+def _oidc_flags(oidc: Oidc) -> dict[str, str]:
+    flags = {
+        "oidc-issuer-url": oidc.issuer_url,
+        "oidc-client-id": oidc.client_id,
+        "oidc-username-claim": oidc.username_claim,
+        "oidc-username-prefix": oidc.username_prefix,
+        "oidc-groups-claim": oidc.groups_claim,
+        "oidc-groups-prefix": oidc.groups_prefix if oidc.groups_claim else "",
+        "oidc-required-claim": ",".join(f"{claim}={value}" for claim, value in oidc.required_claims.items()),
+        "oidc-signing-algs": ",".join(oidc.signing_algorithms),
+        "oidc-ca-file": _OIDC_CA if oidc.ca else "",
+    }
+    return {name: value for name, value in flags.items() if value}
+
+
+def _admission_configuration(levels: PodSecurity) -> str:
+    configuration = {
+        "apiVersion": "pod-security.admission.config.k8s.io/v1",
+        "kind": "PodSecurityConfiguration",
+        "defaults": {"enforce": levels.enforce, "audit": levels.audit, "warn": levels.warn},
+        "exemptions": {"namespaces": sorted({"kube-system", *levels.exempt_namespaces})},
+    }
+    document = {
+        "apiVersion": "apiserver.config.k8s.io/v1",
+        "kind": "AdmissionConfiguration",
+        "plugins": [{"name": "PodSecurity", "configuration": configuration}],
+    }
+    return HEADER + yaml.safe_dump(document, sort_keys=False)

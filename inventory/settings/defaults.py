@@ -1,0 +1,14 @@
+"""
+Versions of the defaults.
+
+A cluster records the version that was current when it was created and keeps those defaults, so that a new version of
+Hanse never changes its behavior unasked. An inventory field overrides the default in either direction.
+"""
+
+from typing import Final
+
+AUDIT_LOG: Final = 1
+"""From this version on, the apiserver writes an audit log."""
+
+CURRENT: Final = 1
+"""The version for new clusters. Clusters that were created before versions were recorded have version 0."""

@@ -1,0 +1,109 @@
+"""
+Convert a host's settings to the Ansible variable `hanse_settings`. Pure.
+
+The operator's text is quoted here, so templates insert these values as they are:
+
+- host, container_runtime, control_plane: `files` and `directories` for that role. A file's `source` is a file on the
+  operator's machine.
+- flags: service -> quoted arguments to append to its command line.
+- inputs: service -> the paths of files whose change requires a restart.
+- containerd: `plugin_directories` and `runtimes` (TOML), and `logins` (a file on the operator's machine, or "").
+- kubelet: field of the KubeletConfiguration -> its value as JSON on one line.
+- sysctls: name -> value. mounts: directory of a service -> the directory to mount there.
+"""
+
+import json
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import asdict
+from pathlib import PurePosixPath
+from typing import Any
+
+from inventory.model import ClusterSpec, HostSpec, Role
+from inventory.settings import containerd, control_plane
+from inventory.settings.host_file import HEADER, HostFile, stored_name
+from inventory.settings.quoting import systemd_word
+
+
+def settings_variable(
+    spec: ClusterSpec,
+    host: HostSpec,
+    locate: Callable[[str], str],
+    *,
+    containerd_version: str = "",
+    cgroup_driver: str = "",
+) -> dict[str, Any]:
+    """Return `hanse_settings`. `locate` maps the name of a stored file to the value of `source`."""
+
+    def role(files: Iterable[HostFile], directories: Iterable[Mapping[str, str]] = ()) -> dict[str, Any]:
+        listed = [{**asdict(file), "source": file.source and locate(file.source)} for file in files]
+        return {"files": listed, "directories": list(directories)}
+
+    is_node, is_master = host.has(Role.NODE), host.has(Role.CONTROL_PLANE)
+    own_files = _host_files(host)
+    runtime_files = [*containerd.registry_files(spec), *containerd.proxy_files(spec)] if is_node else []
+    master_files = control_plane.apiserver_files(spec) if is_master else []
+    paths = {file.path for file in (*own_files, *master_files)}
+    flags = _flags(spec, host)
+    inputs = {service: [value for value in given.values() if value in paths] for service, given in flags.items()}
+    has_logins = is_node and any(registry.credentials for registry in spec.settings.registries.values())
+    return {
+        "host": role(own_files),
+        "container_runtime": role(
+            runtime_files, [{"path": path} for path in containerd.registry_directories(spec) if is_node]
+        ),
+        "control_plane": role(master_files, _audit_directories() if is_master and control_plane.audit_of(spec) else ()),
+        "flags": {
+            service: [systemd_word(f"--{name}={value}") for name, value in given.items()]
+            for service, given in flags.items()
+        },
+        "inputs": {**inputs, "containerd": [file.path for file in containerd.proxy_files(spec) if is_node]},
+        "containerd": {
+            "plugin_directories": containerd.plugin_directories(spec, containerd_version),
+            "runtimes": containerd.runtime_tables(host, cgroup_driver) if is_node else "",
+            "logins": locate(containerd.REGISTRY_LOGINS) if has_logins else "",
+        },
+        "kubelet": {name: json.dumps(value) for name, value in host.settings.kubelet.items() if is_node},
+        "sysctls": dict(host.settings.sysctls),
+        "mounts": bind_mounts(host),
+    }
+
+
+def bind_mounts(host: HostSpec) -> dict[str, str]:
+    """Return the directory of a service -> the operator's directory, for the services that the host runs."""
+    return {
+        f"/var/lib/{name}": path
+        for name, path in host.settings.data_directories.items()
+        if host.has(Role.ETCD if name == "etcd" else Role.NODE)
+    }
+
+
+def _flags(spec: ClusterSpec, host: HostSpec) -> dict[str, Mapping[str, str]]:
+    plane, node = spec.settings.extra_args, host.settings.extra_args
+    services = (
+        ("etcd", Role.ETCD, plane.get("etcd", {})),
+        ("apiserver", Role.CONTROL_PLANE, control_plane.apiserver_flags(spec)),
+        ("controller_manager", Role.CONTROL_PLANE, plane.get("controller_manager", {})),
+        ("scheduler", Role.CONTROL_PLANE, plane.get("scheduler", {})),
+        ("kubelet", Role.NODE, node.get("kubelet", {})),
+        ("kube_proxy", Role.NODE, node.get("kube_proxy", {})),
+    )
+    return {service: flags if host.has(role) else {} for service, role, flags in services}
+
+
+def _host_files(host: HostSpec) -> list[HostFile]:
+    files = [
+        HostFile(file.path, file.content or "", file.source and stored_name(file.source), file.mode, file.owner)
+        for file in host.settings.files
+    ]
+    if sysctls := "".join(f"{name} = {value}\n" for name, value in host.settings.sysctls.items()):
+        # Sorts after 99-sysctl.conf, so that these values also win after a reboot.
+        files.append(HostFile("/etc/sysctl.d/99-zz-hanse.conf", HEADER + sysctls))
+    for target, source in bind_mounts(host).items():
+        unit = f"{HEADER}[Mount]\nWhat={source}\nWhere={target}\nType=none\nOptions=bind\n"
+        files.append(HostFile(f"/etc/systemd/system/{target[1:].replace('/', '-')}.mount", unit))
+    return files
+
+
+def _audit_directories() -> list[dict[str, str]]:
+    directory = PurePosixPath(control_plane.AUDIT_LOG).parent
+    return [{"path": str(directory.parent)}, {"path": str(directory), "mode": "0700", "owner": "hanse-control"}]

@@ -1,0 +1,273 @@
+"""The inventory fields for registries, the control plane and nodes. `inventory.fields` includes them."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from inventory.field import Field
+from inventory.settings.service_flags import (
+    CONTROL_PLANE_FLAGS,
+    DEFAULT_ADMISSION_PLUGINS,
+    NODE_FLAGS,
+    OPTIONAL_ADMISSION_PLUGINS,
+)
+
+Section = Mapping[str, Field]
+
+_LABEL = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
+_ENDPOINT = r"([a-z0-9]([-a-z0-9.]*[a-z0-9])?|\[[0-9a-f:]+\])(:[0-9]{1,5})?"
+_LEVELS = ("privileged", "baseline", "restricted")
+_SIGNALS = (
+    "memory.available",
+    "nodefs.available",
+    "nodefs.inodesFree",
+    "imagefs.available",
+    "imagefs.inodesFree",
+    "containerfs.available",
+    "containerfs.inodesFree",
+    "pid.available",
+)
+_RESOURCES = ("cpu", "memory", "ephemeral-storage")
+
+
+def _file(meaning: str, *, required: bool = False) -> Field:
+    return Field(kind="string", required=required, pattern=r".+", words="a file name", meaning=meaning)
+
+
+def _host_path(meaning: str, *, required: bool = False) -> Field:
+    pattern = r"(/(?!\.\.?(/|$))[-A-Za-z0-9_.@+]+)+"
+    return Field(kind="string", required=required, pattern=pattern, words="a plain absolute path", meaning=meaning)
+
+
+def _duration(meaning: str) -> Field:
+    return Field(kind="string", pattern=r"([0-9]+(\.[0-9]+)?(h|ms|m|s))+", words="a duration like 90s", meaning=meaning)
+
+
+def _integer(minimum: int, maximum: int, meaning: str, default: int | None = None) -> Field:
+    return Field(kind="integer", minimum=minimum, maximum=maximum, default=default, meaning=meaning)
+
+
+def _extra_args(flags: Mapping[str, tuple[str, ...]]) -> Field:
+    section = {
+        service: Field(kind="values", choices=names, meaning="Flag names without dashes, and their values.")
+        for service, names in flags.items()
+    }
+    return Field(kind="section", section=section, meaning="Additional command-line flags, by service.")
+
+
+REGISTRY: Final[Section] = {
+    "mirrors": Field(
+        kind="words",
+        pattern=rf"https?://{_ENDPOINT}(/[-A-Za-z0-9._/]*)?",
+        words="an http or https URL without a password",
+        meaning="Mirrors to try, in order, before the registry. A mirror's `ca` and login are those of its own entry.",
+    ),
+    "ca": _file("File with the CA certificate that verifies the registry."),
+    "credentials": _file("File with `user:password`, used for Pods without an image pull Secret."),
+    "insecure": Field(kind="boolean", default=False, meaning="Accept any certificate, and fall back to plain HTTP."),
+}
+
+PULL_PROXY: Final[Section] = {
+    "url": Field(
+        kind="string",
+        required=True,
+        pattern=rf"(https?|socks5)://([-A-Za-z0-9._~%:!*+]+@)?{_ENDPOINT}/?",
+        words="a URL such as http://proxy.example.com:3128",
+        meaning="The proxy for HTTP and HTTPS. It may include a percent-encoded user and password.",
+    ),
+    "no_proxy": Field(
+        kind="words",
+        pattern=r"[-A-Za-z0-9.:/*\[\]]+",
+        words="a host, domain or network",
+        meaning="Destinations to reach directly, in addition to the cluster's own networks and domain.",
+    ),
+}
+
+IMAGES: Final[Section] = {
+    "registries": Field(
+        kind="map",
+        section=REGISTRY,
+        pattern=_ENDPOINT,
+        words="HOST or HOST:PORT as in image names, such as docker.io",
+        meaning="Settings for pulling images, by registry.",
+    ),
+    "pull_proxy": Field(kind="section", section=PULL_PROXY, shorthand="url", meaning="Proxy for image pulls."),
+    "image_archives": Field(kind="words", meaning="Image archives (`docker save` or OCI) that every node keeps."),
+}
+
+OIDC: Final[Section] = {
+    "issuer_url": Field(
+        kind="string",
+        required=True,
+        pattern=r"https://[^\s?#@]+",
+        words="an https URL without a query",
+        meaning="The provider's issuer URL.",
+    ),
+    "client_id": Field(
+        kind="string", required=True, pattern=r".+", words="a client ID", meaning="The audience of ID tokens."
+    ),
+    "username_claim": Field(kind="string", default="sub", meaning="The claim that holds the user name."),
+    "username_prefix": Field(
+        kind="string", meaning="Prefix for user names; `-` for none. Defaults to `ISSUER#`, except for `email`."
+    ),
+    "groups_claim": Field(kind="string", meaning="The claim that holds the user's groups."),
+    "groups_prefix": Field(kind="string", default="oidc:", meaning="Prefix for group names; empty for none."),
+    "required_claims": Field(
+        kind="values", pattern=r"[^=,]+", words="a claim name", meaning="Claims that a token must have, with values."
+    ),
+    "signing_algorithms": Field(
+        kind="words",
+        choices=tuple(f"{family}{bits}" for family in ("RS", "ES", "PS") for bits in (256, 384, 512)),
+        meaning="Accepted signing algorithms. Defaults to RS256.",
+    ),
+    "ca": _file("File with the CA certificate that verifies the provider."),
+}
+
+AUDIT: Final[Section] = {
+    "policy": _file("File with an audit Policy. The default policy logs metadata of changes and of reads by users."),
+    "max_age_days": _integer(1, 3650, "Days to keep rotated logs.", 30),
+    "max_backups": _integer(1, 1000, "Number of rotated logs to keep.", 5),
+    "max_megabytes": _integer(1, 100_000, "Size at which the log is rotated.", 100),
+}
+
+ADMISSION: Final[Section] = {
+    "enable": Field(
+        kind="words",
+        choices=(
+            *OPTIONAL_ADMISSION_PLUGINS,
+            "NodeRestriction",
+            *DEFAULT_ADMISSION_PLUGINS,
+        ),
+        meaning="Plugins to enable in addition to the defaults.",
+    ),
+    "disable": Field(kind="words", choices=DEFAULT_ADMISSION_PLUGINS, meaning="Plugins to disable."),
+}
+
+POD_SECURITY: Final[Section] = {
+    "enforce": Field(kind="string", default="privileged", choices=_LEVELS, meaning="Reject Pods that violate it."),
+    "audit": Field(kind="string", default="privileged", choices=_LEVELS, meaning="Annotate violations in the log."),
+    "warn": Field(kind="string", default="privileged", choices=_LEVELS, meaning="Warn the client of violations."),
+    "exempt_namespaces": Field(
+        kind="words", pattern=_LABEL, words="a namespace", meaning="Exempt namespaces, in addition to kube-system."
+    ),
+}
+
+AUTHORITY: Final[Section] = {
+    "certificate": _file("File with the CA certificate in PEM format.", required=True),
+    "key": _file("File with its unencrypted ECDSA or RSA key.", required=True),
+}
+
+CONTROL_PLANE: Final[Section] = {
+    "oidc": Field(kind="section", section=OIDC, meaning="Accept ID tokens of an OpenID Connect provider."),
+    "audit": Field(
+        kind="section",
+        section=AUDIT,
+        switch=True,
+        shorthand="policy",
+        meaning="Write an audit log: `true`, `false`, a policy file or a section. New clusters default to `true`.",
+    ),
+    "admission": Field(kind="section", section=ADMISSION, meaning="Admission plugins."),
+    "pod_security": Field(
+        kind="section",
+        section=POD_SECURITY,
+        shorthand="enforce",
+        meaning="Pod Security Standards for namespaces without labels: the level to enforce, or a section.",
+    ),
+    "extra_args": _extra_args(CONTROL_PLANE_FLAGS),
+    "ca": Field(kind="section", section=AUTHORITY, meaning="Your own CA to create the cluster with."),
+}
+
+KUBELET: Final[Section] = {
+    "maxPods": _integer(1, 10_000, "Maximum number of Pods.", 110),
+    "systemReserved": Field(kind="values", choices=_RESOURCES, meaning="Resources reserved for the system."),
+    "kubeReserved": Field(kind="values", choices=_RESOURCES, meaning="Resources reserved for Kubernetes services."),
+    "reservedSystemCPUs": Field(
+        kind="string",
+        pattern=r"[0-9]+(-[0-9]+)?(,[0-9]+(-[0-9]+)?)*",
+        words="a CPU list such as 0-1,4",
+        meaning="CPUs reserved for the system.",
+    ),
+    "evictionHard": Field(kind="values", choices=_SIGNALS, meaning="Thresholds for immediate eviction."),
+    "evictionSoft": Field(kind="values", choices=_SIGNALS, meaning="Thresholds for eviction after a grace period."),
+    "evictionSoftGracePeriod": Field(kind="values", choices=_SIGNALS, meaning="Grace periods of soft thresholds."),
+    "evictionMinimumReclaim": Field(kind="values", choices=_SIGNALS, meaning="Amounts to reclaim beyond a threshold."),
+    "evictionMaxPodGracePeriod": _integer(0, 86_400, "Seconds that a Pod gets to stop in a soft eviction."),
+    "evictionPressureTransitionPeriod": _duration("How long a pressure condition outlasts its cause."),
+    "imageGCHighThresholdPercent": _integer(1, 100, "Disk usage at which unused images are removed.", 85),
+    "imageGCLowThresholdPercent": _integer(0, 99, "Disk usage at which the removal stops.", 80),
+    "containerLogMaxFiles": _integer(2, 1000, "Number of log files for each container.", 5),
+    "allowedUnsafeSysctls": Field(kind="words", meaning="Unsafe sysctls that Pods may set, such as `net.core.*`."),
+    "shutdownGracePeriod": _duration("How long the node delays a shutdown to stop its Pods."),
+    "shutdownGracePeriodCriticalPods": _duration("The part of that period for critical Pods."),
+    "cpuManagerPolicy": Field(kind="string", choices=("none", "static"), meaning="`static` assigns exclusive CPUs."),
+    "topologyManagerPolicy": Field(
+        kind="string",
+        choices=("none", "best-effort", "restricted", "single-numa-node"),
+        meaning="How resources are aligned to NUMA nodes.",
+    ),
+    "topologyManagerScope": Field(kind="string", choices=("container", "pod"), meaning="What is aligned together."),
+    "nodeLeaseDurationSeconds": _integer(10, 3600, "Duration of the node's Lease.", 40),
+    "staticPodPath": _host_path("Directory of static Pods."),
+    "resolvConf": _host_path("The resolver configuration that Pods inherit."),
+}
+
+DATA_DIRECTORIES: Final[Section] = {
+    name: _host_path(f"Empty directory to mount at /var/lib/{name}.") for name in ("containerd", "kubelet", "etcd")
+}
+
+RUNTIME: Final[Section] = {
+    "binary": _host_path("A runc-compatible program on the host, such as /usr/bin/crun."),
+    "type": Field(
+        kind="string",
+        default="io.containerd.runc.v2",
+        pattern=r"[a-z0-9-]+(\.[a-z0-9-]+)+",
+        words="a name such as io.containerd.runsc.v1",
+        meaning="containerd's runtime type, for a runtime with its own shim.",
+    ),
+}
+
+FILE: Final[Section] = {
+    "path": _host_path("The file's path on the host.", required=True),
+    "source": _file("File on the operator's machine. Use this for secrets."),
+    "content": Field(kind="text", meaning="The content, instead of `source`."),
+    "mode": Field(
+        kind="string", default="0644", pattern=r"0[0-7]{3}", words='an octal mode like "0600"', meaning="The file mode."
+    ),
+    "owner": Field(
+        kind="string", default="root", pattern=r"[a-z_][-a-z0-9_]*", words="a user name", meaning="The file's owner."
+    ),
+}
+
+NODE: Final[Section] = {
+    "kubelet": Field(kind="section", section=KUBELET, meaning="Fields of the KubeletConfiguration."),
+    "extra_args": _extra_args(NODE_FLAGS),
+    "data_directories": Field(
+        kind="section", section=DATA_DIRECTORIES, meaning="Where services store data. Fixed once a host is installed."
+    ),
+    "runtimes": Field(
+        kind="map",
+        section=RUNTIME,
+        pattern=_LABEL,
+        words="a DNS label",
+        meaning="Additional container runtimes by name. Each gets a RuntimeClass with that name.",
+    ),
+    "sysctls": Field(
+        kind="values",
+        pattern=r"[a-z0-9_]+(\.[-A-Za-z0-9_]+)+",
+        words="a name such as vm.max_map_count",
+        meaning="Kernel parameters of the host.",
+    ),
+    "files": Field(kind="sections", section=FILE, meaning="Additional files on the host."),
+}
+
+LABELS_AND_TAINTS: Final[Section] = {
+    "labels": Field(kind="labels", meaning="Labels of the Node."),
+    "taints": Field(kind="words", meaning="Taints of the Node: key=value:Effect."),
+}
+
+GROUPS: Final = Field(
+    kind="map",
+    section={**LABELS_AND_TAINTS, **NODE},
+    pattern=r"[A-Za-z0-9][-A-Za-z0-9_]*",
+    words="letters, digits, hyphens and underscores",
+    meaning="Settings for the hosts that list the group in their `groups`, by name.",
+)

@@ -1,0 +1,110 @@
+"""Read and check the files that the inventory's settings name. `phases.operator_files` stores the result."""
+
+from pathlib import Path
+
+import yaml
+from cryptography import x509
+
+from cluster import text_file
+from inventory.model import ClusterSpec, Role
+from inventory.settings.containerd import REGISTRY_LOGINS, login_tables
+from inventory.settings.host_file import stored_name
+from inventory.settings.node_labels import RUNTIME_LABEL_PREFIX
+from provisioner.errors import InventoryError
+
+MAX_FILE_BYTES = 16 * 1024**2
+"""Files are held in memory and sent in one Ansible task."""
+
+
+def local_path(spec: ClusterSpec, written: str) -> Path:
+    """Resolve a file name from the settings against the inventory's directory."""
+    return Path(spec.settings.directory) / Path(written).expanduser()
+
+
+def read_settings_files(spec: ClusterSpec) -> dict[str, bytes]:
+    """Return stored name -> content. Raises InventoryError if a file is unreadable or invalid."""
+    settings = spec.settings
+    certificates = [registry.ca for registry in settings.registries.values()]
+    certificates += [settings.oidc.ca] if settings.oidc else []
+    certificates += [settings.ca.certificate] if settings.ca else []
+    found = {stored_name(name): _certificates(local_path(spec, name)) for name in certificates if name}
+    sources = {file.source for host in spec.hosts for file in host.settings.files if file.source}
+    found |= {stored_name(name): read_file(local_path(spec, name)) for name in sorted(sources)}
+    if settings.audit and settings.audit.policy:
+        found[stored_name(settings.audit.policy)] = _audit_policy(local_path(spec, settings.audit.policy))
+    logins = {
+        host: _login(local_path(spec, registry.credentials))
+        for host, registry in settings.registries.items()
+        if registry.credentials
+    }
+    if logins:
+        found[REGISTRY_LOGINS] = login_tables(logins).encode()
+    return found
+
+
+def runtime_classes(spec: ClusterSpec) -> bytes:
+    """Return the manifest of a RuntimeClass for each additional runtime; empty if there are none."""
+    names = sorted({name for host in spec.with_role(Role.NODE) for name in host.settings.runtimes})
+    manifests = (
+        {
+            "apiVersion": "node.k8s.io/v1",
+            "kind": "RuntimeClass",
+            "metadata": {"name": name},
+            "handler": name,
+            "scheduling": {"nodeSelector": {f"{RUNTIME_LABEL_PREFIX}{name}": "true"}},
+        }
+        for name in names
+    )
+    return yaml.safe_dump_all(manifests).encode()
+
+
+def read_file(path: Path) -> bytes:
+    try:
+        with path.open("rb") as file:
+            data = file.read(MAX_FILE_BYTES + 1)
+    except OSError as error:
+        raise unusable(path, str(error.strerror), "Check the path and its mode") from error
+    if len(data) > MAX_FILE_BYTES:
+        raise unusable(path, f"it is larger than {MAX_FILE_BYTES // 1024**2} MiB", "Copy it to the hosts another way")
+    return data
+
+
+def unusable(path: Path, why: str, fix: str) -> InventoryError:
+    return InventoryError(f"cannot use {path}", why=why, next_step=f"{fix}, then run again.")
+
+
+def _text(path: Path) -> str:
+    try:
+        return text_file.decode(read_file(path))
+    except text_file.TextError as error:
+        raise unusable(path, error.why, "Save it as UTF-8 text") from error
+
+
+def _certificates(path: Path) -> bytes:
+    data = _text(path).encode()
+    try:
+        x509.load_pem_x509_certificates(data)
+    except ValueError as error:
+        raise unusable(path, "it contains no valid PEM certificate", "Specify the CA's certificate") from error
+    if b"PRIVATE KEY" in data:
+        raise unusable(path, "it contains a private key, and this file is not kept secret", "Remove the key from it")
+    return data
+
+
+def _audit_policy(path: Path) -> bytes:
+    text = _text(path)
+    try:
+        policy = yaml.safe_load(text)
+    except yaml.YAMLError as error:
+        raise unusable(path, f"invalid YAML: {' '.join(str(error).split())}", "Correct it") from error
+    if not isinstance(policy, dict) or policy.get("kind") != "Policy" or not policy.get("rules"):
+        raise unusable(path, "it is not an audit Policy with rules", "Correct it")
+    return text.encode()
+
+
+def _login(path: Path) -> tuple[str, str]:
+    lines = _text(path).strip("\r\n").splitlines()
+    user, _, password = lines[0].partition(":") if len(lines) == 1 else ("", "", "")
+    if not user or not password:
+        raise unusable(path, "it is not one line with user:password", "Correct it")
+    return user, password

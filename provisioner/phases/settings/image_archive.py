@@ -1,0 +1,77 @@
+"""Read image archives in the formats of `docker save` and OCI, optionally compressed with gzip."""
+
+import gzip
+import hashlib
+import json
+import tarfile
+import zlib
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from provisioner.phases.settings.files import unusable
+from provisioner.transports.base import CHUNK_SIZE, file_chunks
+
+_SAVE = "Create it with `docker save IMAGE:TAG` or `podman save IMAGE:TAG`"
+
+
+@dataclass(frozen=True, slots=True)
+class ImageArchive:
+    path: Path
+    digest: str
+    images: tuple[str, ...]
+    """The full names under which containerd stores its images."""
+
+    def chunks(self) -> Iterator[bytes]:
+        """Yield the uncompressed archive."""
+        with self.path.open("rb") as file:
+            is_compressed = file.read(2) == b"\x1f\x8b"
+        if not is_compressed:
+            yield from file_chunks(self.path)
+            return
+        with gzip.open(self.path) as unpacked:
+            while chunk := unpacked.read(CHUNK_SIZE):
+                yield chunk
+
+
+def read_archive(path: Path) -> ImageArchive:
+    """Read an archive's checksum and image names. Raises InventoryError."""
+    try:
+        with path.open("rb") as file:
+            is_compressed = file.read(2) == b"\x1f\x8b"
+            file.seek(0)
+            digest = hashlib.file_digest(file, "sha256").hexdigest()
+        with tarfile.open(path, "r:gz") if is_compressed else tarfile.open(path, "r:") as archive:
+            names = _image_names(archive)
+    except OSError as error:
+        raise unusable(path, error.strerror or str(error), "Check the path and its mode") from error
+    except (tarfile.TarError, zlib.error, EOFError, ValueError, KeyError, TypeError, AttributeError) as error:
+        raise unusable(path, f"it is not an image archive ({error})", _SAVE) from error
+    if not names:
+        raise unusable(path, "it contains no image with a name", _SAVE)
+    return ImageArchive(path, digest, tuple(dict.fromkeys(names)))
+
+
+def full_name(name: str) -> str:
+    """Add the default registry and repository to an image name, as in `docker.io/library/nginx:1`."""
+    first, slash, rest = name.partition("/")
+    if not slash or not ("." in first or ":" in first or first == "localhost"):
+        first, rest = "docker.io", name
+    return f"{first}/library/{rest}" if first == "docker.io" and "/" not in rest else f"{first}/{rest}"
+
+
+def _image_names(archive: tarfile.TarFile) -> list[str]:
+    members = {member.name.removeprefix("./"): member for member in archive}
+
+    def document(name: str) -> Any:
+        file = archive.extractfile(members[name])
+        return json.load(file) if file else None
+
+    if "oci-layout" not in members:
+        return [full_name(tag) for image in document("manifest.json") for tag in image.get("RepoTags") or ()]
+    annotations = (manifest.get("annotations") or {} for manifest in document("index.json")["manifests"])
+    names = (
+        one.get("io.containerd.image.name") or one.get("org.opencontainers.image.ref.name", "") for one in annotations
+    )
+    return [name for name in names if "/" in name]  # a bare tag names no image

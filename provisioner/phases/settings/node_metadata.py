@@ -1,0 +1,73 @@
+"""
+Compute the patch that gives a Node the inventory's labels and taints. Pure.
+
+An annotation lists those that came from the inventory, so that removing one there removes it from the Node, while
+labels and taints from other sources stay. The control-plane taint is left to `operations.node_taints`.
+"""
+
+from typing import NamedTuple
+
+from cluster.machinery.objects import Object
+from inventory.model import HostSpec
+from inventory.settings.node_labels import RUNTIME_LABEL_PREFIX
+from inventory.topology import CONTROL_PLANE_TAINT
+
+LABELS_ANNOTATION = "hanse.io/inventory-labels"
+TAINTS_ANNOTATION = "hanse.io/inventory-taints"
+
+
+class NodeChange(NamedTuple):
+    descriptions: list[str]
+    """Empty if only the annotations change."""
+    patch: Object | None
+    """A merge patch that fails if the Node has changed since it was read."""
+
+
+def node_change(node: Object, host: HostSpec, previous: HostSpec | None = None) -> NodeChange:
+    """`previous` is the host in the former inventory, for Nodes that got labels or taints without an annotation."""
+    metadata = node["metadata"]
+    annotations, has_labels = metadata.get("annotations") or {}, metadata.get("labels") or {}
+    has_taints = (node.get("spec") or {}).get("taints") or []
+    labels, taints = _labels(host), _taints(host)
+    own_labels = {*annotations.get(LABELS_ANNOTATION, "").split(","), *(_labels(previous) if previous else ())}
+    own_taints = {*annotations.get(TAINTS_ANNOTATION, "").split(","), *(_taints(previous) if previous else ())}
+
+    label_patch: dict[str, str | None] = {key: value for key, value in labels.items() if has_labels.get(key) != value}
+    label_patch |= dict.fromkeys(sorted(own_labels.intersection(has_labels).difference(labels)))
+    values = {_identity(taint): taint.get("value") or "" for taint in has_taints}
+    added = {name: taint for name, taint in taints.items() if values.get(name) != taint.get("value", "")}
+    removed = sorted(own_taints.intersection(values).difference(taints))
+    wanted = {LABELS_ANNOTATION: ",".join(sorted(labels)), TAINTS_ANNOTATION: ",".join(sorted(taints))}
+    annotation_patch = {key: value or None for key, value in wanted.items() if annotations.get(key, "") != value}
+
+    descriptions = [
+        f"remove label {key} from Node {host.name}" if value is None else f"label Node {host.name} with {key}={value}"
+        for key, value in label_patch.items()
+    ]
+    descriptions += [f"taint Node {host.name} with {name}" for name in added]
+    descriptions += [f"remove taint {name} from Node {host.name}" for name in removed]
+    if not descriptions and not annotation_patch:
+        return NodeChange([], None)
+    version = metadata["resourceVersion"]
+    patch: Object = {"metadata": {"resourceVersion": version, "labels": label_patch, "annotations": annotation_patch}}
+    if added or removed:
+        others = [taint for taint in has_taints if _identity(taint) not in (*added, *removed)]
+        patch["spec"] = {"taints": [*others, *added.values()] or None}
+    return NodeChange(descriptions, patch)
+
+
+def _labels(host: HostSpec) -> dict[str, str]:
+    return {**host.labels, **{f"{RUNTIME_LABEL_PREFIX}{name}": "true" for name in host.settings.runtimes}}
+
+
+def _taints(host: HostSpec) -> dict[str, Object]:
+    found = {}
+    for text in (text for text in host.taints if text != CONTROL_PLANE_TAINT):
+        body, _, effect = text.rpartition(":")
+        key, _, value = body.partition("=")
+        found[f"{key}:{effect}"] = {"key": key, **({"value": value} if value else {}), "effect": effect}
+    return found
+
+
+def _identity(taint: Object) -> str:
+    return f"{taint['key']}:{taint['effect']}"

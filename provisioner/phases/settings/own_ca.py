@@ -1,0 +1,51 @@
+"""Create a cluster with the operator's own CA instead of a generated one."""
+
+import datetime as dt
+
+from cryptography import x509
+
+from cluster.pki.authority import Authority, PkiError, load_authority
+from cluster.process.atomic_file import write_atomically
+from inventory.settings.host_file import stored_name
+from provisioner.errors import InventoryError
+from provisioner.phases.settings.files import local_path, read_file, unusable
+from provisioner.run import Run
+
+
+def check_own_ca(run: Run) -> Authority | None:
+    """
+    Return the operator's CA if it is still to be installed. Its key is not read after that.
+
+    Raises:
+        InventoryError: The CA is unusable, or the cluster already has another one.
+    """
+    own, current = run.spec.settings.ca, run.home.pki / "ca.crt"
+    if own is None:
+        return None
+    path = local_path(run.spec, own.certificate)
+    if current.exists():
+        given = (run.operator_files or {}).get(stored_name(own.certificate))
+        trusted = x509.load_pem_x509_certificates(current.read_bytes())
+        if given and not set(x509.load_pem_x509_certificates(given)).intersection(trusted):
+            raise InventoryError(
+                f"cluster {run.spec.name} cannot change its CA",
+                why=f"control_plane.ca applies only to a new cluster, and {path} is not this cluster's CA",
+                next_step="Remove control_plane.ca; the cluster keeps its current CA.",
+            )
+        return None
+    try:
+        authority = load_authority(read_file(path), read_file(local_path(run.spec, own.key)))
+    except PkiError as error:
+        raise unusable(path, str(error), "Correct control_plane.ca") from error
+    certificate = authority.certificate
+    if not certificate.not_valid_before_utc <= dt.datetime.now(dt.UTC) < certificate.not_valid_after_utc:
+        raise unusable(path, "the certificate has expired or is not valid yet", "Specify a valid CA")
+    return authority
+
+
+def install_own_ca(run: Run) -> None:
+    """Store the operator's CA as the cluster's. A chain above it is left out, so that it grants no access."""
+    if authority := check_own_ca(run):
+        run.home.pki.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_atomically(run.home.pki / "ca.key", authority.key_pem, mode=0o600)
+        write_atomically(run.home.pki / "ca.crt", authority.certificate_pem, mode=0o644)
