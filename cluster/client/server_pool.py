@@ -83,7 +83,8 @@ class ServerPool:
         self._on_refused = on_refused
         self._token_source = token_source
         self._credentials = Credentials(config, token_source)
-        self._session: aiohttp.ClientSession | None = None
+        self._sessions: dict[bool, aiohttp.ClientSession] = {}
+        """One for requests, and one without a connection limit for streams, so that watches never delay requests."""
         self._server = 0
         self._servers_file: ServersFile | None = None
         self._disconnected = False
@@ -110,9 +111,8 @@ class ServerPool:
         await self.close()
 
     async def close(self) -> None:
-        session, self._session = self._session, None  # reset first: a concurrent request starts a new session
-        if session is not None:
-            await session.close()
+        sessions, self._sessions = self._sessions, {}  # reset first: a concurrent request starts a new session
+        await asyncio.gather(*(session.close() for session in sessions.values()))
 
     async def use(self, config: ClientConfig) -> None:
         """Switch to new credentials. Existing connections and the requests on them are closed."""
@@ -263,7 +263,7 @@ class ServerPool:
         streaming: bool = False,
     ) -> Any:
         """Start one request to the current server. Use with `async with`."""
-        session = self._session or self._start_session()
+        session = self._sessions.get(streaming) or self._start_session(streaming=streaming)
         server = self.server
         sent = self.credentials()
         sent["Accept"] = "application/json"
@@ -284,26 +284,27 @@ class ServerPool:
             allow_redirects=False,
         )
 
-    def _start_session(self) -> aiohttp.ClientSession:
+    def _start_session(self, *, streaming: bool) -> aiohttp.ClientSession:
+        limit = 0 if streaming else self._connections
         connector: aiohttp.BaseConnector
         if self._dial is not None:
-            connector = DialledConnector(self._dial, limit=self._connections, keepalive_timeout=KEEPALIVE)
+            connector = DialledConnector(self._dial, limit=limit, keepalive_timeout=KEEPALIVE)
         else:
             connector = connector_through(
                 self.config.proxy_url,
-                limit=self._connections,
+                limit=limit,
                 keepalive_timeout=KEEPALIVE,
                 socket_factory=_tcp_socket,
                 resolver=NameLookup(),
             )
-        self._session = aiohttp.ClientSession(
+        session = self._sessions[streaming] = aiohttp.ClientSession(
             connector=connector,
             headers={"User-Agent": self._user_agent},
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=True,
             read_bufsize=256 * 1024,
         )
-        return self._session
+        return session
 
     def context(self) -> ssl.SSLContext:
         """Return the TLS context for a new connection, also outside this pool. Raises ServiceUnavailable."""
