@@ -110,17 +110,17 @@ def _load() -> tuple[Resource, ...]:
 
 
 ALL: tuple[Resource, ...] = _load()
+_BY_PATH = {(r.group, r.version, r.plural): r for r in reversed(ALL)}
+_BY_KIND = {(r.api_version, r.kind): r for r in reversed(ALL)}
 
 
-@functools.cache
 def by_path(group: str, version: str, plural: str) -> Resource | None:
-    return next((r for r in ALL if (r.group, r.version, r.plural) == (group, version, plural)), None)
+    return _BY_PATH.get((group, version, plural))
 
 
-@functools.cache
 def by_kind(api_version: str, kind: str) -> Resource | None:
     """The resource whose objects have this apiVersion and kind; None for an unknown one."""
-    return next((r for r in ALL if r.api_version == api_version and r.kind == kind), None)
+    return _BY_KIND.get((api_version, kind))
 
 
 @functools.cache

@@ -27,7 +27,7 @@ from cluster.apiserver.background.tasks import BackgroundTasks
 from cluster.apiserver.configuration.file_reload import FileChanges
 from cluster.apiserver.custom_resources.serving import CustomResources
 from cluster.apiserver.custom_resources.strategy import DefinitionStrategy
-from cluster.apiserver.fast_path.connection import HEAD_LIMIT, Listener
+from cluster.apiserver.fast_path.connection import HEAD_LIMIT, Connection, Listener
 from cluster.apiserver.fast_path.reads import FastReads
 from cluster.apiserver.fast_path.writes import FastWrites
 from cluster.apiserver.flags.options import Options
@@ -52,6 +52,7 @@ from cluster.apiserver.registry.services import ServiceStrategy
 from cluster.apiserver.registry.strategies import OWN_STRATEGIES, strategy_for
 from cluster.apiserver.registry.strategy import MakeStrategy, Strategy
 from cluster.apiserver.request_handler import RequestHandler
+from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.router import Route
 from cluster.apiserver.subresources.dispatch import Subresources
 from cluster.apiserver.subresources.kubelet_proxy import KubeletProxy
@@ -229,7 +230,7 @@ class Apiserver:
             registry=self.registry,
             verbs=self.verbs,
             subresources=Subresources(self.registry, self.security.issuer, self.kubelets),
-            authenticate=self.security.authenticate,
+            authenticate=self._authenticate,
             authorizer=self.security.authorizer,
             pages=pages,
             reviews=ReviewServer(self.security.reviews, self.backend, self._custom_metrics_api()),
@@ -242,6 +243,12 @@ class Apiserver:
             connected=self.profile.connected,
             public=self.profile.public(self.options) if self.profile.public else None,
         )
+
+    async def _authenticate(self, request: web.BaseRequest) -> UserInfo:
+        user = await self.security.authenticate(request)
+        if isinstance(request.protocol, Connection):
+            request.protocol.authenticated(user)
+        return user
 
     def _is_remote(self, found: Route) -> bool:
         """Return whether another server, rather than the watch cache, has the requested resource."""

@@ -6,11 +6,13 @@ from typing import Protocol
 
 from aiohttp import web
 
+from cluster.apiserver.limits import workers
 from cluster.apiserver.negotiation import TABLE, View, negotiate
-from cluster.apiserver.registry.generic import WriteContext
+from cluster.apiserver.registry.generic import WriteContext, is_large
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.router import Route
+from cluster.machinery.decode import decode_body
 from cluster.machinery.given_empty import GivenEmpty
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest
@@ -40,6 +42,14 @@ class Call:
     audit_annotations: dict[str, str] = field(default_factory=dict)
     given_empty: list[GivenEmpty] = field(default_factory=list)
     """The fields that were explicitly empty in the submitted or patched object."""
+    large: bool = False
+    """Whether the body is so large that worker threads process it."""
+
+    async def body(self) -> bytes:
+        """Read the request body and set `large`."""
+        data = await self.request.read()
+        self.large = is_large(self.kind, data)
+        return data
 
     def view(self) -> View:
         """Negotiate the response format. Raises NotAcceptable, or BadRequest for an invalid `includeObject`."""
@@ -71,10 +81,17 @@ class Call:
             warnings=self.warnings,
             audit_annotations=self.audit_annotations,
             given_empty=self.given_empty,
+            large=self.large,
         )
+
+
+async def read_object(request: MinimalRequest, user: UserInfo, kind: str) -> Object:
+    """Read and decode the body of a request for a subresource or review. Raises BadRequest."""
+    data, media = await request.read(), request.headers.get("Content-Type", "")
+    return (await workers.run_if(workers.is_large(data), user, decode_body, data, media, kind)).obj
 
 
 def manager_of(user_agent: str) -> str:
     """Return the default field manager: the part of the User-Agent before the first slash."""
-    name = "".join(c for c in user_agent.split("/", 1)[0] if c.isprintable())[:128]
+    name = "".join(c for c in user_agent[:1024].split("/", 1)[0] if c.isprintable())[:128]
     return name or "unknown"

@@ -25,6 +25,8 @@ _SHAPES = {"Table": TABLE, "PartialObjectMetadata": PARTIAL, "PartialObjectMetad
 WATCHED = "application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch"
 """The media types for watches. YAML is not offered, because its documents cannot be delimited in a stream."""
 _AVAILABLE = "application/json, application/yaml, application/vnd.kubernetes.protobuf"
+ACCEPT_LIMIT = 8192
+"""The maximum length of an Accept header."""
 
 
 @functools.lru_cache(256)
@@ -38,6 +40,8 @@ def negotiate(accept: str, *, transforms: bool = True, available: str = _AVAILAB
     """
     if not accept:
         return View()
+    if len(accept) > ACCEPT_LIMIT:
+        raise NotAcceptable(f"the Accept header is too long: limit is {ACCEPT_LIMIT} bytes", details={})
     for media, parameters in _clauses(accept):
         if media not in ("application/json", "*/*", "application/*", "application/yaml"):
             continue

@@ -10,6 +10,7 @@ from typing import Any
 from cluster.api.resources import Resource
 from cluster.apiserver import rules, write_options
 from cluster.apiserver.call import Call
+from cluster.apiserver.limits import workers
 from cluster.apiserver.registry.generic import Writer, now_text
 from cluster.machinery.decode import decode_json, decode_yaml, go_kind, media_type
 from cluster.machinery.field_errors import quoted
@@ -56,14 +57,18 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
         raise UnsupportedMediaType(
             f"the body of the request was in an unknown format - accepted media types include: {listed}"
         )
-    data = await call.request.read()
+    data = await call.body()
     if media == APPLY:
         return await _apply(writer, call, data, check_creation, subresource)
     options = write_options.check_patch(call.route, apply=False)
-    document, repeated = parse(media, data)
+    document, repeated = await workers.run_if(call.large, call.user, parse, media, data)
     resource = call.kind.resource
+    context = call.context(options)
+    if media == JSON_PATCH and not context.large:
+        # Each copy can double the object.
+        context.large = any(isinstance(step, dict) and step.get("op") == "copy" for step in document)
 
-    async def make(old: Object) -> Object:
+    def apply(old: Object) -> Object:
         result = patched(media, call, copy_object(old), document)
 
         def invalid_patch(why: str) -> ApiError:
@@ -83,8 +88,11 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
         write_options.check_name(call.route.name, result)
         return result
 
+    async def make(old: Object) -> Object:
+        return await workers.run_if(context.large, call.user, apply, old)
+
     entry = await writer.update(
-        call.kind, call.route.namespace, call.route.name, make, call.context(options), subresource=subresource
+        call.kind, call.route.namespace, call.route.name, make, context, subresource=subresource
     )
     return entry, 200
 
@@ -147,7 +155,7 @@ async def _apply(
     kind, route = call.kind, call.route
     resource = kind.resource
     try:
-        applied, duplicates = decode_yaml(data)
+        applied, duplicates = await workers.run_if(call.large, call.user, decode_yaml, data)
     except ValueError as error:
         raise BadRequest(f"error decoding YAML: {error}") from None
     if not isinstance(applied, dict):
@@ -170,7 +178,7 @@ async def _apply(
         return merged
 
     async def make(old: Object) -> Object:
-        return merge(old)
+        return await workers.run_if(context.large, call.user, merge, old)
 
     while True:
         try:
@@ -182,7 +190,7 @@ async def _apply(
         if uid := (applied.get("metadata") or {}).get("uid"):
             why = f"uid mismatch: the provided object specified uid {uid}, and no existing object was found"
             raise conflict(resource.group, resource.plural, route.name, why)
-        obj = merge(None)
+        obj = await workers.run_if(context.large, call.user, merge, None)
         obj.setdefault("metadata", {})["name"] = route.name
         try:
             entry = await writer.create(kind, route.namespace, obj, context)

@@ -99,7 +99,7 @@ class RequestHandler:
             if self._audit is not None:
                 self._audit.failed(request, error)
         if "yaml" in request.headers.get("Accept", "") and _prefers_yaml(request):
-            response = responses.as_yaml(response)
+            response = await responses.as_yaml(response, f"address {request.remote}")
         if found is not None:
             self._in_flight.ended(found, response.status, time.perf_counter() - began)
         if self._in_flight.draining and not response.prepared:
@@ -151,6 +151,8 @@ class RequestHandler:
             decision = await self._authorizer.authorize(session)
             if not decision.allowed:
                 raise forbidden_error(session, decision.reason)
+        if self._audit is not None and attributes.verb not in _READS and not long_running:
+            await self._audit.authorized_write(request, user)
         return await self._resource(request, found, user)
 
     async def _user(self, request: web.BaseRequest) -> UserInfo:
@@ -229,6 +231,9 @@ class Audit(Protocol):
 
     async def begin(self, request: web.BaseRequest, attributes: Attributes, *, long_running: bool) -> None:
         """Start auditing an authenticated request. Raises InternalError if a mandatory event cannot be stored."""
+
+    async def authorized_write(self, request: web.BaseRequest, user: UserInfo) -> None:
+        """Prepare the record of a write request whose body is about to be read."""
 
     def impersonated(self, request: web.BaseRequest, user: UserInfo) -> None: ...
 

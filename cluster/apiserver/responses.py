@@ -7,6 +7,8 @@ import orjson
 from aiohttp import web
 
 from cluster.api import resources
+from cluster.apiserver.limits import workers
+from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import (
     ApiError,
@@ -25,6 +27,8 @@ JSON = "application/json"
 YAML = "application/yaml"
 LARGE = 1 << 20  # bytes
 _BUILT_IN_GROUPS = frozenset(resource.group for resource in resources.ALL)
+WARNINGS_LIMIT, WARNING_LIMIT = 4096, 256
+"""If the warnings exceed the first number of characters, each is cut to the second, as upstream."""
 _NO_CACHE = "no-cache, private"
 
 
@@ -61,15 +65,20 @@ def pieces(data: list[bytes], *, always_join: bool = False) -> web.Response:
     return response
 
 
-def as_yaml(response: web.StreamResponse) -> web.StreamResponse:
+async def as_yaml(response: web.StreamResponse, tenant: str) -> web.StreamResponse:
     """Convert a JSON response to YAML with sorted keys. Other responses are unchanged."""
     if not isinstance(response, web.Response) or response.content_type != JSON or not isinstance(response.body, bytes):
         return response
-    from cluster.machinery import yaml_document  # few clients request YAML
-
-    response.body = yaml_document.dump(orjson.loads(response.body)).encode()
+    data = response.body
+    response.body = await workers.run(tenant, _yaml, data) if workers.is_large(data) else _yaml(data)
     response.headers["Content-Type"] = YAML
     return response
+
+
+def _yaml(data: bytes) -> bytes:
+    from cluster.machinery import yaml_document  # few clients request YAML
+
+    return b"".join(part.encode() for part in yaml_document.dump_in_parts(data))
 
 
 def text(data: str, status: int = 200) -> web.Response:
@@ -124,7 +133,25 @@ def as_api_error(error: Exception) -> ApiError:
 
 
 def add_warnings(response: web.StreamResponse, warnings: Sequence[str]) -> None:
-    """Add an RFC 7234 Warning header for each distinct warning."""
-    for warning in dict.fromkeys(warnings):
-        escaped = warning.replace("\\", "\\\\").replace('"', '\\"').replace("\n", " ").replace("\r", " ")
+    """Add an RFC 7234 Warning header for each distinct warning, up to the size limit."""
+    if not warnings:
+        return
+    for warning in _truncated(list(dict.fromkeys(warnings))):
+        line = warning.replace("\n", " ").replace("\r", " ")
+        # A header cannot contain control characters.
+        printable = "".join(c if c.isprintable() else quoted(c)[1:-1] for c in line)
+        escaped = printable.replace("\\", "\\\\").replace('"', '\\"')
         response.headers.add("Warning", f'299 - "{escaped}"')
+
+
+def _truncated(warnings: list[str]) -> list[str]:
+    """Source: k8s.io/apiserver, pkg/endpoints/filters/warning.go."""
+    if sum(map(len, warnings)) <= WARNINGS_LIMIT:
+        return warnings
+    kept, written = [], 0
+    for warning in warnings:
+        if written >= WARNINGS_LIMIT:
+            break
+        kept.append(warning[:WARNING_LIMIT])
+        written += len(kept[-1])
+    return kept

@@ -17,6 +17,10 @@ Query = Mapping[str, str]
 _VERBS = {"POST": "create", "GET": "get", "HEAD": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 # Subresources of a Namespace, as opposed to namespaced resources under /namespaces/NAME/.
 _NAMESPACE_SUBRESOURCES = frozenset({"status", "finalize"})
+URL_LIMIT = 256 << 10
+SELECTOR_LIMIT = 128 << 10
+PARAMETER_LIMIT = 10_000
+"""Each argument of `kubectl exec` is a parameter."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,8 +56,14 @@ def parse_query(text: str) -> Query:
 
 
 def route(method: str, raw_path: str, query_string: str) -> Route:
-    """Parse a request. Raises BadRequest if the path is not valid UTF-8 or contains a NUL character."""
+    """Parse a request. Raises BadRequest if the path is not valid UTF-8, contains NUL or exceeds a limit."""
+    if len(raw_path) + len(query_string) > URL_LIMIT:
+        raise BadRequest(f"the URL is too long: limit is {URL_LIMIT} bytes")
+    if query_string.count("&") >= PARAMETER_LIMIT:
+        raise BadRequest(f"the URL has too many parameters: limit is {PARAMETER_LIMIT}")
     query = parse_query(query_string)
+    if any(len(value) > SELECTOR_LIMIT and name.endswith("Selector") for name, value in query.items()):
+        raise BadRequest(f"the selector is too long: limit is {SELECTOR_LIMIT} bytes")
     try:
         path = unquote(raw_path, errors="strict") if "%" in raw_path else raw_path
     except UnicodeDecodeError:

@@ -26,7 +26,7 @@ def normalize(resource: Resource, obj: Object, empty: list[GivenEmpty] | None = 
     return schemas().normalize(resource, obj, empty)
 
 
-@functools.cache
+@functools.lru_cache(maxsize=256)  # bounded, because each custom resource holds its schema
 def zero_status(resource: Resource) -> Object | None:
     """
     Return the status that upstream serializes for an object without one. The result is shared; copy it before use.

@@ -18,6 +18,8 @@ NAMES = (
     "kubernetes.default.svc",
     "kubernetes.default.svc.cluster.local",
 )
+CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20"
+"""The cipher suites for TLS 1.2: forward secrecy and authenticated encryption, which TLS 1.3 always has."""
 
 
 def serving_files(options: Options, service_address: str) -> tuple[str, str]:
@@ -37,6 +39,7 @@ def server_context(options: Options, certificate: str, key: str) -> ssl.SSLConte
     """Return a TLS 1.2+ context that accepts, but does not require, certificates from the client or front proxy CA."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.set_ciphers(CIPHERS)
     context.load_cert_chain(certificate, key)
     context.set_alpn_protocols(["http/1.1"])
     for authority in (options.client_ca_file, options.requestheader_client_ca_file):

@@ -6,14 +6,14 @@ from aiohttp import web
 
 from cluster.api import printers, resources
 from cluster.apiserver import responses, rules, write_options
-from cluster.apiserver.call import manager_of
+from cluster.apiserver.call import manager_of, read_object
+from cluster.apiserver.limits import workers
 from cluster.apiserver.monitoring.custom_metrics import CustomMetricsApi
 from cluster.apiserver.negotiation import TABLE, negotiate
 from cluster.apiserver.registry.generic import now_text
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.reviews import REVIEWS, Reviews
 from cluster.apiserver.router import Route
-from cluster.machinery.decode import decode_body
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import method_not_allowed, not_found
 from cluster.store.backend import Backend, StoreError
@@ -42,11 +42,12 @@ class ReviewServer:
             raise method_not_allowed()
         negotiate(request.headers.get("Accept", ""), transforms=False)
         write_options.check_write(found, "CreateOptions")
-        obj = decode_body(await request.read(), request.headers.get("Content-Type", ""), resource.kind).obj
-        rules.normalize(resource, obj)
+        obj = await read_object(request, user, resource.kind)
+        large = workers.is_large(await request.read())
+        await workers.run_if(large, user, rules.normalize, resource, obj)
         if resource.plural not in _UNTRACKED:
             manager = manager_of(request.headers.get("User-Agent", ""))
-            rules.managed_fields.on_update(resource, None, obj, manager, now_text())
+            await workers.run_if(large, user, rules.managed_fields.on_update, resource, None, obj, manager, now_text())
         response = await self._reviews.handle_review(resource, obj, user, found.namespace)
         return responses.json(response, 201)
 

@@ -6,9 +6,11 @@ import orjson
 from aiohttp import web
 
 from cluster.api.custom_resource import CustomResource
+from cluster.api.resources import Resource
 from cluster.apiserver import patches, responses, rules, write_options
 from cluster.apiserver.authorization.authorizer import forbidden_error
 from cluster.apiserver.call import Call
+from cluster.apiserver.limits import workers
 from cluster.apiserver.negotiation import OBJECT, WATCHED, not_acceptable
 from cluster.apiserver.reads import list_options, representations, selection
 from cluster.apiserver.reads.list import Lister
@@ -21,6 +23,9 @@ from cluster.machinery.decode import decode_body
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, NotFound, method_not_allowed, not_found
 from cluster.store.encoding import Entry
+
+_LARGE_LIST = 1000
+"""The number of objects from which a worker thread builds a table, because each object must be decoded."""
 
 
 class Verbs:
@@ -98,7 +103,12 @@ class Verbs:
         view = call.view()
         options = list_options.parse(route)
         matches = selection.build(kind.resource, options.label_selector, options.field_selector)
-        data = await self.lister.body(kind, route.namespace, options, matches, view, call.include)
+        if view.shape == OBJECT:
+            data = await self.lister.body(kind, route.namespace, options, matches, view, call.include)
+        else:
+            entries, meta = await self.lister.entries(kind, route.namespace, options, matches)
+            large = len(entries) > _LARGE_LIST or sum(len(entry.item) for entry in entries) > responses.LARGE
+            data = await workers.run_if(large, call.user, representations.many, kind, entries, meta, view, call.include)
         return self.with_warnings(call, responses.body(data))
 
     async def watch(self, call: Call) -> web.StreamResponse:
@@ -108,14 +118,21 @@ class Verbs:
             raise not_acceptable(WATCHED)
         options = list_options.parse(route)
         matches = selection.build(kind.resource, options.label_selector, options.field_selector, route.name)
-        return await self.watcher.serve(call.http, kind, route.namespace, options, matches, view, call.include)
+        return await self.watcher.serve(
+            call.http, call.user, kind, route.namespace, options, matches, view, call.include
+        )
 
     # Writes.
 
     async def decode(self, call: Call, options: Object, kind: Kind | None = None) -> Object:
         """Decode and normalize the request's object, applying fieldValidation. Raises BadRequest."""
-        resource = (kind or call.kind).resource
-        data = await call.request.read()
+        data = await call.body()
+        return await workers.run_if(
+            call.large, call.user, self._decode, call, data, options, (kind or call.kind).resource
+        )
+
+    @staticmethod
+    def _decode(call: Call, data: bytes, options: Object, resource: Resource) -> Object:
         decoded = decode_body(data, call.request.headers.get("Content-Type", ""), resource.kind)
         obj = decoded.obj
         unknown = rules.normalize(resource, obj, call.given_empty)
@@ -129,7 +146,7 @@ class Verbs:
         call.view()
         options = write_options.check_write(call.route, "CreateOptions")
         obj = await self.decode(call, options)
-        call.kind.inspect_body(obj, await call.request.read())
+        await workers.run_if(call.large, call.user, call.kind.inspect_body, obj, await call.request.read())
         entry = await self.writer.create(call.kind, call.route.namespace, obj, call.context(options))
         return self.respond(call, entry, 201)
 
@@ -160,7 +177,7 @@ class Verbs:
 
         async def make(old: Object) -> Object:
             wanted: Object = orjson.loads(data)
-            call.kind.inspect_body(wanted, body)
+            await workers.run_if(call.large, call.user, call.kind.inspect_body, wanted, body)
             if old:
                 check_conditions(call.kind, wanted["metadata"], old["metadata"])
             return wanted
@@ -189,12 +206,16 @@ class Verbs:
         return self.respond(call, entry, status)
 
     async def delete_options(self, call: Call) -> Object:
-        data = await call.request.read()
-        given: Object = {}
-        if data:
-            given = decode_body(data, call.request.headers.get("Content-Type", ""), "DeleteOptions").obj
-            write_options.normalize_delete(given)
-        return write_options.check_delete(call.route, given)
+        data = await call.body()
+
+        def decode() -> Object:
+            given: Object = {}
+            if data:
+                given = decode_body(data, call.request.headers.get("Content-Type", ""), "DeleteOptions").obj
+                write_options.normalize_delete(given)
+            return write_options.check_delete(call.route, given)
+
+        return await workers.run_if(call.large, call.user, decode)
 
     async def delete(self, call: Call) -> web.Response:
         route, kind = call.route, call.kind

@@ -66,7 +66,10 @@ def decode_body(data: bytes, content_type: str, kind: str = "") -> Decoded:
         if media == PROTOBUF:
             from cluster.machinery import protobuf  # imported lazily: its table takes 2 ms to load
 
-            return Decoded(protobuf.decode_envelope(data), [])
+            obj = protobuf.decode_envelope(data)
+            if len(data) > json_document.COLLECTION_LIMIT:
+                json_document.check_collections(obj)
+            return Decoded(obj, [])
         value, duplicates = decode_yaml(data) if media == YAML else decode_json(data)
         if not isinstance(value, dict):
             raise ValueError(f"json: cannot unmarshal {go_kind(value)} into Go value of type {_TYPE_META}")

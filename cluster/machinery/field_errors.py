@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from cluster.machinery.status_errors import Invalid, invalid as invalid_object
+from cluster.machinery.status_errors import Invalid, invalid as invalid_object, shortened
 
 _GO_ESCAPES = {
     '"': '\\"',
@@ -82,15 +82,15 @@ def shown(value: Any) -> str:
     if isinstance(value, Verbatim):
         return value
     if isinstance(value, str):
-        return quoted(value)
+        return quoted(shortened(value))
     text = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
     if isinstance(value, (dict, list)):
         text = text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
-    return text
+    return shortened(text)
 
 
 def _with_detail(head: str, detail: str) -> str:
-    return f"{head}: {detail}" if detail else head
+    return f"{head}: {shortened(detail)}" if detail else head
 
 
 def required(path: str, detail: str = "") -> FieldError:

@@ -6,7 +6,7 @@ k8s.io/apimachinery, pkg/fields.
 """
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field as attribute
 
 from cluster.machinery.status_errors import BadRequest
 
@@ -23,6 +23,14 @@ class FieldSelector:
     """A conjunction of terms. A selector without terms selects everything."""
 
     terms: tuple[Term, ...] = ()
+    _values: Mapping[tuple[str, bool], set[str]] = attribute(init=False, repr=False, compare=False)
+    """The values of the terms by field and operator, so that the cost of a match does not depend on their number."""
+
+    def __post_init__(self) -> None:
+        values: dict[tuple[str, bool], set[str]] = {}
+        for term in self.terms:
+            values.setdefault((term.field, term.equal), set()).add(term.value)
+        object.__setattr__(self, "_values", values)
 
     @staticmethod
     def parse(text: str) -> "FieldSelector":
@@ -33,7 +41,10 @@ class FieldSelector:
         """
         Return whether all terms match. `fields` has the object's selectable fields; a missing one counts as empty.
         """
-        return all((fields.get(term.field, "") == term.value) is term.equal for term in self.terms)
+        for (name, equal), values in self._values.items():
+            if (fields.get(name, "") in values) is not equal or (equal and len(values) > 1):
+                return False
+        return True
 
     def require_known(self, known: Collection[str]) -> None:
         """Raise BadRequest if a term uses a field that is not selectable for the resource."""

@@ -1,17 +1,23 @@
 """Parse JSON, adding the depth limit and duplicate key detection that orjson lacks."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import accumulate, islice
 from typing import Any
 
 import orjson
 
 from cluster.machinery import go_json
 from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import shortened
 
 DEPTH_LIMIT = 200
 """Maximum nesting depth. Go allows 10,000, but real objects need at most 40 and Hanse traverses them recursively."""
+COLLECTION_LIMIT = 250_000
+"""The maximum number of objects and arrays in a document. The largest CRDs have about 20,000."""
+_DUPLICATE_LIMIT = 100
+"""The maximum number of duplicate keys that are reported, as upstream."""
 
 # Escapes that make counting `":` unreliable.
 _ODD_ESCAPES = (b"\\u0022", b"\\u003a", b"\\u003A")
@@ -23,21 +29,27 @@ def load(data: bytes) -> tuple[Any, list[str]]:
         value = orjson.loads(data)
     except orjson.JSONDecodeError as error:
         raise ValueError(go_json.syntax_error(data) or str(error)) from None
-    if data.count(b"{") + data.count(b"[") > DEPTH_LIMIT and is_too_deep(value):
+    brackets = data.count(b"{") + data.count(b"[")
+    if brackets > DEPTH_LIMIT and is_too_deep(value):
         raise ValueError("exceeded max depth")
+    if brackets > COLLECTION_LIMIT:
+        check_collections(value)
     return value, _duplicate_fields(data, value)
 
 
 def in_reading_order(data: bytes, errors: Sequence[str]) -> list[str]:
     """Sort duplicate and unknown field errors by their position in the JSON input, as Go's decoder reports them."""
     met: dict[str, int] = {}
+    wanted = set(errors)
 
     def walk(value: Any, path: str) -> None:
         if isinstance(value, _Pairs):
             seen = set()
             for key, child in value.pairs:
-                inner = f"{path}.{key}" if path else key
-                met.setdefault(f'{"duplicate" if key in seen else "unknown"} field "{inner}"', len(met))
+                inner = shortened(f"{path}.{key}" if path else key)
+                fault = f'{"duplicate" if key in seen else "unknown"} field "{inner}"'
+                if fault in wanted:
+                    met.setdefault(fault, len(met))
                 seen.add(key)
                 walk(child, inner)
         elif isinstance(value, list):
@@ -74,18 +86,27 @@ def go_kind(value: Any) -> str:
 
 def is_too_deep(value: Any) -> bool:
     """Return whether the value is nested deeper than DEPTH_LIMIT. Iterative, since recursion could overflow."""
+    return any(depth > DEPTH_LIMIT for depth, _ in enumerate(_levels(value)))
+
+
+def check_collections(value: Any) -> None:
+    """Raise ValueError if the value has more than COLLECTION_LIMIT objects and arrays."""
+    if any(count > COLLECTION_LIMIT for count in accumulate(map(len, _levels(value)))):
+        raise ValueError(f"more than {COLLECTION_LIMIT} objects and arrays")
+
+
+def _levels(value: Any) -> Iterator[list[Any]]:
+    """Yield the value, and then the objects and arrays at each depth below it."""
     level = [value]
-    for _ in range(DEPTH_LIMIT + 1):
+    while level:
+        yield level
         below: list[Any] = []
         for item in level:
             if isinstance(item, dict):
                 below.extend(child for child in item.values() if isinstance(child, (dict, list)))
             elif isinstance(item, list):
                 below.extend(child for child in item if isinstance(child, (dict, list)))
-        if not below:
-            return False
         level = below
-    return True
 
 
 def _duplicate_fields(data: bytes, value: Any) -> list[str]:
@@ -110,7 +131,7 @@ def _duplicate_fields(data: bytes, value: Any) -> list[str]:
         return built
 
     tree = json.loads(data, object_pairs_hook=build)
-    return _duplicate_paths(tree, "", repeated) if repeated else []
+    return list(islice(_duplicate_paths(tree, "", repeated), _DUPLICATE_LIMIT)) if repeated else []
 
 
 def _has_unusual_syntax(data: bytes) -> bool:
@@ -120,16 +141,14 @@ def _has_unusual_syntax(data: bytes) -> bool:
     return b"\\u00" in data and any(odd in data for odd in _ODD_ESCAPES)
 
 
-def _duplicate_paths(value: Any, path: str, repeated: dict[int, list[str]]) -> list[str]:
-    found = []
+def _duplicate_paths(value: Any, path: str, repeated: dict[int, list[str]]) -> Iterator[str]:
     if isinstance(value, dict):
         prefix = f"{path}." if path else ""
-        found += [f'duplicate field "{prefix}{key}"' for key in dict.fromkeys(repeated.get(id(value), ()))]
+        yield from (f'duplicate field "{prefix}{key}"' for key in dict.fromkeys(repeated.get(id(value), ())))
         for key, child in value.items():
             if isinstance(child, (dict, list)):
-                found += _duplicate_paths(child, prefix + key, repeated)
+                yield from _duplicate_paths(child, shortened(prefix + key), repeated)
     elif isinstance(value, list):
         for index, child in enumerate(value):
             if isinstance(child, (dict, list)):
-                found += _duplicate_paths(child, f"{path}[{index}]", repeated)
-    return found
+                yield from _duplicate_paths(child, f"{path}[{index}]", repeated)

@@ -16,9 +16,11 @@ from cluster.machinery.status_errors import BadRequest
 
 ANNOTATIONS_LIMIT = 256 * 1024
 _BINARY_OPERATORS = "in, notin, =, ==, !=, gt, lt"
-_TOKEN = re.compile(r"[ \t\r\n]*([=!<>]+|[(),]|[^=!(),<> \t\r\n]+|$)")
+_TOKEN = re.compile(r"[ \t\r\n]*([=!]=|[=!<>(),]|[^=!(),<> \t\r\n]+|$)")
 _SYMBOLS = frozenset(["=", "==", "!=", "!", ">", "<", "(", ")", ","])
 _INTEGER = re.compile(r"[+-]?[0-9]+", re.ASCII)
+_FEW = 8
+"""The number of requirements up to which checking each is faster than looking them up by key."""
 Labels = Mapping[str, str]
 
 
@@ -62,6 +64,27 @@ class Requirement:
         return f"{self.key} {self.operator} ({listed})"
 
 
+class _ByKey:
+    """Many requirements, indexed so that the cost of a match depends only on the number of labels."""
+
+    def __init__(self, requirements: Iterable[Requirement]) -> None:
+        groups: dict[tuple[str, str], list[frozenset[str]]] = {}
+        for one in requirements:
+            groups.setdefault((one.key, one.operator), []).append(one.values)
+        self._required = {key for key, operator in groups if operator not in ("notin", "!")}
+        self._requirements: dict[str, list[Requirement]] = {}
+        for (key, operator), sets in groups.items():
+            values = frozenset.intersection(*sets) if operator == "in" else frozenset[str]().union(*sets)
+            if operator in ("gt", "lt"):
+                values = frozenset([max(values, key=int) if operator == "gt" else min(values, key=int)])
+            self._requirements.setdefault(key, []).append(Requirement(key, operator, values))
+
+    def matches(self, labels: Labels) -> bool:
+        if len(self._required) > len(labels) or not all(key in labels for key in self._required):
+            return False
+        return all(one.matches(labels) for key in labels for one in self._requirements.get(key, ()))
+
+
 @dataclass(frozen=True, slots=True)
 class Selector:
     """A conjunction of requirements. With no requirements it selects everything, unless `nothing` is set."""
@@ -70,7 +93,7 @@ class Selector:
     nothing: bool = False
     _equal: Mapping[str, str] = field(init=False, repr=False, compare=False)
     """The equality requirements, compared in one step because most selectors have no others."""
-    _others: tuple[Requirement, ...] = field(init=False, repr=False, compare=False)
+    _others: tuple[Requirement | _ByKey, ...] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         equal: dict[str, str] = {}
@@ -82,7 +105,7 @@ class Selector:
             else:
                 others.append(requirement)
         object.__setattr__(self, "_equal", equal)
-        object.__setattr__(self, "_others", tuple(others))
+        object.__setattr__(self, "_others", tuple(others) if len(others) <= _FEW else (_ByKey(others),))
 
     @staticmethod
     def parse(text: str) -> "Selector":
@@ -233,11 +256,8 @@ def _tokens(text: str) -> list[str]:
         match = _TOKEN.match(text, position)
         if match is None or not match[1]:
             return [*found, ""]
-        token = match[1]
-        # Operator characters are split greedily: `=!x` gives `=` and `!`, while `!=` stays one token.
-        length = next((n for n in (2, 1) if n <= len(token) and token[:n] in _SYMBOLS), len(token))
-        found.append(token[:length])
-        position = match.start(1) + length
+        found.append(match[1])
+        position = match.end()
 
 
 class _Parser:

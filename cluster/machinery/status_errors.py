@@ -10,6 +10,11 @@ from typing import Any, ClassVar
 
 from cluster.machinery.objects import Object
 
+CAUSE_LIMIT = 256
+"""The maximum number of causes in one error."""
+TEXT_LIMIT = 16 << 10
+"""The maximum length of the message or field path of a cause."""
+
 
 class ApiError(Exception):
     """Base class of all API errors. `status` is the Status object and `code` its HTTP status code."""
@@ -186,6 +191,11 @@ def forbidden(group: str, plural: str, name: str, why: str) -> Forbidden:
     return Forbidden(f"{subject} is forbidden: {why}", details=details)
 
 
+def shortened(text: str) -> str:
+    """Cut the middle out of an overlong text. Its end usually states the rule that a value breaks."""
+    return text if len(text) <= TEXT_LIMIT else f"{text[: TEXT_LIMIT // 2]} ... {text[-TEXT_LIMIT // 4 :]}"
+
+
 def invalid(group: str, kind: str, name: str, causes: Sequence[tuple[str, str, str]]) -> Invalid:
     """
     422 for an object that fails validation.
@@ -196,7 +206,11 @@ def invalid(group: str, kind: str, name: str, causes: Sequence[tuple[str, str, s
         name: the object's name, may be empty.
         causes: (reason, message, field path) each, e.g. ("FieldValueRequired", "Required value", "spec.x").
     """
+    omitted = len(causes) > CAUSE_LIMIT
+    causes = [(reason, shortened(message), shortened(field)) for reason, message, field in causes[:CAUSE_LIMIT]]
     texts = [f"{field}: {message}" for _, message, field in causes]
+    if omitted:
+        texts.append(f"and more errors; only the first {CAUSE_LIMIT} are shown")
     distinct = list(dict.fromkeys(texts))
     joined = distinct[0] if len(distinct) == 1 else "[" + ", ".join(distinct) + "]"
     details: Object = {

@@ -12,6 +12,7 @@ _RFC3339 = re.compile(
     r"(\d{4})-(\d{2})-(\d{2})[Tt](\d{2}):(\d{2}):(\d{2})(?:[.,](\d+))?(?:([Zz])|([+-])(\d{2}):(\d{2}))", re.ASCII
 )
 _LAYOUT, _MICRO_LAYOUT = "2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05.000000Z07:00"
+_LENGTH_LIMIT = 1024
 _MICROSECONDS = re.compile(r"\.\d{6}(?!\d)", re.ASCII)
 _UP_TO_SECONDS = len("2006-01-02T15:04:05")
 
@@ -37,6 +38,8 @@ def from_unix(seconds: int, nanos: int = 0) -> datetime.datetime:
 def parse_time(text: str) -> datetime.datetime:
     """Parse a Time or MicroTime. Raises ValueError, with the message of Go's time.Parse for most invalid inputs."""
     match = _RFC3339.fullmatch(text)
+    if len(text) > _LENGTH_LIMIT:  # also keeps long keys out of the cache
+        raise ValueError(f"parsing time: longer than {_LENGTH_LIMIT} characters")
     if match is None:
         raise ValueError(f'parsing time "{text}"{_parse_error(text)}')
     year, month, day, hour, minute, second = (int(part) for part in match.groups()[:6])

@@ -17,6 +17,7 @@ from cluster.machinery.go_structs import embedding, string_type
 from cluster.machinery.json_document import go_kind
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import ALWAYS, NONNULL, NONZERO, Field, Shape, zero_value
+from cluster.machinery.status_errors import shortened
 
 _INT_RANGES = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
 _NULLABLE = frozenset({"list", "map"})
@@ -160,7 +161,7 @@ def _object(shape: Shape, obj: Object, place: Place, errors: _StrictErrors) -> N
             if not shape.preserves and not (place is None and name in ("apiVersion", "kind")):
                 dropped.append(name)
                 if len(errors) < _ERROR_LIMIT:
-                    errors.append(f'unknown field "{_path((place, name, shape))}"')
+                    errors.append(f'unknown field "{shortened(_path((place, name, shape)))}"')
             elif shape.lenient and type(value) in _NUMBERED:
                 obj[name] = _plain_numbers(value)
         elif value is None:

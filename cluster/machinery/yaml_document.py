@@ -13,12 +13,16 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
+import msgspec
 import orjson
 import yaml
 
 ALIAS_LIMIT = 100
 NODE_LIMIT = 200_000
-"""The maximum number of nodes after alias expansion; at most 0.3 s of work."""
+"""The maximum number of nodes after alias expansion."""
+ALIASED_TEXT_LIMIT = 3 << 20
+"""The maximum number of characters that aliases may add."""
+_DUPLICATE_LIMIT = 100
 
 _KEYWORDS: dict[str, Any] = {
     **dict.fromkeys(("y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "true", "True", "TRUE"), True),
@@ -70,6 +74,29 @@ def dump(value: Any, *, sort_keys: bool = True) -> str:
     )
 
 
+def dump_in_parts(data: bytes) -> Iterator[str]:
+    """Convert JSON to YAML like `dump`. A list is converted one item at a time, which needs far less memory."""
+    fields = msgspec.json.decode(data, type=dict[str, msgspec.Raw]) if data[:1] == b"{" else {}
+    listed = bytes(fields.pop("items", b""))
+    if not listed.startswith(b"[{"):
+        yield dump(orjson.loads(data))
+        return
+    rest = {name: orjson.loads(bytes(value)) for name, value in fields.items()}
+    if before := {name: value for name, value in rest.items() if name < "items"}:
+        yield _dump_part(before)
+    yield "items:\n"
+    for item in msgspec.json.decode(listed, type=list[msgspec.Raw]):
+        yield _dump_part([orjson.loads(bytes(item))])
+    if after := {name: value for name, value in rest.items() if name > "items"}:
+        yield dump(after)
+
+
+def _dump_part(value: Any) -> str:
+    """Omit the document end marker that follows a text with trailing blank lines."""
+    text = dump(value)
+    return text.removesuffix("...\n") if text.endswith("\n...\n") else text
+
+
 class _Dumper(yaml.CSafeDumper):
     def ignore_aliases(self, data: Any) -> bool:
         return True
@@ -93,9 +120,10 @@ def _describe_error(error: yaml.YAMLError) -> str:
 class _Collection:
     """A mapping or sequence that is being filled."""
 
-    __slots__ = ("anchor", "is_map", "is_merge", "key", "merged", "nodes", "value")
+    __slots__ = ("anchor", "is_map", "is_merge", "key", "merged", "nodes", "text_before", "value")
 
-    def __init__(self, *, is_map: bool, anchor: str | None) -> None:
+    def __init__(self, *, is_map: bool, anchor: str | None, text_before: int) -> None:
+        self.text_before = text_before
         self.is_map = is_map
         self.anchor = anchor
         self.value: Any = {} if is_map else []
@@ -114,8 +142,11 @@ class _Builder:
         self.duplicates: list[str] = []
         self._depth_limit = depth_limit
         self._open: list[_Collection] = []
-        self._anchors: dict[str, tuple[Any, int]] = {}
-        """Value and number of nodes below."""
+        self._anchors: dict[str, tuple[Any, int, int]] = {}
+        """The value, and its number of nodes and characters."""
+        self._text = 0
+        """The number of characters in all scalars so far, after alias expansion."""
+        self._aliased_text = 0
         self.aliases = 0
         self._nodes = 0
 
@@ -126,7 +157,11 @@ class _Builder:
             if len(self._open) >= self._depth_limit:
                 raise ValueError("error converting YAML to JSON: yaml: exceeded max depth")
             self._count(1)
-            self._open.append(_Collection(is_map=isinstance(event, yaml.MappingStartEvent), anchor=event.anchor))
+            self._open.append(
+                _Collection(
+                    is_map=isinstance(event, yaml.MappingStartEvent), anchor=event.anchor, text_before=self._text
+                )
+            )
         elif isinstance(event, (yaml.MappingEndEvent, yaml.SequenceEndEvent)):
             self._close()
         elif isinstance(event, yaml.AliasEvent):
@@ -146,28 +181,33 @@ class _Builder:
             value = _tagged(event.tag, event.value, value)
         if isinstance(value, float) and not math.isfinite(value):
             raise ValueError(f"error converting YAML to JSON: json: unsupported value: {event.value}")
-        self._add(value, event.anchor, 1, event.start_mark.line + 1, is_merge=plain and value == _MERGE)
+        self._text += len(event.value)
+        if event.anchor:
+            self._anchors[event.anchor] = (value, 1, len(event.value))
+        self._add(value, 1, event.start_mark.line + 1, is_merge=plain and value == _MERGE)
 
     def _alias(self, event: Any) -> None:
         self.aliases += 1
         if event.anchor not in self._anchors:
             raise ValueError(f"error converting YAML to JSON: yaml: unknown anchor '{event.anchor}' referenced")
-        value, nodes = self._anchors[event.anchor]
-        if self.aliases > ALIAS_LIMIT:
+        value, nodes, text = self._anchors[event.anchor]
+        self._text += text
+        self._aliased_text += text
+        if self.aliases > ALIAS_LIMIT or self._aliased_text > ALIASED_TEXT_LIMIT:
             raise ValueError("error converting YAML to JSON: yaml: document contains excessive aliasing")
         self._count(nodes)
-        self._add(value, None, nodes, event.start_mark.line + 1)
+        self._add(value, nodes, event.start_mark.line + 1)
 
     def _close(self) -> None:
         closed = self._open.pop()
         for source in closed.merged:
             for key, value in source.items():
                 closed.value.setdefault(key, value)
-        self._add(closed.value, closed.anchor, closed.nodes, 0)
+        if closed.anchor:
+            self._anchors[closed.anchor] = (closed.value, closed.nodes, self._text - closed.text_before)
+        self._add(closed.value, closed.nodes, 0)
 
-    def _add(self, value: Any, anchor: str | None, nodes: int, line: int, *, is_merge: bool = False) -> None:
-        if anchor:
-            self._anchors[anchor] = (value, nodes)
+    def _add(self, value: Any, nodes: int, line: int, *, is_merge: bool = False) -> None:
         if not self._open:
             self.document = value
             return
@@ -177,7 +217,7 @@ class _Builder:
             parent.value.append(value)
         elif parent.key is None:
             parent.key, parent.is_merge = _key(value), is_merge
-            if parent.key in parent.value:
+            if parent.key in parent.value and len(self.duplicates) < _DUPLICATE_LIMIT:
                 self.duplicates.append(f'  line {line}: key "{parent.key}" already set in map')
         else:
             if parent.is_merge:
@@ -234,6 +274,8 @@ def _integer(text: str) -> int | float:
         return float(text)
     else:
         value = int(digits)
+    if value.bit_length() > 1023:
+        return sign * math.inf
     return sign * value if -(2**63) <= sign * value < 2**64 else float(sign * value)
 
 

@@ -5,6 +5,7 @@ For code that does no I/O and calls `datetime.datetime.now` and `time` through t
 """
 
 import asyncio
+import concurrent.futures
 import datetime
 import selectors
 import time
@@ -38,6 +39,14 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
 
     def time(self) -> float:
         return self._leaping.now
+
+    def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
+        """Work in a thread pool of its own is pure computation, which takes no virtual time."""
+        if executor is None:
+            return super().run_in_executor(executor, func, *args)
+        future = executor.submit(func, *args)
+        concurrent.futures.wait([future])
+        return asyncio.wrap_future(future, loop=self)
 
 
 class _VirtualDatetime(datetime.datetime):

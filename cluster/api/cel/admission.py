@@ -30,7 +30,9 @@ _NAMESPACE_META = {
     "deletionGracePeriodSeconds": "int", "deletionTimestamp": "timestamp", "generation": "int",
     "resourceVersion": "string", "finalizers": "list<string>",
 }  # fmt: skip
-_STRINGS_AND_TYPES = re.compile(r"""[rRbB]*(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|\bObject(?:\.\w+)+(?=\s*\{)""")
+_STRINGS_AND_TYPES = re.compile(
+    r"""[rRbB]{0,2}(?:"(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?)|(?<!\w\.)\bObject(?:\.\w+)+(?=\s*\{)"""
+)
 
 
 @functools.lru_cache(maxsize=64)

@@ -8,6 +8,7 @@ because the engine does not track costs and cannot be interrupted. Source: k8s.i
 
 import functools
 import re
+import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -30,6 +31,8 @@ stdlib:
   - name: string
 """
 """`string` is excluded and redeclared with all overloads, because the engine's own functions cannot be extended."""
+_ENGINE_LOCK = threading.Lock()
+"""Worker threads compile too, and the engine initializes itself lazily."""
 _DECLARATION = re.compile(r"(?P<name>[^()]+)\((?P<params>[^()]*)\) (?P<result>.+)")
 _RECEIVER = re.compile(r"(?P<type>string|list<.*>|(?:kubernetes|net)\..*)\.(?P<name>\w+)")
 _NAMED = {"bool": "BOOL", "int": "INT", "uint": "UINT", "double": "DOUBLE", "string": "STRING", "bytes": "BYTES",
@@ -101,7 +104,8 @@ def _compile(environment: Environment, expression: str) -> Program:
             f"expression code point size exceeds limit: size: {len(expression)}, limit {_LONGEST_EXPRESSION}"
         )
     try:
-        compiled = _engine(environment).compile(expression)
+        with _ENGINE_LOCK:
+            compiled = _engine(environment).compile(expression)
     except RuntimeError as error:
         text = engine_text(str(error))
         raise CompileError(text if expression else text.replace("<input>:1:1:", "<input>:1:0:", 1)) from None
@@ -118,7 +122,8 @@ def _compile(environment: Environment, expression: str) -> Program:
 def parse(expression: str) -> Node:
     """Parse an expression without type checking. Raises CompileError."""
     try:
-        compiled = _engine(dynamic()).compile(expression, disable_check=True)
+        with _ENGINE_LOCK:
+            compiled = _engine(dynamic()).compile(expression, disable_check=True)
     except RuntimeError as error:
         raise CompileError(engine_text(str(error))) from None
     try:

@@ -12,7 +12,7 @@ def pull_policy_for(image: str) -> str:
 
 def _tag_of(image: str) -> str:
     name, _, digest = image.partition("@")
-    if not name or name != name.strip():
+    if not name or name != name.strip() or "//" in name:
         return ""
     path = name.rpartition("/")[2]
     if ":" in path:

@@ -19,10 +19,11 @@ from cluster.api.cel.environment import Environment, Program, dynamic
 from cluster.api.cel.schema_types import SchemaTypes, escaped
 from cluster.api.cel.times import read_duration, read_timestamp
 from cluster.api.cel.values import CelError, CompileError, CostExceededError, EvaluationError, Maybe
-from cluster.api.structural_schema.values import Schema, same
+from cluster.api.structural_schema.values import Schema, item_key, same
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import FieldError
 from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import CAUSE_LIMIT
 
 KEY = "x-kubernetes-validations"
 _ABSENT = object()
@@ -42,7 +43,7 @@ EVALUATION_SECONDS = 0.5
 The CPU time limit for all rules of one write, because they block the event loop. Upstream's cost limit also applies,
 but this limit is reached first.
 """
-_STRINGS = re.compile(r"""[rRbB]*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')""")
+_STRINGS = re.compile(r"""[rRbB]{0,2}("(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?)""")
 _OLD_SELF = re.compile(r"\boldSelf\b")
 
 
@@ -193,7 +194,9 @@ def evaluate(schema: Schema, obj: Object, old: Object | None = None) -> list[Fie
     errors: list[FieldError] = []
     try:
         for found in _check(root, obj, _ABSENT if old is None else old, "", _Budget()):
-            errors.append(found)  # noqa: PERF402 - keeps the errors found before the budget ran out
+            errors.append(found)
+            if len(errors) > CAUSE_LIMIT:
+                break
     except _BudgetExceededError as error:
         errors.append(error.error)
     return errors
@@ -226,7 +229,7 @@ def _check(schema: Schema, value: Any, old: Any, path: str, budget: _Budget) -> 
             seen = variables
             if optional:
                 seen = {**variables, "oldSelf": Maybe(variables.get("oldSelf"), "oldSelf" in variables)}
-            yield from _run(entry, seen, path, budget)
+            yield from _run(entry, seen, path, budget, schema.get("type") or "", value)
     yield from _check_parts(schema, value, old, path, budget)
 
 
@@ -242,19 +245,20 @@ def _check_parts(schema: Schema, value: Any, old: Any, path: str, budget: _Budge
                 yield from _check(rest, found, before.get(name, _ABSENT), f"{path}[{name}]", budget)
     elif isinstance(value, list) and isinstance(items := schema.get("items"), dict):
         keys = schema.get("x-kubernetes-list-map-keys") or ()
-        before_items = old if isinstance(old, list) and keys else []
+        earlier = (
+            {item_key(schema, one): one for one in reversed(old) if isinstance(one, dict)}
+            if keys and isinstance(old, list)
+            else {}
+        )
         for index, found in enumerate(value):
-            earlier = next((one for one in before_items if _same_keys(keys, one, found)), _ABSENT)
-            yield from _check(items, found, earlier, f"{path}[{index}]", budget)
+            previous = earlier.get(item_key(schema, found), _ABSENT) if earlier else _ABSENT
+            yield from _check(items, found, previous, f"{path}[{index}]", budget)
 
 
-def _same_keys(keys: Any, left: Any, right: Any) -> bool:
-    if not isinstance(left, dict) or not isinstance(right, dict):
-        return False
-    return all(left.get(key) == right.get(key) for key in keys)
-
-
-def _run(entry: Mapping[str, Any], variables: dict[str, Any], path: str, budget: _Budget) -> Iterator[FieldError]:
+def _run(
+    entry: Mapping[str, Any], variables: dict[str, Any], path: str, budget: _Budget, kind: str, value: Any
+) -> Iterator[FieldError]:
+    """Evaluate one rule. As upstream, a rule that cannot be evaluated reports the type instead of the value."""
     rule, location = entry.get("rule") or "", path or "<nil>"
     shown = (entry.get("message") or rule).strip()
     try:
@@ -266,7 +270,7 @@ def _run(entry: Mapping[str, Any], variables: dict[str, Any], path: str, budget:
         text = f"no further validation rules will be run due to call cost exceeds limit for rule: {shown}"
         if budget.left < costs.PER_CALL_LIMIT:
             text = "validation failed due to running out of cost budget, no further validation rules will be run"
-        raise _BudgetExceededError(FieldError("FieldValueInvalid", location, f"Invalid value: {text}")) from None
+        raise _BudgetExceededError(field_errors.invalid(location, kind, text)) from None
     except EvaluationError as error:
         text = f"{error} evaluating rule: {shown}"
         if str(error).startswith("no such overload"):
@@ -274,13 +278,18 @@ def _run(entry: Mapping[str, Any], variables: dict[str, Any], path: str, budget:
                 f"'{error}': call arguments did not match a supported operator, function or macro signature "
                 f"for rule: {shown}"
             )
-        yield FieldError("FieldValueInvalid", location, f"Invalid value: {text}")
+        yield field_errors.invalid(location, kind, text)
         return
     if entry.get("fieldPath"):
         location = f"{path}{entry['fieldPath']}".removeprefix(".")
     reason = entry.get("reason") or "FieldValueInvalid"
-    head = _REASONS.get(reason, "Invalid value")
-    yield FieldError(reason, location, f"{head}: {_message(entry, variables, budget)}")
+    message, omitted = _message(entry, variables, budget), kind in ("object", "array")
+    if reason in _REASONS:
+        yield FieldError(reason, location, f"{_REASONS[reason]}: {message}")
+    elif reason == "FieldValueDuplicate":
+        yield FieldError(reason, location, "Duplicate value") if omitted else field_errors.duplicate(location, value)
+    else:
+        yield field_errors.invalid(location, field_errors.OMITTED if omitted else value, message)
 
 
 def _message(entry: Mapping[str, Any], variables: dict[str, Any], budget: _Budget) -> str:

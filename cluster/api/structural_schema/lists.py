@@ -10,6 +10,7 @@ from typing import Any
 from cluster.api.structural_schema.values import canonical
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import FieldError
+from cluster.machinery.status_errors import CAUSE_LIMIT, shortened
 
 Schema = Mapping[str, Any]
 
@@ -22,15 +23,16 @@ def validate_lists(schema: Schema, value: Any, path: str = "") -> list[FieldErro
         items = schema.get("items")
         if isinstance(items, dict):
             for index, found in enumerate(value):
-                errors += validate_lists(items, found, f"{path}[{index}]")
+                if isinstance(found, (dict, list)) and len(errors) <= CAUSE_LIMIT:
+                    errors += validate_lists(items, found, f"{path}[{index}]")
     elif isinstance(value, dict):
         properties, rest = schema.get("properties") or {}, schema.get("additionalProperties")
         for name, found in value.items():
             part = properties.get(name)
             if part is not None:
                 errors += validate_lists(part, found, f"{path}.{name}" if path else name)
-            elif isinstance(rest, dict):
-                errors += validate_lists(rest, found, f"{path}[{name}]")
+            elif isinstance(rest, dict) and len(errors) <= CAUSE_LIMIT:
+                errors += validate_lists(rest, found, shortened(f"{path}[{name}]"))
     return errors
 
 
@@ -50,7 +52,7 @@ def _check(schema: Schema, items: list[Any], path: str) -> list[FieldError]:
             shown = {key: item.get(key, defaults.get(key)) for key in sorted(keys)}
             shown = {key: value for key, value in shown.items() if value is not None}
         text = canonical(shown)
-        if text in seen:
+        if text in seen and len(errors) <= CAUSE_LIMIT:
             errors.append(field_errors.duplicate(f"{path}[{index}]", shown))
         seen.add(text)
     return errors

@@ -17,6 +17,7 @@ from cluster.api.structural_schema import formats
 from cluster.api.structural_schema.patterns import searcher
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import FieldError
+from cluster.machinery.status_errors import CAUSE_LIMIT, shortened
 
 Schema = Mapping[str, Any]
 
@@ -30,7 +31,8 @@ class _Result:
     """The number of subschemas checked. If no alternative matches, the errors of the one with the most are reported."""
 
     def merge(self, other: "_Result") -> None:
-        self.errors += other.errors
+        if len(self.errors) <= CAUSE_LIMIT:
+            self.errors += other.errors
         self.matches += other.matches
 
 
@@ -233,7 +235,11 @@ def _check_list(schema: Schema, value: list[Any], path: str, result: _Result, ol
     if isinstance(items, dict):
         before = _by_key(schema, old)
         for index, item in enumerate(value):
-            result.merge(_check(items, item, f"{path}[{index}]", before.get(_key(schema, item), _ABSENT)))
+            result.merge(
+                _check(
+                    items, item, f"{path}[{index}]", before.get(item_key(schema, item), _ABSENT) if before else _ABSENT
+                )
+            )
     fewest, most = schema.get("minItems"), schema.get("maxItems")
     if fewest is not None and count < fewest:
         text = f"{path} in body should have at least {fewest} items"
@@ -245,7 +251,8 @@ def _check_list(schema: Schema, value: list[Any], path: str, result: _Result, ol
         result.errors.append(field_errors.invalid(location, "", text))
 
 
-def _key(schema: Schema, item: Any) -> bytes:
+def item_key(schema: Schema, item: Any) -> bytes:
+    """Return the identity of an item in a map-type list."""
     keys = schema.get("x-kubernetes-list-map-keys") or ()
     return canonical({key: item.get(key) for key in keys}) if isinstance(item, dict) else b""
 
@@ -254,7 +261,7 @@ def _by_key(schema: Schema, old: Any) -> Mapping[bytes, Any]:
     """Return the old items of a map-type list by key. Items of other lists cannot be correlated."""
     if schema.get("x-kubernetes-list-type") != "map" or not isinstance(old, list):
         return {}
-    return {_key(schema, item): item for item in old if isinstance(item, dict)}
+    return {item_key(schema, item): item for item in old if isinstance(item, dict)}
 
 
 def _has_duplicates(items: Sequence[Any]) -> bool:
@@ -290,17 +297,15 @@ def _check_object(schema: Schema, value: dict[str, Any], path: str, result: _Res
         if inner is None:
             inner = rest if isinstance(rest, dict) else None
         if inner is not None:
-            result.merge(_check(inner, found, f"{path}.{name}" if path else name, before.get(name, _ABSENT)))
+            result.merge(_check(inner, found, shortened(f"{path}.{name}" if path else name), before.get(name, _ABSENT)))
     for name in schema.get("required") or ():
         if name not in value:
             result.errors.append(field_errors.required(_error_path(f"{path}.{name}")))
 
 
 def _check_alternatives(schema: Schema, value: Any, path: str, result: _Result) -> None:
-    where = field_errors.quoted(path)
-
     def refuse(text: str) -> None:
-        result.errors.append(field_errors.invalid("<nil>", "", f"{where} must {text}"))
+        result.errors.append(field_errors.invalid("<nil>", "", f"{field_errors.quoted(path)} must {text}"))
 
     if options := schema.get("anyOf"):
         tried = [_check(one, value, path) for one in options]

@@ -22,6 +22,10 @@ from cluster.api.validation.rules import (
 from cluster.machinery import field_errors, names
 from cluster.machinery.names import NameCheck
 from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import CAUSE_LIMIT
+
+_CACHED_LENGTH = 400
+"""Longer names and labels are invalid, and must not stay in memory as cache keys."""
 
 ANNOTATIONS_LIMIT = 256 * 1024
 _STANDARD_FINALIZERS = ("kubernetes", "orphan", "foregroundDeletion")
@@ -87,7 +91,9 @@ def _check_namespace(resource: Resource, namespace: str, path: str) -> Errors:
         return [field_errors.forbidden(path, "not allowed on this type")] if namespace else []
     if not namespace:
         return [field_errors.required(path)]
-    return [] if _is_namespace(namespace) else named(path, namespace, names.dns_label)
+    return (
+        [] if len(namespace) <= _CACHED_LENGTH and _is_namespace(namespace) else named(path, namespace, names.dns_label)
+    )
 
 
 @functools.lru_cache(maxsize=1024)
@@ -100,9 +106,11 @@ def validate_labels(labels: Mapping[str, str], path: str) -> Errors:
     errors: Errors = []
     for key in sorted(labels):
         value = labels[key] or ""
-        if not _is_label(key, value):
+        if len(key) + len(value) > _CACHED_LENGTH or not _is_label(key, value):
             errors += named(path, key, names.qualified_name)
             errors += named(path, value, names.label_value)
+            if len(errors) > CAUSE_LIMIT:
+                break
     return errors
 
 
@@ -116,7 +124,7 @@ def validate_annotations(annotations: Mapping[str, str], path: str) -> Errors:
     errors: Errors = []
     total = 0
     for key in sorted(annotations):
-        if not _is_label(key.lower(), ""):
+        if len(errors) <= CAUSE_LIMIT and (len(key) > _CACHED_LENGTH or not _is_label(key.lower(), "")):
             errors += [field_errors.invalid(path, key, error) for error in names.qualified_name(key.lower())]
         total += len(key.encode()) + len((annotations[key] or "").encode())
     if total > ANNOTATIONS_LIMIT:

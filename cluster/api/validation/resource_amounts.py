@@ -138,6 +138,7 @@ def _check_against_limit(path: str, name: str, request: Any, limit: Any) -> Erro
 def _check_claims(path: str, used: Sequence[Object], known: Collection[str]) -> Errors:
     errors: Errors = []
     seen: set[str] = set()
+    with_request: set[str] = set()
     for index, claim in enumerate(used):
         where, name, request = f"{path}[{index}]", text(claim, "name"), text(claim, "request")
         if not name:
@@ -150,9 +151,11 @@ def _check_claims(path: str, used: Sequence[Object], known: Collection[str]) -> 
             key = f"{name}/{request}" if request else name
             if key in seen:
                 errors.append(field_errors.duplicate(where, key))
-            elif not request and any(other.startswith(f"{name}/") for other in seen):
+            elif not request and name in with_request:
                 errors.append(field_errors.duplicate(where, name))
             seen.add(key)
+            if request:
+                with_request.add(name)
         if name not in known:
             those = f": {', '.join(sorted(known))}" if known else " which is empty"
             error = field_errors.not_found(where, name)

@@ -180,7 +180,7 @@ def percent_or_number(path: str, value: int | str | None) -> Errors:
 
 def at_most_100_percent(path: str, value: int | str | None) -> Errors:
     """A percentage of at most 100."""
-    if isinstance(value, str) and _PERCENT.fullmatch(value) and int(value[:-1]) > 100:
+    if isinstance(value, str) and _PERCENT.fullmatch(value) and as_count(value) > 100:
         return [field_errors.invalid(path, value, "must not be greater than 100%")]
     return []
 
@@ -188,7 +188,7 @@ def at_most_100_percent(path: str, value: int | str | None) -> Errors:
 def as_count(value: int | str | None) -> int:
     """Return the numeric part of a percentage or number, or 0 if it is neither."""
     if isinstance(value, str):
-        return int(value[:-1]) if _PERCENT.fullmatch(value) else 0
+        return int(value[:-1].lstrip("0")[:18] or 0) if _PERCENT.fullmatch(value) else 0
     return value or 0
 
 
@@ -234,8 +234,8 @@ def parsed_ip(value: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | Non
 
 
 def parsed_cidr(value: str) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface | None:
-    """Parse a CIDR, allowing host bits. Return None if it is invalid."""
-    if not re.fullmatch(r"[^/]+/\d{1,3}", value):
+    """Parse a CIDR, allowing host bits but no IPv6 zone. Return None if it is invalid."""
+    if not re.fullmatch(r"[^/%]+/\d{1,3}", value):
         return None
     try:
         return ipaddress.ip_interface(value)

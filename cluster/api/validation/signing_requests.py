@@ -21,7 +21,7 @@ _DECISIONS = ("Approved", "Denied")
 _LEAST_SECONDS = 600
 _LEGACY = "kubernetes.io/legacy-unknown"
 _SIGNER_LIMIT = 253 + 1 + 253 + 63 + 1
-_BLOCK = re.compile(r"-----BEGIN ([^-]*)-----(.*?)-----END \1-----", re.DOTALL)
+_BLOCK = re.compile(r"-----BEGIN ([^-]*)-----((?:(?!-----BEGIN ).)*?)-----END \1-----", re.DOTALL)
 
 
 def validate_signing_request(request: Object) -> Errors:

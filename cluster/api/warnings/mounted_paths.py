@@ -1,10 +1,16 @@
 """Warnings for volumes with overlapping file paths."""
 
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
+
+_OVERLAP_LIMIT = 100
+"""The maximum number of warnings for one volume."""
+_DEPTH_LIMIT = 32
+"""The rest of a deeper path counts as one name."""
 
 
 class _FilePath(NamedTuple):
@@ -28,7 +34,7 @@ def overlapping(volumes: Iterable[Object]) -> list[str]:
             if len(source.get("items") or ()) > 1:
                 places = _items(source, "")
                 what = f"{shown} {quoted(source.get(named_by) or '')}" if named_by else shown
-                found += [_warning(name, what, clash) for clash in _clashes([], places)]
+                found += [_warning(name, what, clash) for clash in _Paths().add(places)]
         if volume.get("projected"):
             found += _in_projected(name, volume["projected"].get("sources") or ())
     return found
@@ -44,12 +50,12 @@ def _items(source: Object, shown: str) -> list[_FilePath]:
 
 def _in_projected(volume: str, sources: Iterable[Object]) -> list[str]:
     found: list[str] = []
-    known: list[_FilePath] = []
+    known = _Paths()
     for source in sources:
         if not any(source.values()):
             found.append(f"volume {quoted(volume)} (Projected) has no sources provided")
             continue
-        found += [_warning(volume, "Projected", clash) for clash in _clashes(known, _file_paths(source))]
+        found += [_warning(volume, "Projected", clash) for clash in known.add(_file_paths(source))]
     return found
 
 
@@ -64,16 +70,39 @@ def _file_paths(source: Object) -> list[_FilePath]:
     return []
 
 
-def _clashes(known: list[_FilePath], places: Iterable[_FilePath]) -> list[str]:
-    """Compare each path with all earlier ones, and append it to `known`."""
-    found = []
-    for location in places:
-        new = location._replace(path=location.path.rstrip("/"))
-        if new.path:
-            found += [
-                f"{new} with {old}"
-                for old in known
-                if old.path and (f"{old.path}/".startswith(f"{new.path}/") or f"{new.path}/".startswith(f"{old.path}/"))
-            ]
-        known.append(new)
-    return found
+@dataclass(slots=True)
+class _Directory:
+    children: dict[str, "_Directory"] = field(default_factory=dict)
+    here: list[int] = field(default_factory=list)
+    below: list[int] = field(default_factory=list)
+    """Like `here`, these are indexes of paths."""
+
+
+class _Paths:
+    """The paths of one volume as a tree, so that finding overlaps does not compare all pairs."""
+
+    def __init__(self) -> None:
+        self._root = _Directory()
+        self._paths: list[_FilePath] = []
+        self._reported = 0
+
+    def add(self, locations: Iterable[_FilePath]) -> list[str]:
+        """Add paths and describe their overlaps with earlier ones."""
+        found = []
+        for location in locations:
+            new = location._replace(path=location.path.rstrip("/"))
+            if new.path and self._reported < _OVERLAP_LIMIT:
+                overlapping = self._insert(new)[: _OVERLAP_LIMIT - self._reported]
+                found += [f"{new} with {self._paths[index]}" for index in overlapping]
+                self._reported += len(overlapping)
+        return found
+
+    def _insert(self, new: _FilePath) -> list[int]:
+        directory, overlapping = self._root, []
+        for name in new.path.split("/", _DEPTH_LIMIT):
+            directory.below.append(len(self._paths))
+            directory = directory.children.setdefault(name, _Directory())
+            overlapping += directory.here
+        directory.here.append(len(self._paths))
+        self._paths.append(new)
+        return sorted(overlapping + directory.below)

@@ -25,6 +25,8 @@ _VOLUMES = {
     "cephfs": "cephfs: deprecated in v1.28, non-functional in v1.31+",
     "rbd": "rbd: deprecated in v1.28, non-functional in v1.31+",
 }
+_COMPARED_PORTS = 10
+"""The number of earlier definitions of a port that each later one is compared with."""
 _SECCOMP_OF_POD = "seccomp.security.alpha.kubernetes.io/pod"
 _SECCOMP_OF_CONTAINER = "container.seccomp.security.alpha.kubernetes.io/"
 _APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
@@ -197,7 +199,8 @@ def _of_ports(path: str, containers: Iterable[tuple[str, Object]]) -> list[str]:
                 found.append(f"{where}: hostIP set without hostPort: {_go_port(port)}")
             others = ports.setdefault((port.get("containerPort") or 0, port.get("protocol") or ""), [])
             found += [text for other in others if (text := _clash(where, port, *other))]
-            others.append((where, port))
+            if len(others) < _COMPARED_PORTS:
+                others.append((where, port))
             name = port.get("name")
             if name and name in names:
                 first = names[name]

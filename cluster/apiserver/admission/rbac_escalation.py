@@ -1,13 +1,31 @@
 """Rejects roles and bindings that grant permissions the user lacks, unless the user can `escalate` or `bind`."""
 
+from collections.abc import Iterable
+
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.authorization.authorizer import SUPER_GROUP, UnionAuthorizer
 from cluster.apiserver.authorization.rbac import CLUSTER_ROLES, GROUP, ROLES, PolicyRule, rules_of
-from cluster.apiserver.authorization.rbac_escalation import describe, go_strings, missing_rules
+from cluster.apiserver.authorization.rbac_escalation import MISSING_LIMIT, describe, go_strings, missing_rules
+from cluster.apiserver.limits import workers
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, Attributes, refuse
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import not_found
+
+_LARGE_COMPARISON = 200_000
+"""The number of pairs of values from which a worker thread compares the rules."""
+
+
+def _size(rules: Iterable[PolicyRule]) -> int:
+    return sum(
+        1
+        + len(one.verbs)
+        + len(one.api_groups)
+        + len(one.resources)
+        + len(one.resource_names)
+        + len(one.non_resource_urls)
+        for one in rules
+    )
 
 
 class RbacEscalation(Plugin):
@@ -36,10 +54,10 @@ class RbacEscalation(Plugin):
             request, "escalate", request.resource.plural, request.name or role["metadata"]["name"]
         ):
             return
-        self._require_held(request, rules_of(role), request.namespace)
+        await self._require_held(request, rules_of(role), request.namespace)
         if role.get("aggregationRule") or (old.get("aggregationRule") and request.operation == UPDATE):
             everything = (PolicyRule(("*",), ("*",), ("*",)), PolicyRule(("*",), non_resource_urls=("*",)))
-            if self._missing(request, everything, request.namespace):
+            if await self._missing(request, everything, request.namespace):
                 raise refuse(request, "must have cluster-admin privileges to use the aggregationRule")
 
     async def _binding(self, request: AdmissionRequest, binding: Object) -> None:
@@ -54,7 +72,7 @@ class RbacEscalation(Plugin):
         role = self._bound_role(request, reference)
         if role is None:
             raise not_found(GROUP, plural, reference.get("name") or "")
-        self._require_held(request, rules_of(role), request.namespace)
+        await self._require_held(request, rules_of(role), request.namespace)
 
     def _bound_role(self, request: AdmissionRequest, reference: Object) -> Object | None:
         name = reference.get("name") or ""
@@ -70,20 +88,24 @@ class RbacEscalation(Plugin):
         attributes = Attributes(request.user, verb, GROUP, "v1", plural, "", namespace, name)
         return (await authorizer.authorize(attributes)).allowed
 
-    def _missing(self, request: AdmissionRequest, rules: tuple[PolicyRule, ...], namespace: str) -> list[PolicyRule]:
+    async def _missing(
+        self, request: AdmissionRequest, rules: tuple[PolicyRule, ...], namespace: str
+    ) -> list[PolicyRule]:
         authorizer = self.plugin_context.authorizer
         rbac = authorizer.rbac if isinstance(authorizer, UnionAuthorizer) else None
         if rbac is None:
             return []  # without the RBAC authorizer, RBAC objects grant nothing
         held, _ = rbac.rules_for(request.user, namespace)
-        return missing_rules(held, rules)
+        large = _size(held) * _size(rules) > _LARGE_COMPARISON
+        return await workers.run_if(large, request.user, missing_rules, tuple(held), rules)
 
-    def _require_held(self, request: AdmissionRequest, rules: tuple[PolicyRule, ...], namespace: str) -> None:
-        missing = self._missing(request, rules, namespace)
+    async def _require_held(self, request: AdmissionRequest, rules: tuple[PolicyRule, ...], namespace: str) -> None:
+        missing = await self._missing(request, rules, namespace)
         if missing:
             user = request.user
+            more = f"\nonly the first {MISSING_LIMIT} are shown" if len(missing) == MISSING_LIMIT else ""
             raise refuse(
                 request,
                 f"user {quoted(user.name)} (groups={go_strings(user.groups)}) is attempting to grant RBAC permissions"
-                f" not currently held:\n{describe(missing)}",
+                f" not currently held:\n{describe(missing)}{more}",
             )

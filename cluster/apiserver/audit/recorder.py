@@ -92,6 +92,10 @@ class Recorder:
             if not await done and queue.strict:
                 raise InternalError("Internal error occurred: failed to store audit event")
 
+    async def authorized_write(self, request: web.BaseRequest, user: UserInfo) -> None:
+        if (trail := trail_of(request)) is not None:
+            await trail.read_large_request(user)
+
     def impersonated(self, request: web.BaseRequest, user: UserInfo) -> None:
         if (trail := trail_of(request)) is not None:
             trail.impersonates(user)
@@ -158,7 +162,8 @@ class Recorder:
             await self._hook.close()
 
     def _end(self, trail: Trail) -> list[asyncio.Future[bool]]:
-        trail.read_request()
+        if not trail.request_is_read:
+            trail.read_request()
         if trail.panicked:
             return self.emit(trail, Stage.PANIC)
         waiting = []

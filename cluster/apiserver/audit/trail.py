@@ -16,6 +16,7 @@ import orjson
 from aiohttp import web
 
 from cluster.apiserver.audit.policy import NAMES_BY_LEVEL, AuditConfig, Level, Stage
+from cluster.apiserver.limits import workers
 from cluster.apiserver.requests import Attributes, Decision, UserInfo, user_info
 from cluster.machinery import decode
 from cluster.machinery.objects import Object
@@ -59,6 +60,7 @@ class Trail:
             "sourceIPs": source_addresses(request),
             "userAgent": agent if len(agent) <= _MAX_USER_AGENT else agent[:_MAX_USER_AGENT] + "...TRUNCATED",
         }
+        self.request_is_read = False
         self._reference: Object | None = None
         if attributes.is_resource:
             given = {
@@ -95,6 +97,12 @@ class Trail:
             "reason": "InternalError",
             "code": 500,
         }
+
+    async def read_large_request(self, user: UserInfo) -> None:
+        """Record a large body in a worker thread, before the request is served."""
+        if workers.is_large(await self._request.read()):
+            self.request_is_read = True
+            await workers.run_if(True, user, self.read_request)
 
     def read_request(self) -> None:
         """Record the object reference and, if the level requires it, the request body, which must already be read."""

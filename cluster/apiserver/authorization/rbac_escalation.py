@@ -6,14 +6,20 @@ Source: kubernetes, staging/src/k8s.io/component-helpers/auth/rbac/validation.
 
 import itertools
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from cluster.apiserver.authorization.rbac import PolicyRule
 
+MISSING_LIMIT = 1000
+"""The maximum number of missing permissions that are reported."""
+
+_Axis = list[tuple[str, int]]
+"""The distinct values of one field of a rule, each with a bit mask of the held rules that allow it."""
+
 
 def missing_rules(held: Sequence[PolicyRule], given: Iterable[PolicyRule]) -> list[PolicyRule]:
-    """Return the parts of `given` that `held` does not cover, split into single verbs, groups and resources."""
-    return [part for rule in given for part in _parts(rule) if not any(_covers(own, part) for own in held)]
+    """Return the first parts of `given` that `held` does not cover, split into single verbs, groups and resources."""
+    return list(itertools.islice((part for rule in given for part in _missing(held, rule)), MISSING_LIMIT))
 
 
 def describe(rules: Iterable[PolicyRule]) -> str:
@@ -30,30 +36,46 @@ def describe(rules: Iterable[PolicyRule]) -> str:
     return "\n".join(sorted(lines))
 
 
-def _parts(rule: PolicyRule) -> Iterator[PolicyRule]:
-    for verb, url in itertools.product(rule.verbs, rule.non_resource_urls):
+def _missing(held: Sequence[PolicyRule], rule: PolicyRule) -> Iterator[PolicyRule]:
+    def axis(values: Iterable[str], allows: Callable[[PolicyRule, str], bool]) -> _Axis:
+        return [
+            (value, sum(1 << at for at, own in enumerate(held) if allows(own, value)))
+            for value in dict.fromkeys(values)
+        ]
+
+    verbs = axis(rule.verbs, lambda own, verb: verb in own.verbs or "*" in own.verbs)
+    urls = axis(rule.non_resource_urls, lambda own, url: any(_url_covered(one, url) for one in own.non_resource_urls))
+    for verb, url in _uncovered([verbs, urls]):
         yield PolicyRule((verb,), non_resource_urls=(url,))
-    for group, resource, verb in itertools.product(rule.api_groups, rule.resources, rule.verbs):
-        if rule.resource_names:
-            for name in rule.resource_names:
-                yield PolicyRule((verb,), (group,), (resource,), (name,))
-        else:
-            yield PolicyRule((verb,), (group,), (resource,))
-
-
-def _covers(own: PolicyRule, part: PolicyRule) -> bool:
-    verb = part.verbs[0]
-    if verb not in own.verbs and "*" not in own.verbs:
-        return False
-    if part.non_resource_urls:
-        return any(_url_covered(pattern, part.non_resource_urls[0]) for pattern in own.non_resource_urls)
-    group = part.api_groups[0]
-    if group not in own.api_groups and "*" not in own.api_groups:
-        return False
-    if not _resource_covered(own.resources, part.resources[0]):
-        return False
+    groups = axis(rule.api_groups, lambda own, group: group in own.api_groups or "*" in own.api_groups)
+    resources = axis(rule.resources, lambda own, resource: _resource_covered(own.resources, resource))
     # A rule without resourceNames covers all names; a rule with resourceNames covers only those.
-    return not own.resource_names or (bool(part.resource_names) and part.resource_names[0] in own.resource_names)
+    if rule.resource_names:
+        names = axis(rule.resource_names, lambda own, name: not own.resource_names or name in own.resource_names)
+    else:
+        names = axis([""], lambda own, _: not own.resource_names)
+    for group, resource, verb, name in _uncovered([groups, resources, verbs, names]):
+        yield PolicyRule((verb,), (group,), (resource,), (name,) if rule.resource_names else ())
+
+
+def _uncovered(axes: Sequence[_Axis]) -> Iterator[tuple[str, ...]]:
+    """Yield the combinations of values that no single rule allows, without enumerating the allowed ones."""
+    covered: set[tuple[int, int]] = set()
+
+    def search(level: int, rules: int) -> Iterator[tuple[str, ...]]:
+        if level == len(axes):
+            if not rules:
+                yield ()
+        elif (level, rules) not in covered:
+            found = False
+            for value, allowing in axes[level]:
+                for rest in search(level + 1, rules & allowing):
+                    found = True
+                    yield (value, *rest)
+            if not found:
+                covered.add((level, rules))
+
+    return search(0, -1)
 
 
 def _resource_covered(patterns: Sequence[str], resource: str) -> bool:

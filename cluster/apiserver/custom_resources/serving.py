@@ -7,7 +7,7 @@ race, one write fails and the next sync finds the work done.
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
@@ -34,7 +34,7 @@ from cluster.store.watch_cache import Change
 
 if TYPE_CHECKING:
     from cluster.apiserver.custom_resources.conversion import Converter
-    from cluster.apiserver.discovery.openapi import OpenApi
+    from cluster.apiserver.discovery.openapi import OpenApi, SchemaDigests
     from cluster.apiserver.webhooks.client import WebhookClient
 
 log = logging.getLogger(__name__)
@@ -86,10 +86,16 @@ class CustomResources:
         self._webhooks = webhooks
         self._serving: dict[str, tuple[bytes, list[CustomResource]]] = {}
         """CRD name -> (the CRD state from which its resources were built, the resources)."""
-        self._resources = others
+        self._resources: tuple[Resource, ...] | None = others
         self._openapi: OpenApi | None = None
-        self._unenforced_rules: dict[tuple[str, int], list[str]] = {}
-        """(CRD uid, generation) -> the validation rules that this server cannot evaluate."""
+        self._digests: SchemaDigests = {}
+        self._unenforced_rules: dict[str, tuple[tuple[str, int], list[str]]] = {}
+        """CRD name -> ((uid, generation), the validation rules that this server cannot evaluate)."""
+        self._groups: dict[str, set[str]] = {}
+        """The names of the stored CRDs of each API group."""
+        self._unsynced: dict[str, None] = {}
+        """The names of the CRDs whose status may be outdated, in order."""
+        self._loaded = False
         self._work = asyncio.Event()
         definitions = registry.kind(DEFINITIONS).cache
         definitions.subscribe(self._on_change, self._on_reset)
@@ -97,6 +103,9 @@ class CustomResources:
     @property
     def resources(self) -> tuple[Resource, ...]:
         """All served resources, built-in and custom."""
+        if self._resources is None:
+            custom = [one for name in sorted(self._serving) for one in self._serving[name][1]]
+            self._resources = (*self._others_served, *custom)
         return self._resources
 
     @property
@@ -109,54 +118,56 @@ class CustomResources:
             from cluster.apiserver.discovery.openapi import OpenApi
 
             published = {(one.group, one.version, one.kind): _published(one) for one in custom}
-            self._openapi = OpenApi(self._resources, published)
+            self._openapi = OpenApi(self.resources, published, self._digests)
         return self._openapi
 
     # Serving. These methods are called synchronously from cache updates.
 
     def _on_change(self, change: Change) -> None:
-        self._serve_definitions()
-        self._work.set()
+        if self._loaded:
+            self._update(change.entry.name)
+        else:
+            self._serve_definitions()
 
     def _on_reset(self) -> None:
         # Deferred, because the cache is still loading and new kinds need its final revision.
+        self._loaded = False
         asyncio.get_running_loop().call_soon(self._serve_definitions)
-        self._work.set()
 
     def _serve_definitions(self) -> None:
-        wanted = dict(self._built_in)
-        for definition in self._registry.list(DEFINITIONS):
-            if definition["spec"]["group"] not in self._reserved:
-                wanted[definition["metadata"]["name"]] = definition
-        changed = False
-        for name in [name for name in self._serving if name not in wanted]:
-            self._withdraw(name)
-            changed = True
-        for name, definition in wanted.items():
-            # The fields that affect serving. Other changes to a CRD do not rebuild its resources.
-            state = orjson.dumps(
-                [
-                    definition["metadata"]["uid"],
-                    definition["metadata"].get("generation"),
-                    (definition.get("status") or {}).get("acceptedNames"),
-                    is_true(definition, "Established"),
-                    bool(definition["metadata"].get("deletionTimestamp")),
-                ]
-            )
-            if name in self._serving and self._serving[name][0] == state:
-                continue
-            self._withdraw(name)
-            try:
-                self._serve(name, state, definition)
-            except Exception:
-                # A CRD that another server validated must not prevent the other CRDs from being served.
-                log.exception("cannot serve CustomResourceDefinition %s", name)
-                self._serving[name] = (state, [])
-            changed = True
-        if changed:
-            custom = [one for name in sorted(self._serving) for one in self._serving[name][1]]
-            self._resources = (*self._others_served, *custom)
-            self._openapi = None
+        self._loaded = True
+        stored = [entry.name for entry in self._registry.kind(DEFINITIONS).cache.entries()]
+        known = [name for group in self._groups.values() for name in group]
+        for name in dict.fromkeys([*known, *self._built_in, *stored]):
+            self._update(name)
+
+    def _update(self, name: str) -> None:
+        """Serve the current state of one CRD, and schedule the sync of its status."""
+        stored = self._registry.get(DEFINITIONS, "", name)
+        group = name.partition(".")[2]
+        if stored is not None:
+            self._groups.setdefault(group, set()).add(name)
+        else:
+            self._unenforced_rules.pop(name, None)
+            self._groups.get(group, set()).discard(name)
+            if not self._groups.get(group):
+                self._groups.pop(group, None)
+        self._unsynced[name] = None
+        self._work.set()
+        definition = stored if stored and stored["spec"]["group"] not in self._reserved else self._built_in.get(name)
+        state = _serving_state(definition) if definition is not None else b""
+        if self._serving.get(name, (b"", []))[0] == state:
+            return
+        self._withdraw(name)
+        self._resources = self._openapi = None
+        if definition is None:
+            return
+        try:
+            self._serve(name, state, definition)
+        except Exception:
+            # A CRD that another server validated must not prevent the other CRDs from being served.
+            log.exception("cannot serve CustomResourceDefinition %s", name)
+            self._serving[name] = (state, [])
 
     def _serve(self, name: str, state: bytes, definition: Object) -> None:
         spec = definition["spec"]
@@ -196,6 +207,7 @@ class CustomResources:
         _, found = self._serving.pop(name, (b"", []))
         for resource in found:
             kind = self._registry.drop(resource)
+            self._digests.pop((resource.group, resource.version, resource.kind), None)
             schemas().remove_custom(resource.api_version, resource.kind)
             if kind is not None:
                 kind.cache.end_watches()
@@ -206,52 +218,64 @@ class CustomResources:
         """Sync the CRDs until cancelled, retrying failures."""
         await self._cache.wait_ready()
         while True:
-            pause = None
             self._work.clear()
-            for definition in self._registry.list(DEFINITIONS):
-                try:
-                    if await self._sync(definition):
-                        pause = _FINALIZER_POLL_SECONDS
-                except (Conflict, NotFound):
-                    pause = pause or _RETRY_SECONDS  # another server wrote first, or the CRD was deleted
-                except (ApiError, StoreError, TimeoutError) as error:
-                    log.warning("CustomResourceDefinition %s: %s", definition["metadata"]["name"], error)
-                    pause = pause or _RETRY_SECONDS
-                except Exception:
-                    # The CRD was written directly to etcd and bypassed validation. It must not crash the server.
-                    log.exception("cannot sync CustomResourceDefinition %s", definition["metadata"]["name"])
+            changed, self._unsynced = list(self._unsynced), {}
+            pauses = []
+            # A change can free the names that another CRD of the group is waiting for.
+            waiting = [
+                other["metadata"]["name"]
+                for group in {name.partition(".")[2] for name in changed}
+                for other in self._in_group(group)
+                if not is_true(other, "NamesAccepted")
+            ]
+            for name in dict.fromkeys([*changed, *waiting]):
+                if (pause := await self._try_sync(name)) is not None:
+                    self._unsynced[name] = None
+                    pauses.append(pause)
+                await asyncio.sleep(0)
             try:
-                async with asyncio.timeout(pause):
+                async with asyncio.timeout(min(pauses, default=None)):
                     await self._work.wait()
             except TimeoutError:
                 continue
+
+    async def _try_sync(self, name: str) -> float | None:
+        """Sync one CRD. Return the seconds until it must be synced again, or None."""
+        definition = self._registry.get(DEFINITIONS, "", name)
+        try:
+            return _FINALIZER_POLL_SECONDS if definition is not None and await self._sync(definition) else None
+        except (Conflict, NotFound):
+            return _RETRY_SECONDS  # another server wrote first, or the CRD was deleted
+        except (ApiError, StoreError, TimeoutError) as error:
+            log.warning("CustomResourceDefinition %s: %s", name, error)
+            return _RETRY_SECONDS
+        except Exception:
+            # The CRD was written directly to etcd and bypassed validation. It must not crash the server.
+            log.exception("cannot sync CustomResourceDefinition %s", name)
+            return None
 
     async def _sync(self, definition: Object) -> bool:
         """Sync one CRD. Return whether it must be synced again soon."""
         if definition["metadata"].get("deletionTimestamp"):
             return await self._finalize(definition)
-        status = names.next_status(definition, self._others(definition), _now(), self._unenforced(definition))
+        unenforced = self._unenforced(definition)
+        status = names.next_status(definition, self._in_group(definition["spec"]["group"]), _now(), unenforced)
         if status != definition.get("status"):
             await self._registry.update(DEFINITIONS, copy_object({**definition, "status": status}), "status")
         return False
 
     def _unenforced(self, definition: Object) -> list[str]:
         """Return the CRD's validation rules that this server cannot evaluate."""
-        schemas_of = [
-            version.get("schema", {}).get("openAPIV3Schema") or {} for version in definition["spec"]["versions"]
-        ]
-        if not any("x-kubernetes-validations" in part for one in schemas_of for part in walk_schema(one)):
-            return []
-        key = definition["metadata"]["uid"], definition["metadata"].get("generation", 0)
-        if key not in self._unenforced_rules:
-            from cluster.api.structural_schema.cel_rules import unsupported  # few CRDs have validation rules
+        metadata = definition["metadata"]
+        key = metadata["uid"], metadata.get("generation", 0)
+        known = self._unenforced_rules.get(metadata["name"])
+        if known is None or known[0] != key:
+            known = self._unenforced_rules[metadata["name"]] = key, _unsupported_rules(definition)
+        return known[1]
 
-            self._unenforced_rules[key] = sorted({text for one in schemas_of for text in unsupported(one)})
-        return self._unenforced_rules[key]
-
-    def _others(self, definition: Object) -> Iterable[Object]:
-        name = definition["metadata"]["name"]
-        return [one for one in self._registry.list(DEFINITIONS) if one["metadata"]["name"] != name]
+    def _in_group(self, group: str) -> list[Object]:
+        found = (self._registry.get(DEFINITIONS, "", name) for name in sorted(self._groups.get(group, ())))
+        return [definition for definition in found if definition is not None]
 
     async def _finalize(self, definition: Object) -> bool:
         finalizers = definition["metadata"].get("finalizers") or []
@@ -309,6 +333,28 @@ class CustomResources:
         names.set_condition(changed, "Terminating", "True", reason, text, _now())
         if changed != definition:
             await self._registry.update(DEFINITIONS, changed, "status")
+
+
+def _serving_state(definition: Object) -> bytes:
+    """Return the fields that affect serving. Other changes to a CRD do not rebuild its resources."""
+    return orjson.dumps(
+        [
+            definition["metadata"]["uid"],
+            definition["metadata"].get("generation"),
+            (definition.get("status") or {}).get("acceptedNames"),
+            is_true(definition, "Established"),
+            bool(definition["metadata"].get("deletionTimestamp")),
+        ]
+    )
+
+
+def _unsupported_rules(definition: Object) -> list[str]:
+    roots = [version.get("schema", {}).get("openAPIV3Schema") or {} for version in definition["spec"]["versions"]]
+    if not any("x-kubernetes-validations" in part for root in roots for part in walk_schema(root)):
+        return []
+    from cluster.api.structural_schema.cel_rules import unsupported  # few CRDs have validation rules
+
+    return sorted({text for root in roots for text in unsupported(root)})
 
 
 def _now() -> str:

@@ -102,6 +102,7 @@ class Discovery:
         """
         self._server_address = server_address
         self._aggregated_versions = {(one.group, one.version): one for one in aggregated}
+        self._documents: dict[tuple[str, str | None], Document] = {}
         self._groups: dict[str, dict[str, list[Resource]]] = {}
         for resource in resources:
             if (resource.group, resource.version) not in self._aggregated_versions:
@@ -168,25 +169,28 @@ class Discovery:
         """GET /apis, aggregated."""
         return self._aggregated(self._ordered_groups())
 
-    @functools.cache  # noqa: B019  # a Discovery lives as long as its documents are served
     def group(self, name: str) -> Document | None:
         """GET /apis/GROUP; None if the group is not served."""
         if not name or name not in self._groups:
             return None
-        return Document.of({"kind": "APIGroup", "apiVersion": "v1", **self._group(name)})
+        if (name, None) not in self._documents:
+            self._documents[name, None] = Document.of({"kind": "APIGroup", "apiVersion": "v1", **self._group(name)})
+        return self._documents[name, None]
 
-    @functools.cache  # noqa: B019  # as above
     def group_version(self, group: str, version: str) -> Document | None:
         """GET /api/v1 or /apis/GROUP/VERSION; None if the group version is not served."""
         found = self._groups.get(group, {}).get(version)
         if found is None:
             return None
+        if (known := self._documents.get((group, version))) is not None:
+            return known
         head: Object = {"kind": "APIResourceList"}
         if group:
             head["apiVersion"] = "v1"
         name = f"{group}/{version}" if group else version
         listed = [entry for resource in _by_name(found) for entry in _legacy_entries(resource)]
-        return Document.of({**head, "groupVersion": name, "resources": listed})
+        document = self._documents[group, version] = Document.of({**head, "groupVersion": name, "resources": listed})
+        return document
 
     def _group(self, name: str) -> Object:
         versions = [{"groupVersion": f"{name}/{version}", "version": version} for version in self._versions(name)]

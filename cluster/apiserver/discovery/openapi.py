@@ -37,12 +37,17 @@ _NOT_IN_VERSION_2 = frozenset(
 
 CustomSchemas = Mapping[tuple[str, str, str], Mapping[str, Any]]
 """openAPIV3Schema of each served version of each CRD, by group, version and kind."""
+SchemaDigests = dict[tuple[str, str, str], tuple[Mapping[str, Any], bytes]]
+"""Each custom schema with its digest. Successive documents share this, so that only changed schemas are hashed."""
 
 
 class OpenApi:
     """The OpenAPI documents for one list of resources. A new instance is created when the list changes."""
 
-    def __init__(self, resources: Iterable[Resource], custom: CustomSchemas | None = None) -> None:
+    def __init__(
+        self, resources: Iterable[Resource], custom: CustomSchemas | None = None, digests: SchemaDigests | None = None
+    ) -> None:
+        self._digests = {} if digests is None else digests
         self._custom = dict(custom or {})
         self._by_path: dict[str, list[Resource]] = {}
         for resource in resources:
@@ -71,19 +76,20 @@ class OpenApi:
     def version_2(self) -> Document:
         """GET /openapi/v2, as JSON."""
         definitions = _load()
-        names = self._add_custom(definitions)
+        # The lists need only the selectable fields. The definitions of the kinds themselves are replaced below.
+        names = _add_custom(definitions, {kind: _selectable(schema) for kind, schema in self._custom.items()})
         paths: Object = {}
         for resources in self._by_path.values():
             for resource in resources:
                 for operation in openapi_paths.operations(resource, names, custom=self._is_custom(resource)):
                     paths.setdefault(operation.path, {})[operation.method] = openapi_paths.version_2(operation)
-        shown = {name: _for_version_2(one) for name, one in definitions.items()}
+        shown: Object = {name: _for_version_2(one) for name, one in definitions.items()}
         for kind, schema in self._custom.items():
-            shown[_custom_name(*kind)] = _custom_definition_2(kind, schema)
+            shown[_custom_name(*kind)] = orjson.Fragment(orjson.dumps(_custom_definition_2(kind, schema)))
         content = {
             "swagger": "2.0",
             "info": _INFO,
-            "paths": dict(sorted(paths.items())),
+            "paths": {path: orjson.Fragment(orjson.dumps(paths[path])) for path in sorted(paths)},
             "definitions": dict(sorted(shown.items())),
             "securityDefinitions": _SECURITY,
             "security": [{"BearerToken": []}],
@@ -93,19 +99,29 @@ class OpenApi:
     def _is_custom(self, resource: Resource) -> bool:
         return (resource.group, resource.version, resource.kind) in self._custom
 
-    @functools.cache  # noqa: B019  # an OpenApi lives as long as its documents are served
     def _hash(self, path: str) -> str:
         """Hash a document's inputs, so that the index can be built without building the documents."""
         digest = hashlib.sha512(f"{VERSION} {_DEFINITIONS.stat().st_size} {_digest_of_definitions()}".encode())
         for resource in self._by_path[path]:
             kind = (resource.group, resource.version, resource.kind)
             digest.update(f"{kind} {sorted(resource.verbs)} {[sub.name for sub in resource.subresources]}".encode())
-            digest.update(orjson.dumps(self._custom.get(kind), option=orjson.OPT_SORT_KEYS))
+            digest.update(self._schema_digest(kind))
         return digest.hexdigest().upper()
+
+    def _schema_digest(self, kind: tuple[str, str, str]) -> bytes:
+        schema = self._custom.get(kind)
+        if schema is None:
+            return b"null"
+        known = self._digests.get(kind)
+        if known is None or known[0] is not schema:
+            encoded = orjson.dumps(schema, option=orjson.OPT_SORT_KEYS)
+            known = self._digests[kind] = schema, hashlib.sha256(encoded).digest()
+        return known[1]
 
     def _version_3(self, path: str) -> Object:
         definitions = _load()
-        names = self._add_custom(definitions)
+        kinds = [(one.group, one.version, one.kind) for one in self._by_path[path] if self._is_custom(one)]
+        names = _add_custom(definitions, {kind: self._custom[kind] for kind in kinds})
         paths: Object = {}
         used = {STATUS}
         for resource in self._by_path[path]:
@@ -120,19 +136,20 @@ class OpenApi:
             "components": {"schemas": schemas, "securitySchemes": _SECURITY},
         }
 
-    def _add_custom(self, definitions: Object) -> Names:
-        for kind, schema in self._custom.items():
-            name = _custom_name(*kind)
-            definitions[name] = _custom_definition(kind, schema)
-            definitions[f"{name}List"] = _custom_list(kind, name, schema)
-        by_kind: dict[tuple[str, str, str], str] = {}
-        for name, definition in definitions.items():
-            kinds = definition.get("x-kubernetes-group-version-kind", ())
-            for entry in kinds:
-                key = (entry["group"], entry["version"], entry["kind"])
-                if len(kinds) == 1 or key not in by_kind:
-                    by_kind[key] = name
-        return Names(by_kind)
+
+def _add_custom(definitions: Object, custom: CustomSchemas) -> Names:
+    for kind, schema in custom.items():
+        name = _custom_name(*kind)
+        definitions[name] = _custom_definition(kind, schema)
+        definitions[f"{name}List"] = _custom_list(kind, name, schema)
+    by_kind: dict[tuple[str, str, str], str] = {}
+    for name, definition in definitions.items():
+        kinds = definition.get("x-kubernetes-group-version-kind", ())
+        for entry in kinds:
+            key = (entry["group"], entry["version"], entry["kind"])
+            if len(kinds) == 1 or key not in by_kind:
+                by_kind[key] = name
+    return Names(by_kind)
 
 
 def _load() -> Object:

@@ -23,6 +23,8 @@ from cluster.apiserver.fast_path.heads import Boundary, split, split_write
 from cluster.apiserver.fast_path.reads import FastReads, ReadRequest
 from cluster.apiserver.fast_path.response_heads import CHUNK_SIZE, ResponseHead, chunks
 from cluster.apiserver.fast_path.writes import BODY_LIMIT, FastWrites, WriteRequest
+from cluster.apiserver.limits.unauthenticated import UnauthenticatedConnections
+from cluster.apiserver.requests import ANONYMOUS, UserInfo
 
 log = logging.getLogger(__name__)
 
@@ -44,8 +46,17 @@ _head = ResponseHead()
 class Connection(RequestHandler):
     """One client connection, created by `Listener`."""
 
-    def __init__(self, manager: web.Server, reads: FastReads | None, writes: FastWrites | None, **options: Any) -> None:
+    def __init__(
+        self,
+        manager: web.Server,
+        reads: FastReads | None,
+        writes: FastWrites | None,
+        unauthenticated: UnauthenticatedConnections,
+        **options: Any,
+    ) -> None:
         super().__init__(manager, **options)
+        self._unauthenticated: UnauthenticatedConnections | None = unauthenticated
+        """The budget that this connection counts against until a request authenticates."""
         self._reads = reads
         self._writes = writes
         self._peer: bytes | None = None
@@ -73,8 +84,14 @@ class Connection(RequestHandler):
         tls = transport.get_extra_info("ssl_object")
         self._peer = (tls.getpeercert(True) or None) if tls is not None else None
         self._head_timer = self._loop.call_later(HEAD_SECONDS, self._on_head_timeout)
+        if self._peer is not None:
+            self._unauthenticated = None  # the handshake has verified the client certificate
+        elif self._unauthenticated is not None:
+            self._unauthenticated.add(self, (transport.get_extra_info("peername") or ("",))[0])
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        if self._unauthenticated is not None:
+            self._unauthenticated.remove(self)
         self._stop_head_timer()
         self._held.clear()
         self._unwritten.clear()
@@ -111,6 +128,8 @@ class Connection(RequestHandler):
                 write = writes.open(write_head, self._peer, time.perf_counter())
                 if write is not None:
                     self._stop_head_timer()
+                    if self._unauthenticated is not None:
+                        self.authenticated(write.user)
                     self._write = write
                     self._receive_body(write, data)
                     return
@@ -122,6 +141,12 @@ class Connection(RequestHandler):
             self._write_chunks()
 
     # Server callbacks.
+
+    def authenticated(self, user: UserInfo) -> None:
+        """Record the user of a request on this connection."""
+        if self._unauthenticated is not None and user.name != ANONYMOUS.name:
+            self._unauthenticated.remove(self)
+            self._unauthenticated = None
 
     def close(self) -> None:
         """Stop accepting requests, but finish the current one."""
@@ -143,6 +168,8 @@ class Connection(RequestHandler):
 
     def _begin(self, read: ReadRequest, reads: FastReads, data: bytes) -> None:
         self._stop_head_timer()
+        if self._unauthenticated is not None:
+            self.authenticated(read.user)
         self._read = read
         self._request = data
         self._next_keepalive_close_time = self._loop.time() + self._keepalive_timeout
@@ -223,7 +250,7 @@ class Connection(RequestHandler):
         while unwritten and not self._paused and transport is not None:
             transport.write(unwritten.popleft())
         if unwritten:
-            self._send_timer = self._loop.call_later(SEND_TIMEOUT_SECONDS, self._abort)
+            self._send_timer = self._loop.call_later(SEND_TIMEOUT_SECONDS, self.abort)
         elif self._read is not None or self._write is not None:
             self._end()
 
@@ -283,7 +310,7 @@ class Connection(RequestHandler):
             async with asyncio.timeout(SEND_TIMEOUT_SECONDS):
                 return await super().finish_response(request, resp, start_time)
         except TimeoutError:
-            self._abort()
+            self.abort()
             return resp, True
 
     def handle_error(
@@ -315,21 +342,22 @@ class Connection(RequestHandler):
         before = self._request_count
         self._boundary.passed(data)
         super().data_received(data)
-        if self._request_count != before or self._handler_is_busy():
+        complete = self._request_count != before or self._handler_is_busy()
+        self._head_bytes = 0 if complete else self._head_bytes + len(data)
+        if complete:
             self._stop_head_timer()
-            self._head_bytes = 0
-            return
-        self._head_bytes += len(data)
-        if self._head_bytes > HEAD_LIMIT and not self._upgraded:
+        elif self._head_bytes > HEAD_LIMIT and not self._upgraded:
             self.force_close()  # aiohttp limits each line, but not their total size
         elif data and self._head_timer is None and not self._upgraded:
             self._head_timer = self._loop.call_later(HEAD_SECONDS, self._on_head_timeout)
+        if self._unauthenticated is not None:
+            self._unauthenticated.buffered(self, self._head_bytes)
 
     def _handler_is_busy(self) -> bool:
         """Return whether a request is in progress, in which case the request timeout applies instead."""
         return self._request_in_progress or bool(self._messages) or self._payload_parser is not None
 
-    def _abort(self) -> None:
+    def abort(self) -> None:
         if self.transport is not None:
             self.transport.abort()
 
@@ -357,6 +385,7 @@ class Listener(web.Server):
         super().__init__(handler, **options)
         self._reads = reads
         self._writes = writes
+        self._unauthenticated = UnauthenticatedConnections()
 
     def __call__(self) -> RequestHandler:
-        return Connection(self, self._reads, self._writes, loop=self._loop, **self._kwargs)
+        return Connection(self, self._reads, self._writes, self._unauthenticated, loop=self._loop, **self._kwargs)

@@ -17,7 +17,7 @@ HEAD_LIMIT = 8190
 HEADER_CACHE_SIZE = 1024
 _END = b"\r\n\r\n"
 _TARGET = re.compile(rb"GET (/[!\"$-~]*) HTTP/1\.1")
-_HEADER = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):[ \t]*([\t -~]*?)[ \t]*")
+_HEADER = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):([\t -~]*)")
 _WRITE = re.compile(rb"(POST|PUT|PATCH|DELETE) (/[!\"$-~]*) HTTP/1\.1\r\n")
 _METHODS = (b"GET ", b"HEAD ", b"POST ", b"PUT ", b"PATCH ", b"DELETE ", b"OPTIONS ")
 _LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*([0-9]{1,10})[ \t]*(?=\r\n|$)")
@@ -101,7 +101,7 @@ def read_headers(block: bytes) -> ParsedHeaders | None:
         name = found[1].lower()
         if _UNSUPPORTED_HEADERS.fullmatch(name) or (name in _SINGLE_VALUE_HEADERS and name in seen):
             return None
-        seen[name] = found[2]
+        seen[name] = found[2].strip()
     if seen.get(b"connection", b"keep-alive").lower() != b"keep-alive":
         return None
     token = None

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 FRESH_SECONDS = 10.0
 """The minimum age of a container before its start time is used as its first sample."""
-_LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
+_LABEL = re.compile(r'\b(\w+)="((?:[^"\\]|\\.)*)"')
 _NODE = {"node_cpu_usage_seconds_total": "cpu", "node_memory_working_set_bytes": "memory"}
 _CONTAINER = {
     "container_cpu_usage_seconds_total": "cpu",

@@ -4,15 +4,18 @@ Serves /healthz, /livez and /readyz and their individual checks, with upstream's
 Source: k8s.io/apiserver, pkg/server/healthz.
 """
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from urllib.parse import parse_qsl
 
 from aiohttp import web
 
+from cluster import prometheus_text
 from cluster.apiserver import responses
 
 Check = Callable[[], Awaitable[str]]
 """Returns an empty string if healthy, otherwise the reason."""
+_STATE, _TOTAL = "kubernetes_healthcheck", "kubernetes_healthchecks_total"
 
 
 async def ping() -> str:
@@ -24,6 +27,31 @@ class Health:
 
     def __init__(self, checks: Mapping[str, Mapping[str, Check]]) -> None:
         self._checks = checks
+        self._results: Counter[tuple[str, str, str]] = Counter()
+        """The number of results by endpoint, check and status."""
+
+    async def indicators(self) -> str:
+        """Run all checks and return the /metrics/slis page."""
+        states = []
+        for endpoint, checks in self._checks.items():
+            for name in checks:
+                healthy = not await self._run(endpoint, name)
+                states.append(prometheus_text.sample(_STATE, {"name": name, "type": endpoint}, int(healthy)))
+        totals = [
+            prometheus_text.sample(_TOTAL, {"name": name, "status": status, "type": endpoint}, count)
+            for (endpoint, name, status), count in sorted(self._results.items())
+        ]
+        return prometheus_text.page(
+            [
+                *prometheus_text.family(_STATE, "gauge", states, "The result of a health check."),
+                *prometheus_text.family(_TOTAL, "counter", totals, "The number of results of a health check."),
+            ]
+        )
+
+    async def _run(self, endpoint: str, name: str) -> str:
+        why = await self._checks[endpoint][name]()
+        self._results[endpoint, name, "error" if why else "success"] += 1
+        return why
 
     async def serve(self, path: str, query_string: str) -> web.Response | None:
         """Serve a health endpoint, or return None for any other path."""
@@ -34,7 +62,7 @@ class Health:
         if name:
             if name not in checks:
                 return None
-            why = await checks[name]()
+            why = await self._run(endpoint, name)
             return responses.text("ok" if not why else f"internal server error: {why}\n", 200 if not why else 500)
         query = parse_qsl(query_string, keep_blank_values=True)
         verbose = any(key == "verbose" for key, _ in query)
@@ -46,11 +74,11 @@ class Health:
         self, endpoint: str, checks: Mapping[str, Check], excluded: Sequence[str], *, verbose: bool
     ) -> web.Response:
         lines, failed = [], False
-        for name, check in checks.items():
+        for name in checks:
             if name in excluded:
                 lines.append(f"[+]{name} excluded: ok")
                 continue
-            why = await check()
+            why = await self._run(endpoint, name)
             failed = failed or bool(why)
             lines.append(f"[-]{name} failed: reason withheld" if why else f"[+]{name} ok")
         unknown = sorted({name for name in excluded if name not in checks})

@@ -15,6 +15,7 @@ from cluster import prometheus_text, settings
 from cluster.apiserver import responses
 from cluster.apiserver.aggregation.aggregator import Aggregator
 from cluster.apiserver.custom_resources.serving import CustomResources
+from cluster.apiserver.limits import workers
 from cluster.apiserver.monitoring import custom_metrics
 from cluster.apiserver.monitoring.pages import PrometheusPages
 from cluster.apiserver.negotiation import negotiate
@@ -88,13 +89,15 @@ class NonResourceHandler:
             return responses.body(json.dumps(VERSION, indent=2).encode())
         if path in self._token_pages:
             return _token_page(request, path, self._token_pages[path])
+        if path == "/metrics/slis":
+            return responses.body((await self._health.indicators()).encode(), content_type=prometheus_text.CONTENT_TYPE)
         if path == "/metrics":
             return responses.body(self._metrics.render().encode(), content_type=prometheus_text.CONTENT_TYPE)
         response = await self._health.serve(path, request.rel_url.raw_query_string)
         if response is not None:
             return response
         if path.startswith("/openapi"):
-            return self._openapi(request, path)
+            return await self._openapi(request, path)
         if path == "/" or path.startswith("/api"):
             return self._discovery(request, path)
         return responses.page_not_found()
@@ -123,21 +126,26 @@ class NonResourceHandler:
         page = api_groups.serve(path, accept, served, self._advertised, merged)
         return responses.no_such_page(path) if page is None else _page(request, page)
 
-    def _openapi(self, request: web.BaseRequest, path: str) -> web.StreamResponse:
+    async def _openapi(self, request: web.BaseRequest, path: str) -> web.StreamResponse:
         from cluster.apiserver.discovery import openapi, openapi_protobuf
 
         accept = request.headers.get("Accept", "")
         own, served = self._custom.openapi, self._custom.resources
         as_protobuf = path == "/openapi/v2" and "protobuf" in accept and openapi_protobuf.is_wanted(accept)
-        found = openapi.serve(path, "" if as_protobuf else accept, served, own)
-        if found is not None and self._aggregator.remote:
-            others, merged = list(self._aggregator.remote.values()), self._merge()[1]
-            if path == "/openapi/v3":
-                found = merged.index(own, served, others)
-            elif path == "/openapi/v2":
-                found = merged.version_2(own, served, others)
-        if as_protobuf and found is not None:
-            found = self._as_protobuf(found)
+        others = list(self._aggregator.remote.values())
+        merged = self._merge()[1] if others else None
+
+        def build() -> "Document | None":
+            found = openapi.serve(path, "" if as_protobuf else accept, served, own)
+            if found is not None and merged is not None:
+                if path == "/openapi/v3":
+                    found = merged.index(own, served, others)
+                elif path == "/openapi/v2":
+                    found = merged.version_2(own, served, others)
+            return self._as_protobuf(found) if as_protobuf and found is not None else found
+
+        # The v2 document contains all CRDs and takes long to build, so v3 documents do not queue behind it.
+        found = await workers.run("OpenAPI v2" if path == "/openapi/v2" else "OpenAPI v3", build)
         response = _page(request, found)
         given = request.rel_url.query.get("hash")
         if found is None or given is None:

@@ -5,9 +5,10 @@ Redirects are never followed, so that a backend cannot make the apiserver connec
 Source: k8s.io/apimachinery, pkg/util/proxy (UpgradeAwareHandler).
 """
 
+import asyncio
 import logging
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Protocol
@@ -69,7 +70,7 @@ class Rewriter(Protocol):
 
 
 class Filter(Protocol):
-    def feed(self, chunk: bytes) -> bytes: ...
+    def feed(self, chunk: bytes) -> Iterator[bytes]: ...
 
     def end(self) -> bytes: ...
 
@@ -190,9 +191,13 @@ async def _stream_response(
     if writer is not None:
         writer.send_headers()
     async for chunk in answer.content.iter_any():
-        output = change.feed(chunk) if change else chunk
-        if output:
-            await response.write(output)
+        if change is None:
+            await response.write(chunk)
+            continue
+        for piece in change.feed(chunk):
+            if piece:
+                await response.write(piece)
+            await asyncio.sleep(0)  # a write does not yield while the client keeps up
     if change and (rest := change.end()):
         await response.write(rest)
     await response.write_eof()

@@ -6,7 +6,7 @@ No I/O. Source of the rules and of the link attributes: k8s.io/apimachinery, pkg
 
 import html
 import zlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from html.parser import HTMLParser
 from urllib.parse import urlsplit, urlunsplit
 
@@ -22,7 +22,11 @@ _LINKS: Mapping[str, frozenset[str]] = {
         "object": "classid codebase data usemap", "q": "cite", "script": "src", "source": "src", "video": "poster src",
     }.items()
 }  # fmt: skip
-_DECOMPRESS_CHUNK = 64 << 10
+PIECE_SIZE = 8 << 10
+"""The number of bytes that are parsed in one step."""
+TAG_LIMIT = 32 << 10
+"""A longer tag or comment passes through unchanged, because the parser rescans it with each piece."""
+_END_TAG_ROOM = 64
 
 
 class Links:
@@ -63,22 +67,25 @@ class HtmlFilter:
         # wbits=47 detects zlib or gzip automatically.
         self._decompressor = zlib.decompressobj(47) if encoding in ("gzip", "deflate") else None
 
-    def feed(self, chunk: bytes) -> bytes:
+    def feed(self, chunk: bytes) -> Iterator[bytes]:
+        """Yield the output in pieces that each take little time, however far the chunk expands."""
         if self._decompressor is None:
-            return self._parser.take(chunk)
-        done = []
-        while chunk:
+            for at in range(0, len(chunk), PIECE_SIZE):
+                yield self._parser.take(chunk[at : at + PIECE_SIZE])
+            return
+        while not self._decompressor.eof:
             try:
-                plain = self._decompressor.decompress(chunk, _DECOMPRESS_CHUNK)
+                plain = self._decompressor.decompress(chunk, PIECE_SIZE)
             except zlib.error as error:
                 raise OSError(f"cannot decompress the page: {error}") from None
-            done.append(self._parser.take(plain))
+            if not plain:
+                return
+            yield self._parser.take(plain)
             chunk = self._decompressor.unconsumed_tail
-        return b"".join(done)
 
     def end(self) -> bytes:
-        self._parser.close()
-        return self._parser.take(b"")
+        """Return the incomplete markup at the end of the page, unchanged."""
+        return self._parser.rawdata.encode("latin-1")
 
 
 class _Rewriter(HTMLParser):
@@ -90,8 +97,12 @@ class _Rewriter(HTMLParser):
         self._done: list[str] = []
 
     def take(self, chunk: bytes) -> bytes:
-        if chunk:
-            self.feed(chunk.decode("latin-1"))
+        self.feed(chunk.decode("latin-1"))
+        if len(self.rawdata) > TAG_LIMIT:
+            # In a script or style element, keep what may be the start of its end tag.
+            passed = len(self.rawdata) - (_END_TAG_ROOM if self.cdata_elem else 0)
+            self._done.append(self.rawdata[:passed])
+            self.rawdata = self.rawdata[passed:]
         done, self._done = "".join(self._done), []
         return done.encode("latin-1")
 
@@ -136,8 +147,13 @@ class _Rewriter(HTMLParser):
     def handle_pi(self, data: str) -> None:
         self._done.append(f"<?{data}>")
 
-    def unknown_decl(self, data: str) -> None:
-        self._done.append(f"<![{data}]>")
+    def parse_html_declaration(self, i: int) -> int:
+        """Pass `<![...>` through. The base class raises AssertionError for sections that it does not know."""
+        if not self.rawdata.startswith("<![", i):
+            return super().parse_html_declaration(i)
+        end = self.rawdata.find(">", i) + 1
+        self._done.append(self.rawdata[i:end])
+        return end or -1
 
 
 def _escape(value: str) -> str:

@@ -14,6 +14,7 @@ from typing import Protocol
 import orjson
 from aiohttp import web
 
+from cluster.apiserver.limits.watch_budgets import WatchBudget, WatchBudgets
 from cluster.apiserver.negotiation import OBJECT, TABLE, View
 from cluster.apiserver.reads import representations
 from cluster.apiserver.reads.list import Lister
@@ -21,6 +22,7 @@ from cluster.apiserver.reads.list_options import NOT_OLDER_THAN, ListOptions
 from cluster.apiserver.reads.selection import Matches, everything
 from cluster.apiserver.reads.watch_batches import WatchBatcher
 from cluster.apiserver.registry.kinds import Kind
+from cluster.apiserver.requests import UserInfo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Gone
 from cluster.store.cacher import Cacher
@@ -31,7 +33,11 @@ BUFFER_LIMIT = 4 << 20
 """The maximum number of unsent bytes per watcher."""
 MIN_SECONDS, MAX_SECONDS = 1800, 3600
 """A watch times out at a random point in this range, which rebalances watchers across servers."""
-_BATCH = 200
+STALLED_SECONDS = 60.0
+"""The time after which a client that does not read its initial events is disconnected."""
+_BATCH, _BATCH_BYTES = 200, 256 << 10
+_UNREPORTED_BYTES = 16 << 10
+"""Buffers up to this size are normal and do not count against the tenant's budget."""
 
 
 class EventSink(Protocol):
@@ -72,6 +78,7 @@ class WatchStream:
         self.done = asyncio.Event()
         self.batcher: WatchBatcher | None = None
         """Batches the events. If None, each event is written immediately."""
+        self.budget: WatchBudget | None = None
         self.out: list[bytes] = []
         """The events of the current batch that have not been written yet."""
 
@@ -140,9 +147,12 @@ class WatchStream:
             self.done.set()
             return
         transport.write(chunk)
-        if transport.get_write_buffer_size() > BUFFER_LIMIT:
+        unsent = transport.get_write_buffer_size()
+        if unsent > BUFFER_LIMIT:
             transport.abort()
             self.done.set()
+        elif unsent > _UNREPORTED_BYTES and self.budget is not None:
+            self.budget.report(transport, unsent)
 
     def bookmark(self, revision: int) -> None:
         if self._pending is None:
@@ -156,17 +166,33 @@ class WatchStream:
 
     async def write_state(self, entries: list[Entry]) -> None:
         """Write all existing objects as ADDED events, in batches and with backpressure."""
-        for at in range(0, len(entries), _BATCH):
-            chunks = []
-            for entry in entries[at : at + _BATCH]:
-                headers = not self._headers_sent
-                self._headers_sent = True
-                chunks.append(
-                    frame(b"ADDED", representations.one(self._kind, entry, self._view, self._include, headers=headers))
-                )
-            while self._transport.get_write_buffer_size() > BUFFER_LIMIT // 4 and not self._transport.is_closing():  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+        chunks: list[bytes] = []
+        size = 0
+        for entry in entries:
+            headers, self._headers_sent = not self._headers_sent, True
+            shown = representations.one(self._kind, entry, self._view, self._include, headers=headers)
+            chunks.append(frame(b"ADDED", shown))
+            size += len(shown)
+            if len(chunks) == _BATCH or size >= _BATCH_BYTES:
+                self._write(b"".join(chunks))
+                chunks, size = [], 0
+                if not await self._wait_for_client():
+                    return
+        if chunks:
             self._write(b"".join(chunks))
+
+    async def _wait_for_client(self) -> bool:
+        """Let other requests run until the client has read enough. Return False if the connection is closed."""
+        transport, loop = self._transport, asyncio.get_running_loop()
+        deadline = loop.time() + STALLED_SECONDS
+        await asyncio.sleep(0)
+        while not transport.is_closing() and loop.time() < deadline:
+            if transport.get_write_buffer_size() <= _BATCH_BYTES:
+                return True
+            await asyncio.sleep(0.01)
+        transport.abort()
+        self.done.set()
+        return False
 
     def write_initial_end(self, revision: int) -> None:
         self._write(frame(b"BOOKMARK", representations.bookmark(self._kind, revision, self._view, initial_end=True)))
@@ -195,6 +221,7 @@ class Watcher:
         self._streams: set[WatchStream] = set()
         self._ending = False
         self._batcher = WatchBatcher()
+        self._budgets = WatchBudgets()
 
     @property
     def watching(self) -> int:
@@ -210,6 +237,7 @@ class Watcher:
     async def serve(
         self,
         request: web.BaseRequest,
+        user: UserInfo,
         kind: Kind,
         namespace: str,
         options: ListOptions,
@@ -218,6 +246,20 @@ class Watcher:
         include: str = "",
     ) -> web.StreamResponse:
         """Stream events until the watch times out, the client disconnects or the server stops."""
+        with self._budgets.watching(user) as budget:
+            return await self._stream(request, budget, kind, namespace, options, matches, view, include)
+
+    async def _stream(
+        self,
+        request: web.BaseRequest,
+        budget: WatchBudget,
+        kind: Kind,
+        namespace: str,
+        options: ListOptions,
+        matches: Matches,
+        view: View,
+        include: str,
+    ) -> web.StreamResponse:
         state = options.send_initial_events is True or (
             options.send_initial_events is None and options.resource_version in ("", "0")
         )
@@ -228,7 +270,7 @@ class Watcher:
         response, transport = await _start_response(request)
         form: Callable[..., WatchStream] = self._converting if kind.converts else WatchStream
         stream = form(kind, namespace, matches, view, include, transport)
-        stream.batcher = self._batcher
+        stream.batcher, stream.budget = self._batcher, budget
         stops: list[Callable[[], None]] = []
         self._streams.add(stream)
         reading = _start_websocket_reader(response, stream.done)
@@ -246,6 +288,8 @@ class Watcher:
                 stream.bookmark(self._cache.revision)
         finally:
             self._streams.discard(stream)
+            stream.budget = None
+            budget.forget(transport)
             if reading is not None:
                 reading.cancel()
             await stream.leave()

@@ -14,6 +14,8 @@ from cluster.store.watch_cache import Change
 
 LONGEST_WAIT = 0.02
 """Seconds."""
+FLUSH_BYTES = 4 << 20
+"""The number of bytes after which a flush lets other requests run."""
 
 
 class Stream(Protocol):
@@ -50,20 +52,24 @@ class WatchBatcher:
         streams, self._streams = self._streams, []
         changes, self._changes = self._changes, []
         joined: dict[tuple[int, ...], bytes] = {}
-        for stream in streams:
+        written = 0
+        for at, stream in enumerate(streams):
+            if written > FLUSH_BYTES:
+                for waiting in streams[at:]:
+                    self.add(waiting)
+                break
             out = stream.out
             if not out:
                 continue  # already flushed by a direct write to the same stream
             stream.out = []
             if len(out) == 1:
-                stream.write(out[0])
-                continue
-            # The frames stay alive until the flush ends, so their ids are unique.
-            key = tuple(map(id, out))
-            data = joined.get(key)
-            if data is None:
-                data = joined[key] = b"".join(out)
+                data = out[0]
+            else:
+                # No frames are created during a flush, so their ids are unique.
+                key = tuple(map(id, out))
+                data = joined.get(key) or joined.setdefault(key, b"".join(out))
             stream.write(data)
+            written += len(data)
         for change in changes:
             change.frames.clear()
         self._not_before = loop.time() + min(time.monotonic() - began, LONGEST_WAIT)

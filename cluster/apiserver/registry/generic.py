@@ -16,8 +16,10 @@ from datetime import UTC, datetime
 
 import orjson
 
+from cluster.api.custom_resource import CustomResource
 from cluster.api.warnings import warnings_of
 from cluster.apiserver import rules
+from cluster.apiserver.limits import list_lengths, workers
 from cluster.apiserver.registry import deletion
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.strategy import Undo
@@ -46,6 +48,8 @@ _REPEATED_OWNERS = (
     ".metadata.ownerReferences contains duplicate entries; API server dedups owner references in 1.20+, and may reject "
     "such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: "
 )
+_LARGE_WITH_RULES = 250
+"""The number of values from which an object is large if CEL rules, which may compare all pairs, apply to it."""
 STALE = "the object has been modified; please apply your changes to the latest version and try again"
 
 Make = Callable[[Object], Awaitable[Object]]
@@ -70,6 +74,8 @@ class WriteContext:
     """False if the caller (server-side apply) has already updated managedFields."""
     check_creation: Callable[[], Awaitable[None]] | None = None
     """Authorizes a create that results from an update or apply. Raises Forbidden."""
+    large: bool = False
+    """Whether the request or the stored object is so large that worker threads process it."""
 
 
 class _FinishDelete(Exception):
@@ -124,6 +130,38 @@ def _errors_as_submitted(
     return list(validator(submitted) or errors)
 
 
+def is_large(kind: Kind, data: bytes) -> bool:
+    """Return whether worker threads must process this request body or stored object."""
+    if isinstance(kind.resource, CustomResource) and kind.resource.has_rules:
+        return workers.is_large(data, _LARGE_WITH_RULES)
+    return workers.is_large(data)
+
+
+def _apply_defaults(kind: Kind, new: Object, old: Object | None, context: WriteContext) -> None:
+    if context.large and not kind.custom:
+        list_lengths.check(kind.resource.shape, new, old)
+    rules.apply_defaults(kind.resource, new)
+    drop_repeated_owners(new["metadata"], context.warnings)
+
+
+def _validate_create(kind: Kind, name: str, obj: Object, context: WriteContext) -> None:
+    errors = rules.validate_create(kind.resource, obj)
+    if errors:
+        validator = functools.partial(rules.validate_create, kind.resource)
+        raise invalid_error(kind, name, _errors_as_submitted(errors, obj, context, validator))
+    context.warnings.extend(warnings_of(kind.resource, obj))
+
+
+def _validate_update(
+    kind: Kind, name: str, new: Object, old: Object, context: WriteContext, subresource: str, validate: bool
+) -> None:
+    errors = rules.validate_update(kind.resource, new, old, subresource) if validate else []
+    if errors:
+        validator = functools.partial(rules.validate_update, kind.resource, old=old, subresource=subresource)
+        raise invalid_error(kind, name, _errors_as_submitted(errors, new, context, validator))
+    context.warnings.extend(warnings_of(kind.resource, new, old, "" if subresource == "scale" else subresource))
+
+
 def unstored(obj: Object, revision: int = 0) -> Entry:
     """Return an entry for an object that was not stored, such as a dry-run result."""
     return Entry(encode_stored(obj), revision)
@@ -139,8 +177,7 @@ class Writer:
         resource, strategy = kind.resource, kind.strategy
         metadata = obj.setdefault("metadata", {})
         check_namespace(kind, namespace, metadata)
-        rules.apply_defaults(resource, obj)
-        drop_repeated_owners(metadata, context.warnings)
+        await workers.run_if(context.large, context.user, _apply_defaults, kind, obj, None, context)
         strategy.reset_for_create(obj)
         strategy.set_requester(obj, context.user)
         for name in ("resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"):
@@ -149,7 +186,7 @@ class Writer:
                 raise ApiError("resourceVersion should not be set on objects to be created", code=500, reason="")
             metadata.pop(name, None)
         if context.track_fields:
-            self._track(kind, None, obj, context, "")
+            await workers.run_if(context.large, context.user, self._track, kind, None, obj, context, "")
         request = AdmissionRequest(
             "CREATE",
             resource,
@@ -195,11 +232,7 @@ class Writer:
         name = obj["metadata"].get("name", "")
         undo = await kind.strategy.begin_create(obj, dry_run=context.dry_run)
         try:
-            errors = rules.validate_create(kind.resource, obj)
-            if errors:
-                validator = functools.partial(rules.validate_create, kind.resource)
-                raise invalid_error(kind, name, _errors_as_submitted(errors, obj, context, validator))
-            context.warnings.extend(warnings_of(kind.resource, obj))
+            await workers.run_if(context.large, context.user, _validate_create, kind, name, obj, context)
             if context.check_creation is not None:
                 await context.check_creation()
             if self.admission is not None and context.admit:
@@ -287,6 +320,7 @@ class Writer:
         async def change(entry: Entry) -> Object:
             nonlocal result, last, undo
             await release()
+            context.large = context.large or is_large(kind, entry.item)
             old = kind.decode(await kind.converted_entry(entry) if kind.converts else entry)
             new, undo = await self._changed(kind, namespace, name, old, make, context, subresource, validate=validate)
             metadata = new["metadata"]
@@ -354,12 +388,11 @@ class Writer:
             causes = [("FieldValueInvalid", why, "metadata.resourceVersion")]
             raise invalid(resource.group, resource.plural, name, causes)
         keep_metadata(metadata, before)
-        drop_repeated_owners(metadata, context.warnings)
-        rules.apply_defaults(resource, new)
+        await workers.run_if(context.large, context.user, _apply_defaults, kind, new, old, context)
         strategy.reset_for_update(new, old, subresource)
         metadata = new["metadata"]
         if context.track_fields:
-            self._track(kind, old, new, context, subresource)
+            await workers.run_if(context.large, context.user, self._track, kind, old, new, context, subresource)
         request = AdmissionRequest(
             "UPDATE",
             resource,
@@ -391,11 +424,9 @@ class Writer:
                 given.path[0] != "metadata" and is_still_unset(new, given) for given in context.given_empty
             ):
                 metadata["generation"] = before.get("generation", 0) + 1
-            errors = rules.validate_update(resource, new, old, subresource) if validate else []
-            if errors:
-                validator = functools.partial(rules.validate_update, resource, old=old, subresource=subresource)
-                raise invalid_error(kind, name, _errors_as_submitted(errors, new, context, validator))
-            context.warnings.extend(warnings_of(resource, new, old, "" if subresource == "scale" else subresource))
+            await workers.run_if(
+                context.large, context.user, _validate_update, kind, name, new, old, context, subresource, validate
+            )
             if self.admission is not None and context.admit:
                 await self.admission.validate(request)
         except BaseException:
@@ -494,15 +525,16 @@ def drop_repeated_owners(metadata: Object, warnings: list[str]) -> None:
     owners = metadata.get("ownerReferences")
     if not owners or len(owners) < 2:
         return
-    kept: list[Object] = []
+    kept: dict[bytes, Object] = {}
     repeated = []
     for owner in owners:
-        if owner in kept:
+        key = orjson.dumps(owner, option=orjson.OPT_SORT_KEYS)
+        if key in kept:
             repeated.append(owner.get("uid", ""))
         else:
-            kept.append(owner)
+            kept[key] = owner
     if repeated:
-        metadata["ownerReferences"] = kept
+        metadata["ownerReferences"] = list(kept.values())
         warnings.append(_REPEATED_OWNERS + ", ".join(repeated))
 
 

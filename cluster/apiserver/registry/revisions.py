@@ -15,7 +15,7 @@ from cluster.machinery.objects import Object
 from cluster.store.encoding import Entry
 
 _STORED = b'"data": '
-_SPACES = re.compile(rb'"(?:[^"\\]|\\.)*"|(\s)')
+_SPACES = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"?|(\s)')
 
 
 class Spaced(dict[str, Any]):

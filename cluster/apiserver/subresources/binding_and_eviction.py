@@ -10,13 +10,12 @@ from aiohttp import web
 
 from cluster.api import resources
 from cluster.apiserver import responses, write_options
-from cluster.apiserver.call import Call
+from cluster.apiserver.call import Call, read_object
 from cluster.apiserver.registry.deletion import check_preconditions
 from cluster.apiserver.registry.generic import WriteContext, Writer, now_text
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.verbs import Verbs
-from cluster.machinery.decode import decode_body
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, BadRequest, Conflict, TooManyRequests, conflict, invalid
@@ -36,7 +35,7 @@ _SUCCESS: Object = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "statu
 async def bind(verbs: Verbs, call: Call) -> web.StreamResponse:
     """POST pods/NAME/binding: permanently assign the Pod to a node."""
     options = write_options.check_write(call.route, "CreateOptions")
-    binding = decode_body(await call.request.read(), call.request.headers.get("Content-Type", ""), "Binding").obj
+    binding = await read_object(call.request, call.user, "Binding")
     name = call.route.name or (binding.get("metadata") or {}).get("name", "")
     await assign(verbs.writer, call.kind, call.route.namespace, name, binding, call.context(options))
     return responses.json(_SUCCESS, 201)
@@ -102,7 +101,7 @@ class Evictor:
 
     async def serve(self, verbs: Verbs, call: Call) -> web.StreamResponse:
         options = write_options.check_write(call.route, "CreateOptions")
-        eviction = decode_body(await call.request.read(), call.request.headers.get("Content-Type", ""), "Eviction").obj
+        eviction = await read_object(call.request, call.user, "Eviction")
         given = (eviction.get("metadata") or {}).get("name") or ""
         if given and given != call.route.name:
             raise BadRequest("name in URL does not match name in Eviction object")

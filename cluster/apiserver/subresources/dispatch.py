@@ -7,13 +7,12 @@ from aiohttp import web
 from cluster.api.schema import schemas
 from cluster.apiserver import responses, write_options
 from cluster.apiserver.authentication.service_account_tokens import TokenIssuer
-from cluster.apiserver.call import Call
+from cluster.apiserver.call import Call, read_object
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.subresources import binding_and_eviction, connect_admission, scale
 from cluster.apiserver.subresources.http_proxy import HttpProxy
 from cluster.apiserver.subresources.kubelet_proxy import KubeletProxy
 from cluster.apiserver.verbs import Verbs
-from cluster.machinery.decode import decode_body
 from cluster.machinery.status_errors import method_not_allowed, not_found, path_not_found
 
 Handler = Callable[[Verbs, Call], Awaitable[web.StreamResponse]]
@@ -73,8 +72,7 @@ class Subresources:
         if self._issuer is None:
             raise path_not_found()
         options = write_options.check_write(call.route, "CreateOptions")
-        data = await call.request.read()
-        request = decode_body(data, call.request.headers.get("Content-Type", ""), "TokenRequest").obj
+        request = await read_object(call.request, call.user, "TokenRequest")
         schemas().normalize(_TokenRequest(), request)
         await verbs.writer.admit_subresource(
             call.kind, "token", call.route.namespace, call.route.name, request, call.context(options)

@@ -18,7 +18,7 @@ from cluster.apiserver.custom_resources import scale as custom_scale
 from cluster.apiserver.registry.generic import now_text, unstored
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.verbs import Verbs
-from cluster.machinery.decode import decode_body, decode_yaml, media_type, unsupported
+from cluster.machinery.decode import decode_body, decode_yaml, media_type, too_large, unsupported
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import BadRequest, Invalid, invalid
@@ -27,6 +27,8 @@ from cluster.store.encoding import Entry
 Change = Callable[[Object], Object]
 
 
+BODY_LIMIT = 64 << 10
+"""The maximum size of a Scale or of a patch for one."""
 _SCALES = Resource("autoscaling", "v1", "scales", "Scale", namespaced=True)
 
 
@@ -133,9 +135,16 @@ def _check(scale: Object, name: str) -> None:
         raise error
 
 
+async def _body(call: Call) -> bytes:
+    data = await call.request.read()
+    if len(data) > BODY_LIMIT:
+        raise too_large(BODY_LIMIT)
+    return data
+
+
 async def _replacement(call: Call) -> tuple[Object, Change]:
     options = write_options.check_write(call.route, "UpdateOptions")
-    obj = decode_body(await call.request.read(), call.request.headers.get("Content-Type", ""), "Scale").obj
+    obj = decode_body(await _body(call), call.request.headers.get("Content-Type", ""), "Scale").obj
     schemas().normalize(_SCALES, obj)
     write_options.check_name(call.route.name, obj)
     return options, lambda scale: copy_object(obj)
@@ -145,7 +154,7 @@ async def _patch(call: Call) -> tuple[Object, Change]:
     """Parse a patch of the Scale. For server-side apply, only the replicas are used."""
     media = media_type(call.request.headers.get("Content-Type", ""))
     options = write_options.check_patch(call.route, apply=media == patches.APPLY)
-    data = await call.request.read()
+    data = await _body(call)
     if media == patches.APPLY:
         document, _ = decode_yaml(data)
         document = {"spec": (document or {}).get("spec") or {}} if isinstance(document, dict) else document

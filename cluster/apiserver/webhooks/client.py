@@ -10,6 +10,7 @@ import asyncio
 import base64
 import binascii
 import os
+import posixpath
 from collections import OrderedDict
 from dataclasses import dataclass
 from ssl import SSLContext, SSLError
@@ -66,10 +67,15 @@ class Address:
         service = config.get("service")
         if service is None:
             url = URL(str(config.get("url") or ""), encoded=True)
-            return cls(str(url.with_path(url.raw_path or "/", encoded=True)), None, bundle)
+            return cls(str(url.with_path(_clean(url.raw_path), encoded=True)), None, bundle)
         namespace, name, port = service["namespace"], service["name"], int(service.get("port") or 443)
         path = str(service.get("path") or "").removeprefix("/")
         return cls(f"https://{name}.{namespace}.svc:{port}/{path}", (namespace, name, port), bundle)
+
+
+def _clean(path: str) -> str:
+    """Remove empty and dot segments, as upstream does. Go's HTTP server would redirect such a path."""
+    return posixpath.normpath("/" + path.lstrip("/")).rstrip("/") + ("/" if path.endswith("/") else "") or "/"
 
 
 class WebhookClient:

@@ -47,7 +47,9 @@ def apply(doc: Object, ops: Any, *, strict: bool = False) -> Object:
         # Repeated JSON patches can nest an object ever deeper, until it could no longer be serialized.
         if json_document.is_too_deep(patched):
             raise _Inapplicable
-    except _Inapplicable:
+        if copied > json_document.COLLECTION_LIMIT:
+            json_document.check_collections(patched)
+    except (_Inapplicable, ValueError, orjson.JSONEncodeError):  # orjson cannot copy a value that is nested too deeply
         raise Invalid("the server rejected our request due to an error in our request", details={}) from None
     result: Object = patched
     return result

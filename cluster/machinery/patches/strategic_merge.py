@@ -5,7 +5,8 @@ Directives in a patch: `$patch` (replace, delete, merge), `$retainKeys`, `$setEl
 `$deleteFromPrimitiveList/LIST`. Source: k8s.io/apimachinery, pkg/util/strategicpatch.
 """
 
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Hashable, Sequence
 from typing import Any
 
 from cluster.machinery.go_printing import format_go_value
@@ -77,7 +78,8 @@ def _retain_keys(original: Object, patch: Object) -> None:
     named = {key for key in patch if not key.startswith("$")}
     if not isinstance(retained, list) or not named <= set(map(str, retained)):
         raise BadRequest("invalid patch format of retainKeys")
-    for key in [key for key in original if key not in retained]:
+    kept = set(map(_hashable, retained))
+    for key in [key for key in original if key not in kept]:
         del original[key]
 
 
@@ -85,7 +87,8 @@ def _delete_values(original: Object, name: str, values: Any) -> None:
     if not isinstance(values, list):
         raise BadRequest("invalid patch format of primitive list")
     if isinstance(original.get(name), list):
-        original[name] = [item for item in original[name] if item not in values]
+        deleted = set(map(_hashable, values))
+        original[name] = [item for item in original[name] if _hashable(item) not in deleted]
 
 
 def _set_element_orders(shape: Shape, original: Object, patch: Object) -> None:
@@ -112,7 +115,10 @@ def _set_element_orders(shape: Shape, original: Object, patch: Object) -> None:
 def _require_ordered(change: list[Any] | None, order: list[Any], key: str) -> None:
     """Require that the patched items appear in the order directive, in the same sequence."""
     kept = [item for item in change or () if not (isinstance(item, dict) and item.get(_PATCH) == "delete")]
-    places = [_place(item, order, key) for item in kept if not (isinstance(item, dict) and _PATCH in item)]
+    positions = _positions(order, key)
+    places = [
+        positions.get(_identity(item, key), -1) for item in kept if not (isinstance(item, dict) and _PATCH in item)
+    ]
     if any(location < 0 for location in places) or places != sorted(places):
         listed = f"{format_go_value(kept)}\n doesn't match $setElementOrder list:\n{format_go_value(list(order))}\n"
         raise _failed(f"The order in patch list:\n{listed}")
@@ -138,27 +144,28 @@ def _merge_list(field: Field, original: list[Any], patch: list[Any]) -> list[Any
 
 def _special_items(original: list[Any], patch: list[Any], key: str) -> tuple[list[Any], list[Any] | None]:
     """Apply items with `$patch`. Return the remaining list and the changes, which are None after a `replace`."""
-    changes, replaces = [], False
+    changes, replaces, deleted = [], False, set()
     for item in patch:
         directive = item.get(_PATCH) if isinstance(item, dict) else None
         if directive is None:
             changes.append(item)
         elif directive == "delete":
-            value = _key_value(item, key)
-            original = [other for other in original if not (isinstance(other, dict) and other.get(key) == value)]
+            deleted.add(_hashable(_key_value(item, key)))
         elif directive == "replace":
             replaces = True
         else:
             raise _failed(f"unknown patch type: {directive} in map: {format_go_value(item)}")
+    if deleted:
+        original = [item for item in original if not (isinstance(item, dict) and _identity(item, key) in deleted)]
     return (changes, None) if replaces else (original, changes)
 
 
 def _merge_items(element: Shape, original: list[Any], changes: list[Any], key: str) -> list[Any]:
     merged = list(original)
+    positions = _positions([item if isinstance(item, dict) else None for item in merged], key)
     for change in changes:
-        value = _key_value(change, key)
-        at = next((i for i, item in enumerate(merged) if isinstance(item, dict) and item.get(key) == value), None)
-        if at is None:
+        at = positions.setdefault(_hashable(_key_value(change, key)), len(merged))
+        if at == len(merged):
             merged.append(change)
         else:
             merged[at] = _merge_map(element, merged[at], dict(change))
@@ -176,13 +183,26 @@ def _failed(text: str) -> ApiError:
     return ApiError(text, code=500, reason="")
 
 
-def _identity(item: Any, key: str) -> Any:
-    return item.get(key) if key and isinstance(item, dict) else item
+def _hashable(value: Any) -> Hashable:
+    """Return a dictionary key that is equal for equal JSON values."""
+    if isinstance(value, dict):
+        return frozenset((name, _hashable(child)) for name, child in value.items())
+    if isinstance(value, list):
+        return tuple(map(_hashable, value))
+    scalar: Hashable = value
+    return scalar
 
 
-def _place(item: Any, order: Sequence[Any], key: str) -> int:
-    wanted = _identity(item, key)
-    return next((index for index, other in enumerate(order) if _identity(other, key) == wanted), -1)
+def _identity(item: Any, key: str) -> Hashable:
+    return _hashable(item.get(key) if key and isinstance(item, dict) else item)
+
+
+def _positions(order: Sequence[Any], key: str) -> dict[Hashable, int]:
+    """Return the index of the first item with each identity."""
+    positions: dict[Hashable, int] = {}
+    for index, item in enumerate(order):
+        positions.setdefault(_identity(item, key), index)
+    return positions
 
 
 def _ordered(merged: list[Any], patch_order: Sequence[Any], server_order: Sequence[Any], key: str) -> list[Any]:
@@ -192,17 +212,15 @@ def _ordered(merged: list[Any], patch_order: Sequence[Any], server_order: Sequen
     When interleaving the two, the server's order decides if it contains both candidates; otherwise the patched item
     comes first.
     """
-    named = sorted(
-        (item for item in merged if _place(item, patch_order, key) >= 0), key=lambda i: _place(i, patch_order, key)
-    )
-    others = sorted(
-        (item for item in merged if _place(item, patch_order, key) < 0), key=lambda i: _place(i, server_order, key)
-    )
+    in_patch, on_server = _positions(patch_order, key), _positions(server_order, key)
+    items = [(_identity(item, key), item) for item in merged]
+    named = deque(sorted((one for one in items if one[0] in in_patch), key=lambda one: in_patch[one[0]]))
+    others = deque(sorted((one for one in items if one[0] not in in_patch), key=lambda one: on_server.get(one[0], -1)))
     result = []
     while named and others:
-        left, right = _place(others[0], server_order, key), _place(named[0], server_order, key)
-        result.append((others if 0 <= left < right else named).pop(0))
-    return [*result, *named, *others]
+        left, right = on_server.get(others[0][0], -1), on_server.get(named[0][0], -1)
+        result.append((others if 0 <= left < right else named).popleft())
+    return [item for _, item in (*result, *named, *others)]
 
 
 def _without_directives(value: Any) -> Any:

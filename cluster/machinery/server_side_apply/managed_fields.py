@@ -20,7 +20,7 @@ from cluster.machinery.server_side_apply.applied import require_typed, untyped_l
 from cluster.machinery.server_side_apply.field_sets import FieldSet
 from cluster.machinery.server_side_apply.typed_merge import merge
 from cluster.machinery.shapes import Shape
-from cluster.machinery.status_errors import BadRequest, Conflict
+from cluster.machinery.status_errors import CAUSE_LIMIT, BadRequest, Conflict
 
 APPLY = "Apply"
 UPDATE = "Update"
@@ -437,6 +437,7 @@ def _came_from_kubectl(resource: Managed, live: Object, conflicts: Sequence[Entr
 def conflict_error(conflicts: Sequence[Entry]) -> Conflict:
     """Return a 409 error with one cause per conflicting field. Each entry's `fields` are its conflicts."""
     found = [(entry.shown, path) for entry in conflicts for path in field_sets.paths(entry.fields)]
+    count, found = len(found), found[:CAUSE_LIMIT]
     causes = [
         {"reason": "FieldManagerConflict", "message": f"conflict with {manager}", "field": path}
         for manager, path in found
@@ -448,5 +449,7 @@ def conflict_error(conflicts: Sequence[Entry]) -> Conflict:
         for manager in sorted({manager for manager, _ in found}):
             lines.append(f"conflicts with {manager}:")
             lines += [f"- {path}" for owner, path in found if owner == manager]
-        text = f"Apply failed with {len(found)} conflicts: " + "\n".join(lines)
+        if count > len(found):
+            lines.append(f"and {count - len(found)} more")
+        text = f"Apply failed with {count} conflicts: " + "\n".join(lines)
     return Conflict(text, details={"causes": causes})

@@ -36,6 +36,8 @@ def _merge_list(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]:
     left, right = field_sets.items_by_key(shape, live), field_sets.items_by_key(shape, applied)
     left_keys, right_keys = list(left), list(right)
     merged: list[Any] = []
+    shared = (key for key in right_keys if key in left)
+    upcoming = next(shared, None)
     at_left = at_right = 0
     while at_left < len(left_keys) or at_right < len(right_keys):
         own = left_keys[at_left] if at_left < len(left_keys) else None
@@ -43,13 +45,14 @@ def _merge_list(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]:
             merged += left[own] if type(left[own]) is field_sets.Repeated else (left[own],)
             at_left += 1
             continue
-        upcoming = next((key for key in right_keys[at_right:] if key in left), None)
         if own is not None and own != upcoming:
             at_left += 1  # a shared item that the applied order puts elsewhere
             continue
         key = right_keys[at_right]
         merged.append(_merge_value(shape.element, left[key], right[key]) if key in left else right[key])
         at_right += 1
+        if key == upcoming:
+            upcoming = next(shared, None)
         if key == own:
             at_left += 1
     return merged

@@ -18,6 +18,9 @@ RESULT_KEYS = {"query": "result", "query_range": "result", "series": "", "alerts
 _MATCHER = re.compile(r"""\bcluster\s*(=~|!~|!=|=)\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`)""")
 _NAMELESS = re.compile(r"((?:^|[^\w:\s]|\b(?:and|or|unless|bool)\b)\s*)\{(?=[^{}]*\bcluster\s*[=!])")
 """The start of a selector without a metric name. Prometheus rejects a match-all selector unless it matches a name."""
+MATCHER_LIMIT = 100
+"""The maximum number of `cluster` matchers in a query. Each is evaluated for every member."""
+QUERY_LIMIT = 128 << 10
 _ALL, _NONE = 'cluster=~".*"', 'cluster=~"",cluster!=""'
 
 
@@ -30,6 +33,10 @@ def query_for_member(query: str, member: str) -> str:
         is_same = value == member if len(sign) == 1 or sign == "!=" else _fits(value, member)
         return _NONE if is_same == sign.startswith("!") else _ALL
 
+    if len(query) > QUERY_LIMIT:
+        raise BadRequest(f"the query is too long: limit is {QUERY_LIMIT} bytes")
+    if len(_MATCHER.findall(query)) > MATCHER_LIMIT:
+        raise BadRequest(f"the query has too many matchers for `cluster`: limit is {MATCHER_LIMIT}")
     return _MATCHER.sub(decided, _NAMELESS.sub(r'\1{__name__=~".+",', query))
 
 

@@ -18,6 +18,7 @@ from aiohttp import web
 from cluster.api import resources
 from cluster.apiserver import responses
 from cluster.apiserver.call import Call
+from cluster.apiserver.limits.watch_budgets import WatchBudgets
 from cluster.apiserver.metrics_api import kinds as metrics
 from cluster.apiserver.metrics_api.scraper import Kubelets
 from cluster.apiserver.negotiation import TABLE, WATCHED, View, not_acceptable
@@ -74,6 +75,7 @@ class MemberViews:
 
     def __init__(self, registry: Registry, authorizer: Authorizer, kubelets: Kubelets | None = None) -> None:
         """`kubelets` is unused, because a federation has none."""
+        self._budgets = WatchBudgets()
         self._registry = registry
         self._authorizer = authorizer
         self._clients = MemberClients("federation-apiserver")
@@ -95,7 +97,10 @@ class MemberViews:
         request = parse_view_request(route, names)
         if route.verb == "get":
             return await self._get(call, request)
-        return await (self._list(call, request) if route.verb == "list" else self._watch(call, request))
+        if route.verb == "list":
+            return await self._list(call, request)
+        with self._budgets.watching(call.user):
+            return await self._watch(call, request)
 
     async def run(self) -> None:
         """Do nothing. Members are queried on demand."""

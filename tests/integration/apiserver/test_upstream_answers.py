@@ -10,6 +10,7 @@ import lzma
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ import pytest
 from cluster.apiserver import responses
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.call import Call
+from cluster.apiserver.custom_resources.serving import DEFINITIONS
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.router import route
 from cluster.apiserver.subresources.dispatch import same_object
@@ -25,6 +27,7 @@ from cluster.apiserver.unstored_resources import ReviewServer
 from cluster.machinery.status_errors import ApiError
 from cluster.store.embedded import store
 from tests.integration.conftest import server_options
+from tests.waiting import until
 
 WITHOUT_ACCOUNTS = ("--disable-admission-plugins=ServiceAccount",)
 SCENARIOS = Path(__file__).parents[2] / "scenarios/apiserver"
@@ -74,6 +77,10 @@ def normalized(value: Any, key: str = "") -> Any:
         for pattern, shown in PATTERNS:
             value = pattern.sub(shown, value)
     return value
+
+
+def names_are_decided(server: Apiserver) -> bool:
+    return all((one.get("status") or {}).get("conditions") for one in server.registry.list(DEFINITIONS))
 
 
 async def replay(server: Apiserver, row: dict[str, Any]) -> tuple[int, Any, list[str]]:
@@ -127,6 +134,8 @@ async def test_every_field_is_validated_and_defaulted_as_upstream(
             for row in part:
                 status, response, warnings = await replay(server, row)
                 requested += 1
+                if status == 201 and response.get("kind") == DEFINITIONS.kind:
+                    await until(partial(names_are_decided, server))  # as they were when the next answer was recorded
                 # Some requests only set up later ones, and their responses depend on background work.
                 if status != row["status"] or ("answer" in row and normalized(response) != normalized(row["answer"])):
                     wrong.append((row["method"], row["path"], row.get("body"), row.get("answer"), normalized(response)))

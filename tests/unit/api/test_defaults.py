@@ -61,6 +61,7 @@ def test_empty_object_of_any_kind_can_be_defaulted(resource: resources.Resource)
         ("registry:5000/nginx:1.2", "IfNotPresent"),
         ("nginx@sha256:abc", "IfNotPresent"),
         ("nginx:latest@sha256:abc", "Always"),
+        ("ko://example.com/app", "IfNotPresent"),
         ("NotAReference", "IfNotPresent"),
         ("", "IfNotPresent"),
     ],

@@ -51,9 +51,10 @@ def validate_service(service: Object, old: Object | None = None) -> Errors:
     errors += _check_affinity(spec)
     if kind != "ExternalName":
         errors += check_cluster_addresses(spec, listed(was, "clusterIPs"), headless=headless)
+    stored = set(listed(was, "externalIPs"))
     for index, address in enumerate(listed(spec, "externalIPs")):
         where = f"spec.externalIPs[{index}]"
-        faults = [] if address in listed(was, "externalIPs") else ip_address(where, address)
+        faults = [] if address in stored else ip_address(where, address)
         errors += faults or endpoint_address(where, address)
     errors += required_one_of("spec.type", kind, TYPES)
     if kind == "ClusterIP":

@@ -1,5 +1,7 @@
 """Validation of Pod creation, spec updates and ephemeral containers."""
 
+from typing import Any
+
 from cluster.api.internal_types import difference, shown
 from cluster.api.resources import PODS
 from cluster.api.validation.metadata import validate_metadata
@@ -122,9 +124,13 @@ def _check_gates(new: Object, old: Object) -> Errors:
 
 def _check_tolerations(new: Object, old: Object) -> Errors:
     """Allow changing only the tolerationSeconds of an existing toleration."""
-    after = [{**toleration, "tolerationSeconds": None} for toleration in listed(new, "tolerations")]
+
+    def identity(toleration: Object) -> frozenset[tuple[str, Any]]:
+        return frozenset({**toleration, "tolerationSeconds": None}.items())
+
+    after = set(map(identity, listed(new, "tolerations")))
     for toleration in listed(old, "tolerations"):
-        if {**toleration, "tolerationSeconds": None} not in after:
+        if identity(toleration) not in after:
             detail = "existing toleration can not be modified except its tolerationSeconds"
             return [field_errors.forbidden("spec.tolerations", detail)]
     return validate_tolerations("spec.tolerations", listed(new, "tolerations"))

@@ -128,19 +128,21 @@ def _check_label_keys(path: str, holder: Object) -> Errors:
                 for index, key in enumerate(keys)
                 for error in named(f"{where}[{index}]", key, names.qualified_name)
             ]
+    positions = {key: index for index, key in reversed(list(enumerate(alike)))}
+    mismatched = set(unlike)
     chosen = set(mapping(selector or {}, "matchLabels"))
     for expression in listed(selector or {}, "matchExpressions"):
         key = text(expression, "key")
-        if key in alike and key in chosen:
+        if key in positions and key in chosen:
             detail = "exists in both matchLabelKeys and labelSelector"
-            errors.append(field_errors.invalid(f"{path}[{alike.index(key)}]", key, detail))
+            errors.append(field_errors.invalid(f"{path}[{positions[key]}]", key, detail))
         chosen.add(key)
     return errors + [
         field_errors.invalid(
             f"{path}.matchLabelKeys[{index}]", key, "exists in both matchLabelKeys and mismatchLabelKeys"
         )
         for index, key in enumerate(alike)
-        if key in unlike
+        if key in mismatched
     ]
 
 
@@ -176,9 +178,10 @@ def _check_toleration(path: str, toleration: Object) -> Errors:
 
 def validate_spread(path: str, constraints: Sequence[Object]) -> Errors:
     kinds = [(text(each_one, "topologyKey"), text(each_one, "whenUnsatisfiable")) for each_one in constraints]
+    last = {kind: index for index, kind in enumerate(kinds)}
     errors: Errors = []
     for index, constraint in enumerate(constraints):
-        errors += _check_spread(f"{path}[{index}]", constraint, repeated=kinds[index] in kinds[index + 1 :])
+        errors += _check_spread(f"{path}[{index}]", constraint, repeated=last[kinds[index]] > index)
     return errors
 
 

@@ -23,7 +23,7 @@ ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS
 """The accepted signing algorithms. Symmetric algorithms and `none` are never accepted."""
 _MAX_ISSUERS = 64
 _BOTH = "claim and expression can't both be set"
-_STRINGS = re.compile(r"""[rRbB]*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')""")
+_STRINGS = re.compile(r"""[rRbB]{0,2}("(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?)""")
 _EMAIL = re.compile(r"\bclaims\s*\.\s*\??\s*email\b")
 _VERIFIED = re.compile(r"\bclaims\s*\.\s*\??\s*email_verified\b")
 

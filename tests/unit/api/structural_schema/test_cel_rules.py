@@ -67,7 +67,19 @@ def test_failing_rule_reports_its_message_or_expression() -> None:
 
 
 def test_rule_evaluation_error_is_reported() -> None:
-    assert rule_errors("self.n < 0", {}) == ["spec: Invalid value: no such key: n evaluating rule: self.n < 0"]
+    assert rule_errors("self.n < 0", {}) == [
+        'spec: Invalid value: "object": no such key: n evaluating rule: self.n < 0'
+    ]
+
+
+@pytest.mark.parametrize(
+    ("reason", "expected"),
+    [("FieldValueInvalid", "n: Invalid value: -3: too small"), ("FieldValueDuplicate", "n: Duplicate value: -3")],
+)
+def test_failing_rule_on_a_scalar_shows_the_value(reason: str, expected: str) -> None:
+    rules = [{"rule": "self > 0", "message": "too small", "reason": reason}]
+    root = {"type": "object", "properties": {"n": {"type": "integer", "x-kubernetes-validations": rules}}}
+    assert [str(error) for error in evaluate(root, {"n": -3})] == [expected]
 
 
 def test_transition_rule_applies_only_to_updates() -> None:

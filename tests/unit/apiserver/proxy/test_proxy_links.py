@@ -32,7 +32,10 @@ def test_links_to_the_backend_are_rewritten(url: str, shown: str) -> None:
 def page_through(page: bytes, size: int, **headers: str) -> bytes:
     change = LINKS.body(CIMultiDict({"Content-Type": "text/html; charset=utf-8", **headers}))
     assert change is not None
-    return b"".join(change.feed(page[at : at + size]) for at in range(0, len(page), size)) + change.end()
+    return (
+        b"".join(piece for at in range(0, len(page), size) for piece in change.feed(page[at : at + size]))
+        + change.end()
+    )
 
 
 PAGE = (

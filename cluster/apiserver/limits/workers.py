@@ -1,0 +1,71 @@
+"""
+Runs CPU-bound work on large inputs in worker threads, so that the event loop keeps serving other requests.
+
+The threads add no throughput: they exist because the interpreter preempts them. Each tenant uses one thread at a time.
+A function that runs here may touch only data that belongs to its request, or data that is never modified.
+"""
+
+import asyncio
+import functools
+import sys
+import weakref
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, TypeVar, TypeVarTuple
+
+from cluster.apiserver.limits.tenants import tenant_of
+from cluster.apiserver.requests import UserInfo
+
+THREADS = 4
+LARGE_BYTES = 64 << 10
+LARGE_VALUES = 2500
+"""JSON with more bytes or values than this is large. Smaller input takes at most about 0.1 s."""
+LARGE_OTHER_BYTES = 8 << 10
+"""The threshold for YAML and protobuf, which are parsed in Python and can hold a value in two bytes."""
+_SWITCH_SECONDS = 0.0005
+"""How long the event loop waits for the interpreter after each system call while a worker runs. The default is 5 ms."""
+
+_Result = TypeVar("_Result")
+_Arguments = TypeVarTuple("_Arguments")
+_turns: "weakref.WeakValueDictionary[tuple[int, str], asyncio.Lock]" = weakref.WeakValueDictionary()
+
+
+def is_large(data: bytes, values: int = LARGE_VALUES) -> bool:
+    """Return whether a request body or stored object is too large to process in the event loop."""
+    if b"*" in data and b"&" in data:
+        return True  # YAML aliases can expand a small document
+    if len(data) <= values:
+        return False
+    if data[:1] not in b"{[":
+        return len(data) > LARGE_OTHER_BYTES
+    return len(data) > LARGE_BYTES or data.count(b",") + data.count(b"{") > values
+
+
+async def run_if(
+    large: bool, user: UserInfo, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments
+) -> _Result:
+    """Call the function in a worker thread if its input is large, and directly otherwise."""
+    return await run(tenant_of(user), function, *arguments) if large else function(*arguments)
+
+
+async def run(tenant: str, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
+    """Call the function in a worker thread, after the tenant's earlier calls have finished."""
+    loop = asyncio.get_running_loop()
+    turn = _turns.setdefault((id(loop), tenant), asyncio.Lock())
+    await turn.acquire()
+    future = loop.run_in_executor(_pool(), function, *arguments)
+    # A thread cannot be cancelled, so the turn lasts until it finishes even if the client disconnects.
+    future.add_done_callback(functools.partial(_end_turn, turn))
+    return await asyncio.shield(future)
+
+
+def _end_turn(turn: asyncio.Lock, future: "asyncio.Future[Any]") -> None:
+    turn.release()
+    if not future.cancelled():
+        future.exception()  # the caller raises it, unless its request was cancelled
+
+
+@functools.cache
+def _pool() -> ThreadPoolExecutor:
+    sys.setswitchinterval(min(sys.getswitchinterval(), _SWITCH_SECONDS))
+    return ThreadPoolExecutor(THREADS, thread_name_prefix="large-request")
