@@ -16,6 +16,7 @@ from tests.bench import (
     federation_dns,
     fleet,
     hand_written,
+    limits,
     logs,
     monitoring,
     placement,
@@ -42,6 +43,8 @@ SUITES = {
     "traffic": traffic.measure,
     "ways-in": ways_in.measure,
     "web-page": web_page.measure,
+    "limits": limits.measure,
+    "many-crds": limits.measure_definitions,
     "logs": logs.measure,
     "monitoring": monitoring.measure,
 }
