@@ -260,7 +260,7 @@ async def test_available_condition_reports_each_problem_until_all_are_fixed(exte
     assert (found["status"], found["message"]) == ("False", f'service/extension in "{namespace}" is not present')
     assert await extended.api.call("GET", f"{extended.server.root}/ships") == (503, "service unavailable\n")
     gauge = f'aggregator_unavailable_apiservice{{name="{name}"}}'
-    assert f"{gauge} 1.0" in (await extended.api.call("GET", "/metrics"))[1]
+    assert f"{gauge} 1\n" in (await extended.api.call("GET", "/metrics"))[1]
 
     (services, service), (slices, slice_) = service_objects(namespace, own_address(), extended.server.port)
     assert (await extended.api.call("POST", services, service))[0] == 201
@@ -278,7 +278,7 @@ async def test_available_condition_reports_each_problem_until_all_are_fixed(exte
     found = await extended.until("Passed")
     assert (found["status"], found["message"]) == ("True", "all checks passed")
     assert (await extended.api.call("GET", f"{extended.server.root}/ships"))[0] == 200
-    assert f"{gauge} 0.0" in (await extended.api.call("GET", "/metrics"))[1]
+    assert f"{gauge} 0\n" in (await extended.api.call("GET", "/metrics"))[1]
 
 
 async def test_certificate_from_unknown_ca_is_rejected(extended: Extended) -> None:
