@@ -14,7 +14,7 @@ from cluster.store.watch_cache import Change
 
 LONGEST_WAIT = 0.02
 """Seconds."""
-FLUSH_BYTES = 4 << 20
+FLUSH_BYTES = 16 << 20
 """The number of bytes after which a flush lets other requests run."""
 
 
