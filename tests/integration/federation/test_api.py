@@ -115,7 +115,7 @@ def test_clusters_are_printed_selected_and_explained(federation: Endpoint) -> No
     assert federation.did("get", "clusters", "--field-selector=status.phase=Ready", "-o", "name") == (
         "cluster.federation/one\n"
     )
-    assert "an agent in the member" in federation.did("explain", "clusters.spec.syncMode")
+    assert "an agent in the member" in " ".join(federation.did("explain", "clusters.spec.syncMode").split())
     assert "PropagationPolicy" in federation.did("explain", "propagationpolicies")
     federation.did("apply", "--server-side", "-f", "-", stdin=CLUSTER.replace("NAME", "three"))
     federation.did("delete", "clusters", "--all")
