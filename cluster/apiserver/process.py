@@ -30,8 +30,10 @@ def run(
         format="%(asctime)s %(levelname)s %(name)s: %(message)s",
     )
     from cluster.apiserver import app
+    from cluster.apiserver.background import memory_release
     from cluster.apiserver.profile import CLUSTER
 
+    memory_release.use_one_heap()
     selected = profile() if profile is not None else CLUSTER
     # Objects here are long-lived and not cyclic, so frequent full collections would only cost time.
     gc.freeze()

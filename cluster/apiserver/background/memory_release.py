@@ -7,6 +7,14 @@ from collections.abc import Callable
 
 FIRST, INTERVAL = 5.0, 60.0
 """Seconds until the first run, and between runs."""
+_M_ARENA_MAX = -8
+
+
+def use_one_heap() -> None:
+    """Make all threads allocate from the main heap, the only one that malloc_trim can shrink completely."""
+    configure = getattr(ctypes.CDLL(None), "mallopt", None)
+    if configure is not None:
+        configure(_M_ARENA_MAX, 1)
 
 
 async def run(sweep: Callable[[], None]) -> None:

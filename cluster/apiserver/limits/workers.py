@@ -56,7 +56,10 @@ async def run(tenant: str, function: Callable[[*_Arguments], _Result], *argument
     future = loop.run_in_executor(_pool(), function, *arguments)
     # A thread cannot be cancelled, so the turn lasts until it finishes even if the client disconnects.
     future.add_done_callback(functools.partial(_end_turn, turn))
-    return await asyncio.shield(future)
+    try:
+        return await asyncio.shield(future)
+    finally:
+        del future  # with an exception's traceback it would form a cycle that keeps the request in memory
 
 
 def _end_turn(turn: asyncio.Lock, future: "asyncio.Future[Any]") -> None:
