@@ -1,0 +1,518 @@
+"""
+The inventory's settings on real hosts.
+
+One cluster is created with many settings, which are then changed, broken and removed, in the order of the tests.
+Another cluster runs with a third-party CNI configuration.
+"""
+
+import asyncio
+import contextlib
+import dataclasses
+import datetime as dt
+import gzip
+import ipaddress
+import json
+import pathlib
+import uuid
+
+import pytest
+import yaml
+from cryptography import x509
+
+from cluster.pki.authority import make_authority
+from inventory.sources.nspawn import local_cluster
+from provisioner.bundle.debian.fetch import unpack_packages
+from provisioner.machines.base_image import REQUIRED_PACKAGES, BaseImage
+from provisioner.machines.nspawn import NspawnMachines
+from provisioner.machines.subnets import choose_subnet
+from provisioner.state import ClusterHome
+from tests.long_runs import long_run
+from tests.machines import site_services
+from tests.machines.conftest import WEB, Operator, run
+from tests.machines.plain_hosts import Hosts
+from tests.machines.site_services import LOGIN, PLAIN_PORT, TLS_PORT, send, sleeper
+from tests.waiting import eventually
+
+pytestmark = [long_run, pytest.mark.timeout(900)]
+
+MASTER, WORKER = 0, 1
+CTR = "/opt/hanse/current/bin/ctr --namespace k8s.io"
+TEMPLATE_TEXT = "{{ 6 * 7 }} {% raw %} $HOME %h\n"
+AUDIT_LOG = "/var/log/hanse/audit/audit.log"
+
+
+@dataclasses.dataclass
+class Site:
+    """An operator with plain hosts and a directory for the inventory and its files."""
+
+    name: str
+    operator: Operator
+    hosts: Hosts
+    folder: pathlib.Path
+
+    def address(self, number):
+        return self.hosts.spec.hosts[number].address
+
+    def provision(self, inventory, *options, code=0):
+        hosts = [
+            {"name": f"n{number}", "address": self.address(number), **given}
+            for number, given in enumerate(inventory["hosts"])
+        ]
+        document = {**inventory, "name": self.name, "ssh": {"key": str(self.hosts.home.ssh_key)}, "hosts": hosts}
+        path = self.folder / "cluster.yaml"
+        path.write_text(yaml.safe_dump(document))
+        done = self.operator.provision(
+            "cluster", f"--inventory={path}", "--accept-new-host-keys", "--no-merge", *options
+        )
+        assert done.code == code, done.err + done.out
+        return done.out + done.err
+
+    def try_kubectl(self, *arguments, stdin=""):
+        kubeconfig = self.operator.home / "clusters" / self.name / "kubeconfig"
+        return run([self.operator.kubectl_binary, f"--kubeconfig={kubeconfig}", *arguments], stdin=stdin)
+
+    def kubectl(self, *arguments, stdin=""):
+        done = self.try_kubectl(*arguments, stdin=stdin)
+        assert done.code == 0, done.err
+        return done.out
+
+    def get(self, *arguments):
+        return json.loads(self.kubectl("get", *arguments, "-o", "json"))
+
+    def create_pod(self, image, pull="Never", node="n1", **spec):
+        name = f"pod-{uuid.uuid4().hex[:8]}"
+        containers = [{"name": "main", "image": image, "imagePullPolicy": pull}]
+        spec = {"nodeName": node, "terminationGracePeriodSeconds": 0, "containers": containers, **spec}
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+        self.kubectl("create", "-f", "-", stdin=json.dumps(pod))
+        return name
+
+    def outcome(self, pod):
+        """Return `Running`, or the message of the failed pull."""
+
+        def settled():
+            status = self.get("pod", pod)["status"]
+            waiting = status.get("containerStatuses", [{}])[0].get("state", {}).get("waiting", {})
+            return "Running" if status["phase"] == "Running" else "Image" in waiting.get("reason", "") and str(waiting)
+
+        return eventually(settled, f"{pod} runs or cannot get its image", timeout=120)
+
+    def pull(self, image):
+        pod = self.create_pod(image, "Always")
+        outcome = self.outcome(pod)
+        self.kubectl("delete", "pod", pod, "--wait=false")
+        return outcome
+
+    def user_of(self, token):
+        """Return the user that a token authenticates, or None."""
+        review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
+        status = json.loads(self.kubectl("create", "-o", "json", "-f", "-", stdin=json.dumps(review)))["status"]
+        return status["user"] if status.get("authenticated") else None
+
+    def rejection(self, *arguments):
+        """Return the error for an object to create; empty if the apiserver admits it."""
+        done = self.try_kubectl(*arguments, "--dry-run=server")
+        return done.err if done.code else ""
+
+    def command_line(self, number, unit):
+        return self.hosts.sh(number, f"tr '\\0' ' ' < /proc/$(systemctl show -P MainPID {unit})/cmdline")
+
+
+@contextlib.contextmanager
+def plain_site(operator, name, count, folder):
+    home = ClusterHome(operator.home, f"{name}-hosts")
+
+    def remove():
+        operator.provision("destroy", name, "--purge", "--forget-unreachable")
+        asyncio.run(NspawnMachines(home, "10.89.255.0/24").destroy(print))  # uses the journal, not the subnet
+        home.remove()
+
+    remove()
+    subnet = choose_subnet(("10.96.0.0/16", "10.244.0.0/16"))
+    spec = local_cluster(name, count, subnet, str(home.ssh_key))
+    try:
+        # Debian 12's crun is too old for containerd 2.
+        machines = NspawnMachines(home, subnet, share_releases=False, image=BaseImage("trixie", REQUIRED_PACKAGES))
+        asyncio.run(machines.create(spec.hosts, print))
+        hosts = Hosts(spec, machines, home)
+        for number in range(count):
+            hosts.await_boot(number)
+        yield Site(name, operator, hosts, folder)
+    finally:
+        remove()
+
+
+@pytest.fixture(scope="module")
+def site(operator, tmp_path_factory):
+    with plain_site(operator, "settings", 2, tmp_path_factory.mktemp("settings")) as created:
+        yield created
+
+
+@pytest.fixture(scope="module")
+def gateway(site):
+    """The address of this machine on the hosts' network, for which the site's certificate is valid too."""
+    address = str(ipaddress.ip_network(f"{site.address(MASTER)}/24", strict=False)[1])
+    site_services.write_certificates(site.folder, address, site.address(MASTER))
+    return address
+
+
+@pytest.fixture(scope="module")
+def issuer(site, gateway):
+    with site_services.oidc_provider(gateway, site.folder) as url:
+        yield url
+
+
+@pytest.fixture(scope="module")
+def proxy(site, gateway):
+    with site_services.http_proxy(gateway, site.address(MASTER)) as served:
+        yield served
+
+
+@pytest.fixture(scope="module")
+def registry(site, gateway, tmp_path_factory):
+    """The addresses of the registry with TLS and a login, and of the one without. Also installs crun on the worker."""
+    root = tmp_path_factory.mktemp("packages")
+    unpack_packages({"trixie": ["crun", "libyajl2", "docker-registry"]}, tmp_path_factory.mktemp("downloads"), root)
+    site_services.start_registry(site.hosts, MASTER, root / "usr/bin/docker-registry", site.folder)
+    send(site.hosts, WORKER, "/usr/bin/crun", (root / "usr/bin/crun").read_bytes())
+    send(site.hosts, WORKER, "/usr/lib/libyajl.so.2", next(root.rglob("libyajl.so.2")).read_bytes())
+    site.hosts.sh(WORKER, "echo 127.0.0.1 origin.test >> /etc/hosts")  # nothing listens there
+    return f"{site.address(MASTER)}:{TLS_PORT}", f"{site.address(MASTER)}:{PLAIN_PORT}"
+
+
+@pytest.fixture(scope="module")
+def bare(site):
+    """The inventory with only the settings that cannot change."""
+    for number in (MASTER, WORKER):
+        # These two are the only directories of a local machine that are not on an overlay.
+        site.hosts.sh(
+            number,
+            "set -e; mkdir /data; mount --bind /var/lib/containerd /data; umount /var/lib/containerd /var/lib/etcd",
+        )
+    directories = {name: f"/data/{name}" for name in ("containerd", "kubelet", "etcd")}
+    return {"hosts": [{}, {}], "data_directories": directories}
+
+
+@pytest.fixture(scope="module")
+def first(site, bare, registry, issuer, proxy):
+    secure, plain = registry
+    own_ca = make_authority("site cluster CA", now=dt.datetime.now(dt.UTC))
+    files = {
+        "own-ca.crt": own_ca.certificate_pem,
+        "own-ca.key": own_ca.key_pem,
+        "login": f"{':'.join(LOGIN)}\r\n".encode(),
+        "token": b"first secret",
+        "first.tar": sleeper("air-gap.test/first:1"),
+        "second.tar.gz": gzip.compress(sleeper("air-gap.test/second:1")),
+        "policy.yaml": b"{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Request, verbs: [create]}]}",
+    }
+    for name, content in files.items():
+        (site.folder / name).write_bytes(content)
+    return {
+        **bare,
+        "registries": {
+            secure: {"ca": "site-ca.crt", "credentials": "login"},
+            plain: {"insecure": True},
+            "origin.test": {"mirrors": [f"https://{secure}"]},
+        },
+        "pull_proxy": {"url": proxy[0], "no_proxy": [plain, "origin.test"]},
+        "image_archives": ["first.tar"],
+        "control_plane": {
+            "ca": {"certificate": "own-ca.crt", "key": "own-ca.key"},
+            "oidc": {
+                "issuer_url": issuer,
+                "client_id": "hanse",
+                "ca": "site-ca.crt",
+                "username_prefix": 'a "b" {{ 6 * 7 }} $HOME %h\\:',
+                "groups_claim": "groups",
+            },
+            "admission": {"enable": ["DenyServiceExternalIPs"]},
+            "pod_security": "baseline",
+            "extra_args": {
+                "apiserver": {"service-node-port-range": "20000-20100"},
+                "controller_manager": {"terminated-pod-gc-threshold": 100},
+                "scheduler": {"leader-elect-lease-duration": "20s"},
+                "etcd": {"snapshot-count": 5000},
+            },
+        },
+        "kubelet": {"maxPods": 50, "systemReserved": {"cpu": "100m"}},
+        "extra_args": {"kubelet": {"sync-frequency": "30s"}, "kube_proxy": {"v": 2}},
+        "sysctls": {"net.core.somaxconn": 1234},
+        "files": [
+            {"path": "/etc/site/note", "content": TEMPLATE_TEXT},
+            {"path": "/etc/site/token", "source": "token", "mode": "0600"},
+        ],
+        "groups": {"fast": {"kubelet": {"maxPods": 60}, "runtimes": {"crun": {"binary": "/usr/bin/crun"}}}},
+        "hosts": [
+            {},
+            {
+                "groups": ["fast"],
+                "kubelet": {"evictionHard": {"memory.available": "50Mi"}},
+                "labels": {"node-role.kubernetes.io/worker": "", "tier": "a"},
+                "taints": ["dedicated=a:PreferNoSchedule"],
+            },
+        ],
+    }
+
+
+@pytest.fixture(scope="module")
+def second(site, first, registry):
+    secure, _ = registry
+    plane = first["control_plane"]
+    return {
+        **first,
+        "registries": {secure: first["registries"][secure]},
+        "pull_proxy": {**first["pull_proxy"], "no_proxy": [site.address(MASTER), "origin.test"]},
+        "image_archives": ["second.tar.gz"],
+        "control_plane": {
+            **plane,
+            "oidc": {**plane["oidc"], "client_id": "other", "username_prefix": "-"},
+            "audit": {"policy": "policy.yaml", "max_backups": 2},
+            "admission": {"disable": ["DefaultTolerationSeconds"]},
+            "pod_security": {"enforce": "restricted", "exempt_namespaces": ["default"]},
+            "extra_args": {"apiserver": {"service-node-port-range": "21000-21100"}, "etcd": {"snapshot-count": 6000}},
+        },
+        "kubelet": {"maxPods": 40},
+        "sysctls": {"net.core.somaxconn": 2345},
+        "files": [{"path": "/etc/site/token", "source": "token", "mode": "0600"}],
+        "groups": {"fast": {"runtimes": {"other": {"binary": "/usr/bin/crun"}}}},
+        "hosts": [{}, {"groups": ["fast"], "labels": {"tier": "b"}, "taints": ["dedicated=b:PreferNoSchedule"]}],
+    }
+
+
+def token(site, issuer, client):
+    return site_services.id_token(issuer, site.folder / "site-ca.crt", client, "u1", {"groups": ["ops"]})
+
+
+def max_pods(site):
+    return [node["status"]["capacity"]["pods"] for node in site.get("nodes")["items"]]
+
+
+def runtime_classes(site):
+    return [one["handler"] for one in site.get("runtimeclasses")["items"]]
+
+
+def runtime_of(site, pod):
+    container = site.get("pod", pod)["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
+    return site.hosts.sh(WORKER, f"cat /run/containerd/io.containerd.runtime.v2.task/k8s.io/{container}/runtime")
+
+
+def pinned_images(site):
+    lines = site.hosts.sh(WORKER, f"{CTR} images list").splitlines()
+    return [line.split()[0] for line in lines if line.startswith("air-gap.test/") and "pinned=pinned" in line]
+
+
+def audit_levels(site):
+    """Create an object, and return the levels at which the audit log has recorded that."""
+    name = f"audited-{uuid.uuid4().hex[:8]}"
+    site.kubectl("create", "configmap", name)
+    return {json.loads(line)["level"] for line in site.hosts.sh(MASTER, f"grep {name} {AUDIT_LOG}; true").splitlines()}
+
+
+def node_port_rejection(site):
+    """Return the error for a port of the default range. A dry run does not check the range."""
+    return site.try_kubectl("create", "service", "nodeport", "port", "--tcp=80", "--node-port=30001").err
+
+
+EXTERNAL_IP = ("expose", "service", "kubernetes", "--name=external", "--selector=a=b", "--external-ip=192.0.2.1")
+PRIVILEGED = ("run", "privileged", f"--image={WEB}", "--privileged")
+
+
+def test_create_with_settings(site, first):
+    site.provision(first)
+
+    assert "Nothing to do" in site.provision(first)
+
+
+def test_images_come_from_registries_a_mirror_and_an_archive(site, registry, proxy):
+    secure, plain = registry
+
+    assert [site.pull(f"{host}/app:1") for host in (secure, plain, "origin.test")] == ["Running"] * 3
+    assert set(proxy[1]) == {f"CONNECT {secure}"}
+    assert site.outcome(site.create_pod("air-gap.test/first:1")) == "Running"
+    assert pinned_images(site) == ["air-gap.test/first:1"]
+
+
+def test_images_load_reaches_every_node(site):
+    (site.folder / "local.tar").write_bytes(sleeper("docker.io/library/local:1"))
+
+    done = site.operator.provision("images", "load", site.name, str(site.folder / "local.tar"))
+
+    assert done.code == 0, done.err
+    assert [site.outcome(site.create_pod("local:1", node=node)) for node in ("n0", "n1")] == ["Running"] * 2
+
+
+def test_control_plane_has_its_settings(site, issuer):
+    user = eventually(lambda: site.user_of(token(site, issuer, "hanse")), "the apiserver has the provider's keys")
+    assert (user["username"], user["groups"][0]) == ('a "b" {{ 6 * 7 }} $HOME %h\\:u1', "oidc:ops")
+    assert audit_levels(site) == {"Metadata"}
+    assert "external IPs" in site.rejection(*EXTERNAL_IP)
+    assert "baseline" in site.rejection(*PRIVILEGED)
+    assert "20000-20100" in node_port_rejection(site)
+    assert site.get("lease", "kube-scheduler", "-n", "kube-system")["spec"]["leaseDurationSeconds"] == 20
+    assert "--terminated-pod-gc-threshold=100" in site.command_line(MASTER, "kube-controller-manager")
+    assert "--snapshot-count=5000" in site.command_line(MASTER, "etcd")
+    served = x509.load_pem_x509_certificate(site.hosts.sh(MASTER, "cat /etc/kubernetes/pki/apiserver.crt").encode())
+    served.verify_directly_issued_by(x509.load_pem_x509_certificate((site.folder / "own-ca.crt").read_bytes()))
+
+
+def test_nodes_have_their_settings(site):
+    node = site.get("node", "n1")
+    assert max_pods(site) == ["50", "60"]
+    assert node["status"]["allocatable"]["cpu"] == f"{int(node['status']['capacity']['cpu']) * 1000 - 100}m"
+    configuration = json.loads(site.kubectl("get", "--raw", "/api/v1/nodes/n1/proxy/configz"))["kubeletconfig"]
+    assert configuration["evictionHard"]["memory.available"] == "50Mi"
+    assert node["metadata"]["labels"].items() >= {"node-role.kubernetes.io/worker": "", "tier": "a"}.items()
+    assert node["spec"]["taints"] == [{"key": "dedicated", "value": "a", "effect": "PreferNoSchedule"}]
+    assert "--sync-frequency=30s" in site.command_line(WORKER, "kubelet")
+    assert "--v=2" in site.command_line(WORKER, "kube-proxy")
+    shown = site.hosts.sh(WORKER, "cd /etc/site; cat /proc/sys/net/core/somaxconn note token; stat -c ' %a' token")
+    assert shown == f"1234\n{TEMPLATE_TEXT}first secret 600\n"
+    site.hosts.sh(MASTER, "ls /data/etcd/member /data/kubelet/config.yaml /data/containerd/io.containerd.metadata*")
+
+
+def test_pod_runs_with_an_additional_runtime(site):
+    eventually(lambda: runtime_classes(site) == ["crun"], "the RuntimeClass exists", timeout=120)
+    pod = site.create_pod(WEB, node="", runtimeClassName="crun")
+
+    assert site.outcome(pod) == "Running"
+    assert runtime_of(site, pod) == "/usr/bin/crun"
+
+
+def test_plugin_stays_chained_into_the_built_in_network(site):
+    path = "/etc/cni/net.d/10-hanse.conflist"
+    configuration = json.loads(site.hosts.sh(WORKER, f"cat {path}"))
+    configuration["plugins"].append({"type": "tuning", "sysctl": {"net.core.somaxconn": "777"}})
+    configuration["plugins"][0]["mtu"] = 1300  # makes kube-proxy write the file again
+    send(site.hosts, WORKER, "/opt/cni/bin/tuning", pathlib.Path("/usr/lib/cni/tuning").read_bytes())
+    send(site.hosts, WORKER, path, json.dumps(configuration).encode(), "644")
+    site.hosts.sh(WORKER, "systemctl restart kube-proxy")
+    eventually(lambda: "1300" not in site.hosts.sh(WORKER, f"cat {path}"), "kube-proxy has written the file")
+
+    pod = site.create_pod(WEB)
+
+    assert site.outcome(pod) == "Running"
+    assert site.kubectl("exec", pod, "--", "cat", "/proc/sys/net/core/somaxconn") == "777\n"
+
+
+def test_dry_run_shows_the_difference_without_secrets(site, second):
+    (site.folder / "token").write_text("second secret")
+
+    plan = site.provision(second, "--dry-run")
+
+    for line in ("-maxPods: 50", "+maxPods: 40", "n1: change /etc/site/token", "n0: restart kube-apiserver"):
+        assert line in plan
+    assert "n1: import second.tar.gz" in plan
+    assert "second secret" not in plan
+    assert "puller" not in plan
+    assert site.hosts.sh(WORKER, "cat /etc/site/token") == "first secret"
+
+
+def test_change_settings(site, second, registry, issuer, proxy):
+    secure, plain = registry
+    site.kubectl("label", "node", "n1", "by-hand=yes")
+    site.kubectl("taint", "node", "n1", "by-hand:PreferNoSchedule")
+
+    output = site.provision(second)
+
+    assert output.rindex("n0: restart") < output.index("n1: change")
+    proxy[1].clear()
+    assert (site.pull(f"{secure}/app:1"), proxy[1]) == ("Running", [])
+    assert "HTTP response to HTTPS client" in site.pull(f"{plain}/app:1")
+    assert "connection refused" in site.pull("origin.test/app:1")
+    assert pinned_images(site) == ["air-gap.test/second:1"]
+    assert site.user_of(token(site, issuer, "other"))["username"] == "u1"
+    assert site.user_of(token(site, issuer, "hanse")) is None
+    assert audit_levels(site) == {"Request"}
+    assert site.rejection(*EXTERNAL_IP) == site.rejection(*PRIVILEGED) == ""
+    assert "restricted" in site.rejection(*PRIVILEGED, "--namespace=kube-public")
+    assert "tolerations" not in site.kubectl(*PRIVILEGED, "--dry-run=server", "-o", "json")
+    assert "21000-21100" in node_port_rejection(site)
+    assert "--snapshot-count=6000" in site.command_line(MASTER, "etcd")
+    node = site.get("node", "n1")
+    assert max_pods(site) == ["40", "40"]
+    assert node["metadata"]["labels"].items() >= {"tier": "b", "by-hand": "yes"}.items()
+    assert "node-role.kubernetes.io/worker" not in node["metadata"]["labels"]
+    assert {(one["key"], one.get("value")) for one in node["spec"]["taints"]} == {("by-hand", None), ("dedicated", "b")}
+    assert site.hosts.sh(WORKER, "cat /proc/sys/net/core/somaxconn /etc/site/*") == "2345\nsecond secret"
+    eventually(lambda: runtime_classes(site) == ["other"], "the RuntimeClass is replaced", timeout=120)
+
+
+def test_setting_that_breaks_the_first_host_is_rolled_back(site, second):
+    flags = {"apiserver": {"request-timeout": "soon"}}
+    broken = {**second, "control_plane": {**second["control_plane"], "extra_args": flags}, "kubelet": {"maxPods": 30}}
+    worker = "systemctl show -P MainPID kubelet; cat /var/lib/kubelet/config.yaml"
+    before = site.hosts.sh(WORKER, worker)
+
+    output = site.provision(broken, code=1)
+
+    assert "n0: the new settings failed and were rolled back" in output
+    assert "request-timeout" in output
+    assert site.hosts.sh(WORKER, worker) == before
+    assert max_pods(site) == ["40", "40"]
+    assert "Nothing to do" in site.operator.provision("cluster", site.name, "--no-merge").out
+
+
+def test_settings_that_cannot_change_are_rejected(site, second):
+    other_ca = {"certificate": "site-ca.crt", "key": "own-ca.key"}
+
+    assert "data_directories" in site.provision({**second, "data_directories": {}}, code=2)
+    assert "cannot change its CA" in site.provision({**second, "control_plane": {"ca": other_ca}}, code=2)
+
+
+def test_remove_settings(site, bare, registry, issuer):
+    site.provision({**bare, "control_plane": {"audit": False}})
+
+    assert "unknown authority" in site.pull(f"{registry[0]}/app:1")
+    assert pinned_images(site) == []
+    assert site.user_of(token(site, issuer, "other")) is None
+    assert audit_levels(site) == set()
+    assert site.rejection(*PRIVILEGED, "--namespace=kube-public") == node_port_rejection(site) == ""
+    assert "tolerations" in site.kubectl(*PRIVILEGED, "--dry-run=server", "-o", "json")
+    assert "snapshot-count" not in site.command_line(MASTER, "etcd")
+    assert "sync-frequency" not in site.command_line(WORKER, "kubelet")
+    node = site.get("node", "n1")
+    assert max_pods(site) == ["110", "110"]
+    assert "tier" not in node["metadata"]["labels"]
+    assert [one["key"] for one in node["spec"]["taints"]] == ["by-hand"]
+    left = "cat /proc/sys/net/core/somaxconn; ls -A /etc/site; ls /etc/containerd; systemctl show -P EnvironmentFiles"
+    assert site.hosts.sh(WORKER, f"{left} containerd").split() == ["4096", "config.toml"]
+    eventually(lambda: not runtime_classes(site), "the RuntimeClass is removed", timeout=120)
+
+
+def test_destroy_empties_and_unmounts_the_data_directories(site):
+    done = site.operator.provision("destroy", site.name, "--purge")
+
+    assert done.code == 0, done.err + done.out
+    assert site.hosts.sh(MASTER, "find /data -mindepth 2; grep /var/lib/ /proc/mounts; true") == ""
+
+
+def test_cluster_runs_with_a_third_party_cni_configuration_and_a_chained_plugin(operator, tmp_path):
+    ipam = {"type": "host-local", "subnet": "10.244.0.0/24"}
+    plugins = [
+        {"type": "other-net", "ipam": ipam},
+        {"type": "tuning", "sysctl": {"net.core.somaxconn": "777"}},
+    ]
+    with plain_site(operator, "other-cni", 1, tmp_path) as site:
+        site.provision({"hosts": [{}], "network": {"pod_network": "none", "kube_proxy": False}})
+        assert "network not ready" in operator.provision("status", site.name).out
+        assert site.hosts.sh(0, "ls /etc/cni/net.d; systemctl is-active kube-proxy; true") == "inactive\n"
+
+        configuration = json.dumps({"cniVersion": "1.0.0", "name": "other", "plugins": plugins})
+        send(site.hosts, 0, "/opt/cni/bin/other-net", pathlib.Path("/usr/lib/cni/ptp").read_bytes())
+        send(site.hosts, 0, "/etc/cni/net.d/05-other.conflist", configuration.encode())
+        site.kubectl("wait", "node/n0", "--for=condition=Ready", "--timeout=120s")
+        pod = site.create_pod(WEB, node="n0")
+
+        def failing_status():
+            output = operator.provision("status", site.name).out
+            return "cannot create Pod sandboxes" in output and output
+
+        status = eventually(failing_status, "status reports the missing plugin", timeout=120)
+        assert "is not healthy" in status
+        assert "tuning" in status
+
+        send(site.hosts, 0, "/opt/cni/bin/tuning", pathlib.Path("/usr/lib/cni/tuning").read_bytes())
+        assert site.outcome(pod) == "Running"
+        assert site.kubectl("exec", pod, "--", "cat", "/proc/sys/net/core/somaxconn") == "777\n"
+        assert "is healthy" in operator.provision("status", site.name).out
