@@ -12,6 +12,7 @@ The state on the operator's machine: `$HANSE_HOME`, with one directory per clust
     clusters/NAME/journal        the resources created for the cluster
     clusters/NAME/ledger         what was done, when and by whom
     clusters/NAME/snapshots/     encrypted etcd snapshots
+    clusters/NAME/shared-state.json   the location and key of the shared state, if there is one
     clusters/NAME/lock           held by the run that is changing the cluster
     federation-hosts/NAME/       the same for a federation's control plane; federations/ belongs to `federate`
 """
@@ -21,7 +22,7 @@ import fcntl
 import os
 import re
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
@@ -115,6 +116,9 @@ class ClusterHome:
         self.snapshots = self.path / "snapshots"
         self.machines = self.path / "machines"
         self.releases = self.path / "releases"
+        self.adoption = self.path / "adopting.json"
+        self.checkpoint: Callable[[], None] = lambda: None
+        """Uploads a shared state. Call it before hosts receive keys, so that a killed run cannot lose them."""
         self._record = self.path / "cluster.json"
 
     def command(self, verb: str) -> str:
@@ -227,7 +231,7 @@ class ClusterHome:
                     next_step="Wait until it finishes, then run again.",
                 ) from error
             file.truncate(0)
-            file.write(f"{os.getpid()}{_verb()}")
+            file.write(f"{os.getpid()}{current_command()}")
             file.flush()
             self._remove_half_written()
             yield
@@ -244,7 +248,7 @@ class ClusterHome:
                     Path(folder, name).unlink(missing_ok=True)
 
 
-def _verb() -> str:
+def current_command() -> str:
     """Return the current command without its arguments, e.g. ` (provision nodes add)`."""
     context = click.get_current_context(silent=True)
     return f" ({context.command_path})" if context else ""

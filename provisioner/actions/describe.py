@@ -84,7 +84,7 @@ class DescribedCluster(NamedTuple):
     record: ClusterRecord
 
 
-def describe_options(home: ClusterHome, options: ClusterOptions) -> DescribedCluster:
+def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bool = False) -> DescribedCluster:
     """Return the desired cluster. Writes nothing. Raises InventoryError or InvalidInventoryError."""
     known = home.read_record()
     if known and known.destroying:
@@ -92,6 +92,12 @@ def describe_options(home: ClusterHome, options: ClusterOptions) -> DescribedClu
             f"{home.kind} {home.name} is partially destroyed",
             why="an earlier destroy did not finish",
             next_step=f"Run `{home.command('destroy')}` again, then create it again.",
+        )
+    if home.adoption.exists() and not adopting:
+        raise ProvisionError(
+            f"cluster {home.name} is partially adopted",
+            why="an earlier `provision adopt` did not finish",
+            next_step="Run the same `provision adopt` command again.",
         )
     require_no_pending_change(home)
     if options.cloud and not Provider(options.provider or (known.provider if known else "local")).is_cloud:

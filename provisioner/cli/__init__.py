@@ -33,6 +33,8 @@ COMMANDS = {
     "etcd": LazyCommand("provisioner.cli.etcd:etcd", "Manage etcd: health, backup (snapshots) and restore."),
     "certs": LazyCommand("provisioner.cli.certs:certs", "Show certificate expiry and rotate certificates."),
     "secrets": LazyCommand("provisioner.cli.secrets:secrets", "Show and rotate the keys that encrypt Secrets at rest."),
+    "state": LazyCommand("provisioner.cli.state:state", "Export, import or share a cluster's state and keys."),
+    "adopt": LazyCommand("provisioner.cli.state:adopt", "Rebuild a lost state from a running cluster's hosts."),
     "upgrade": LazyCommand("provisioner.cli.upgrade:upgrade", "Upgrade hosts to another release in a rolling update."),
     "bundle": LazyCommand("provisioner.cli.upgrade:bundle", "Export or import a release for air-gapped hosts."),
     "os-update": LazyCommand("provisioner.cli.os_update:os_update", "Update the OS packages on every host."),

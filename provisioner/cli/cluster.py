@@ -1,5 +1,6 @@
 """The `provision` commands that create, inspect and destroy a cluster. Exit codes are documented in `cli.frame`."""
 
+import datetime as dt
 from pathlib import Path
 from typing import Any
 
@@ -8,6 +9,7 @@ import click
 from inventory.model import LogSettings
 from provisioner import kubeconfig
 from provisioner.actions.cluster.login import page_login
+from provisioner.actions.cluster.personal_kubeconfig import parse_lifetime, personal_kubeconfig
 from provisioner.actions.cluster.preflight import check_hosts
 from provisioner.actions.cluster.verify import verify_cluster
 from provisioner.actions.describe import ClusterOptions, describe_options
@@ -134,7 +136,7 @@ def cluster(
     """Create a cluster, or reconcile it with its inventory. Safe to run repeatedly."""
     how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
-        home, file = resolve_home(name, inventory, progress)
+        home, file = resolve_home(name, inventory, progress, how)
         options = ClusterOptions(
             nodes=nodes,
             masters=masters,
@@ -221,7 +223,7 @@ def preflight(
 
     how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
-        home, file = resolve_home(name, inventory, progress)
+        home, file = resolve_home(name, inventory, progress, how)
         described = describe_options(home, ClusterOptions(inventory=file)) if file else read_cluster(home)
         run = new_run(home, described, progress, how)
         found = run_offline_checks(run.spec, skipped)
@@ -274,11 +276,29 @@ def verify(name: str, as_json: bool) -> None:
 
 @click.command("kubeconfig")
 @NAME
-def print_kubeconfig(name: str) -> None:
+@click.option("--user", metavar="NAME", help="Issue personal credentials for this user instead of the administrator's.")
+@click.option("--group", "groups", multiple=True, metavar="GROUP", help="Group of the user; may be repeated.")
+@click.option("--ttl", metavar="DURATION", help="Lifetime of the user's credentials, e.g. 8h or 30d (default: 24h).")
+def print_kubeconfig(name: str, user: str | None, groups: tuple[str, ...], ttl: str | None) -> None:
     """Print the cluster's kubeconfig. If there is no virtual IP, it points to a reachable master."""
+    if user is None and (groups or ttl is not None):
+        raise click.UsageError("--group and --ttl require --user.")
+    if "" in (user, *groups):
+        raise click.UsageError("--user and --group must not be empty.")
+    try:
+        lifetime = parse_lifetime("24h" if ttl is None else ttl)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--ttl") from error
     with working_on(name, False, ConnectionOptions(), changes=False) as work:
         _require_reachable_master(work)
-        click.echo(work.home.kubeconfig.read_text(), nl=False)
+        if user is None:
+            click.echo(work.home.kubeconfig.read_text(), nl=False)
+            return
+        config, expires = personal_kubeconfig(work.home, user, groups, lifetime, dt.datetime.now(dt.UTC))
+        work.progress.end()
+        click.echo(kubeconfig.to_bytes(config).decode(), nl=False)
+        access = "bypass RBAC" if "system:masters" in groups else "have the permissions that RBAC bindings grant"
+        click.echo(f"The credentials {access}. They expire at {expires:%Y-%m-%d %H:%M} UTC.", err=True)
 
 
 @click.command("ui")

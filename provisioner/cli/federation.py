@@ -87,7 +87,7 @@ def init(
     )
     how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
-        home, file = resolve_home(name, inventory, progress)
+        home, file = resolve_home(name, inventory, progress, how)
         options = ClusterOptions(
             nodes=nodes,
             provider=provider or "",

@@ -12,7 +12,6 @@ import getpass
 import json
 import os
 import signal
-import stat
 import sys
 from collections.abc import Coroutine, Iterator, Mapping
 from dataclasses import dataclass
@@ -23,7 +22,6 @@ import click
 from click.core import ParameterSource
 from rich.console import Console
 
-from cluster import text_file
 from cluster.cli_support.operator_files import describe_local_error, is_output_closed
 from cluster.cli_support.options import (
     ACCEPT_NEW_HOST_KEYS as ACCEPT_NEW_HOST_KEYS,
@@ -32,10 +30,11 @@ from cluster.cli_support.options import (
     PROVIDER as PROVIDER,
     SKIP as SKIP,
 )
-from cluster.shell_quoting import shell_command
 from inventory.errors import InvalidInventoryError
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
 from provisioner.actions.inventory_file import InventoryFile, home_for, read_inventory
+from provisioner.actions.team_state import locked_state, refresh_state
+from provisioner.cli.secret_input import secret_in_file
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import disconnect
@@ -65,33 +64,7 @@ def sudo_password(wanted: bool) -> str:
 
 def password_in_file() -> str:
     """Return the password in $HANSE_BECOME_PASSWORD_FILE, or "" if that is unset. Raises InventoryError."""
-    path = os.environ.get(PASSWORD_FILE)
-    if not path:
-        return ""
-    try:
-        with open(path, "rb") as file:
-            status = os.fstat(file.fileno())
-            if stat.S_ISREG(status.st_mode) and status.st_mode & 0o077:
-                raise InventoryError(
-                    f"the sudo password file {path} is accessible to other users",
-                    why=f"its mode is {status.st_mode & 0o777:o}",
-                    next_step=f"Run `{shell_command('chmod', 600, path)}`; change the password if another user may "
-                    f"have read it.",
-                )
-            found = text_file.decode(file.read()).partition("\n")[0]
-    except (OSError, text_file.TextError) as error:
-        raise InventoryError(
-            f"cannot read the file in ${PASSWORD_FILE}",
-            why=str(error),
-            next_step="Correct the variable, or unset it and use --ask-become-pass.",
-        ) from error
-    if not found:
-        raise InventoryError(
-            f"there is no sudo password in {path}",
-            why="its first line is empty",
-            next_step="Write the password on the first line.",
-        )
-    return found
+    return secret_in_file(PASSWORD_FILE, "sudo password", "use --ask-become-pass")
 
 
 def current_kind() -> str:
@@ -105,7 +78,9 @@ def home_of(name: str) -> ClusterHome:
     return ClusterHome(hanse_home(), name, kind=current_kind())
 
 
-def resolve_home(name: str, inventory: Path | None, progress: Progress) -> tuple[ClusterHome, InventoryFile | None]:
+def resolve_home(
+    name: str, inventory: Path | None, progress: Progress, how: "ConnectionOptions"
+) -> tuple[ClusterHome, InventoryFile | None]:
     """
     Return the state directory and the inventory file. Without a NAME argument, use the inventory's name and report it.
     """
@@ -115,6 +90,7 @@ def resolve_home(name: str, inventory: Path | None, progress: Progress) -> tuple
     home, message = home_for(hanse_home(), typed, file, current_kind())
     if message:
         progress.line(message)
+    refresh_state(home, progress)
     return home, file
 
 
@@ -277,7 +253,9 @@ def working_on(name: str, as_json: bool, how: ConnectionOptions, *, changes: boo
     with reported(as_json) as progress:
         home = home_of(name)
         require_record(home)  # otherwise the lock would create a directory for a nonexistent cluster
-        with home.lock() if changes else contextlib.nullcontext():
+        if not changes:
+            refresh_state(home, progress)
+        with locked_state(home, progress) if changes else contextlib.nullcontext():
             yield CommandContext(home, read_cluster(home), progress, how, as_json)
 
 

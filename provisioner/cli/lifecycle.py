@@ -23,6 +23,7 @@ from provisioner.actions.describe import ClusterOptions, describe_options
 from provisioner.actions.nodes.joining import end_joining
 from provisioner.actions.status.read import read_status
 from provisioner.actions.status.text import status_lines
+from provisioner.actions.team_state import locked_state
 from provisioner.cli.frame import (
     CommandContext,
     ConnectionOptions,
@@ -43,6 +44,7 @@ from provisioner.plan import Change
 from provisioner.preflight.checks import run_offline_checks
 from provisioner.preflight.results import warnings_of
 from provisioner.progress import Progress
+from provisioner.sharing.link import is_shared
 from provisioner.state import ClusterHome
 
 
@@ -85,7 +87,9 @@ def reconcile(
     _check_inventory(described.spec, progress, how)
     zone_keys = _zone_keys(options)
     operator_files = _operator_files(described.spec, options, progress)
-    with home.lock():
+    with locked_state(home, progress):
+        if is_shared(home):  # another operator may have changed it while this run waited for the lock
+            described = describe_options(home, options)
         while True:
             try:
                 described = run_to_end(ensure_endpoints(home, described, progress))
@@ -180,7 +184,7 @@ def destroy(
         _require_name(home, read_cluster(home).spec, purge=purge)
     done_before = home.remove_remains()  # left by a run that was killed while deleting local files
     if exists:
-        with home.lock():
+        with locked_state(home, progress):
             run = new_run(home, read_cluster(home), progress, how)
             ending = destroy_cluster(
                 run, forget_unreachable=forget_unreachable, purge=purge, delete_volumes=delete_volumes

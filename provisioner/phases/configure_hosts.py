@@ -5,6 +5,7 @@ Finding those hosts does not need Ansible. The inputs of the files are hashed he
 the hosts, and both hashes are recorded after each run.
 """
 
+import asyncio
 import contextlib
 import datetime as dt
 import difflib
@@ -138,6 +139,7 @@ async def configure_hosts(
     """Run the playbook and record the hashes of the installed files. With `check`, change nothing."""
     if not check:
         ensure_revocations(run.home.pki, dt.datetime.now(dt.UTC))  # older clusters have no revocation list
+        await asyncio.to_thread(run.home.checkpoint)
     fresh = {host.name for host in hosts if not run.facts_of(host).files_hash}
 
     def report(host: str, text: str) -> None:

@@ -24,16 +24,8 @@ class S3Folder:
     """A snapshot location in a bucket. Raises InventoryError for an invalid `s3://BUCKET/PREFIX` or without boto3."""
 
     def __init__(self, url: str, *, endpoint: str = "") -> None:
-        bucket, _, prefix = url.removeprefix(SCHEME).partition("/")
-        if not url.startswith(SCHEME) or not bucket:
-            raise InventoryError(
-                f"{url} is not a valid S3 location",
-                why="expected s3://BUCKET or s3://BUCKET/PREFIX",
-                next_step="Correct the URL. For a server other than Amazon S3, use --s3-endpoint.",
-            )
-        self.bucket = bucket
-        self.prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
-        self._client = _client(endpoint)
+        self.bucket, self.prefix = split_url(url)
+        self._client = s3_client(endpoint)
         self._is_amazon = is_amazon(self._client.meta.endpoint_url)
 
     def __str__(self) -> str:
@@ -104,7 +96,19 @@ def is_amazon(url: str) -> bool:
     return host.endswith((".amazonaws.com", ".amazonaws.eu"))
 
 
-def _client(endpoint: str) -> Any:
+def split_url(url: str) -> tuple[str, str]:
+    """Return the bucket and the prefix, which is empty or ends with a slash. Raises InventoryError."""
+    bucket, _, prefix = url.removeprefix(SCHEME).partition("/")
+    if not url.startswith(SCHEME) or not bucket:
+        raise InventoryError(
+            f"{url} is not a valid S3 location",
+            why="expected s3://BUCKET or s3://BUCKET/PREFIX",
+            next_step="Correct the URL. For a server other than Amazon S3, use --s3-endpoint.",
+        )
+    return bucket, f"{prefix.strip('/')}/" if prefix.strip("/") else ""
+
+
+def s3_client(endpoint: str) -> Any:
     try:
         import boto3  # imported lazily, because it takes half a second
         from botocore.config import Config

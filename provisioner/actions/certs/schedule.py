@@ -44,6 +44,8 @@ Persistent=true
 WantedBy=timers.target
 """
 
+_KEPT_VARIABLES = ("KUBECONFIG", "AWS_PROFILE", "HANSE_SSH_USER", "HANSE_SSH_KEY", "HANSE_SSH_PASSWORD_FILE")
+
 
 @dataclass(frozen=True, slots=True)
 class Scheduler:
@@ -78,7 +80,7 @@ def command(name: str) -> list[str]:
 
 def environment() -> dict[str, str]:
     """Return the variables that the command needs to find the same cluster and kubeconfig."""
-    kept = {key: os.environ[key] for key in ("KUBECONFIG",) if os.environ.get(key)}
+    kept = {key: os.environ[key] for key in _KEPT_VARIABLES if os.environ.get(key)}
     return {"HANSE_HOME": str(hanse_home()), **kept}
 
 

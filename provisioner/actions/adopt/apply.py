@@ -1,0 +1,228 @@
+"""
+`provision adopt`: rebuild a lost state from the hosts. See decisions/0017-shared-state-and-adoption.md.
+
+No host has the keys of the etcd CA, the front proxy CA or the snapshots. The two CAs are replaced in the stages of a CA
+rotation. The cluster's record is written last, so no other command runs on a partial state.
+"""
+
+import asyncio
+import dataclasses
+import datetime as dt
+import shutil
+
+from cluster import settings
+from cluster.api import resources
+from cluster.machinery.status_errors import ApiError
+from cluster.pki import catalogue
+from cluster.pki.authority import load_authority, make_authority
+from cluster.pki.issue import issue_key_pair
+from cluster.process.atomic_file import write_atomically
+from cluster.stored_formats import CHANGE
+from inventory.model import HostSpec, Role
+from provisioner.actions.action_log import admin_client
+from provisioner.actions.adopt.read_hosts import differences, local_files, mismatch_error, read_hosts
+from provisioner.actions.certs.rotation_gates import SETTLE
+from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options
+from provisioner.actions.etcd.snapshot import take_snapshot
+from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
+from provisioner.actions.upgrade.steps import KEPT_SNAPSHOTS
+from provisioner.actions.write_files import with_etcd_as_it_runs, write_files
+from provisioner.errors import HostUnreachableError, InventoryError
+from provisioner.execution.failpoints import reach
+from provisioner.execution.fan_out import for_each
+from provisioner.execution.ledger import Ledger
+from provisioner.facts.host_facts import ETCD_UNIT
+from provisioner.operations import etcd
+from provisioner.phases import ca_generations
+from provisioner.phases.ca_generations import Stage
+from provisioner.phases.configure_hosts import configure_hosts
+from provisioner.phases.connect import connect_hosts, locked_hosts
+from provisioner.phases.gather_facts import gather_facts
+from provisioner.phases.health_gate import wait_api
+from provisioner.phases.issue_certificates import issue_certificates, signer_pem
+from provisioner.phases.operator_files import keep_operator_files
+from provisioner.phases.revoke_certificates import ensure_revocations
+from provisioner.phases.start_etcd import restart_member
+from provisioner.releases import begin_upgrade, keep_release, unpacked_bundle
+from provisioner.run import Run
+from provisioner.snapshots.keys import ensure_keys
+from provisioner.state import ClusterHome, ClusterRecord
+from provisioner.state_files import read_stored, write_stored
+
+OLD_SNAPSHOTS = f"{settings.SNAPSHOT_DIR}/before-adoption"
+_STAGES = {
+    Stage.TRUST: "Trust the new CAs",
+    Stage.SIGN: "Issue certificates from the new CAs",
+    Stage.DROP: "Remove the lost CAs",
+}
+_LOST = tuple(entry for entry in catalogue.AUTHORITIES if entry.name != "ca")
+_MOVE_SNAPSHOTS = """
+for file in "$1/$3"-*; do
+    [ -f "$file" ] || continue
+    mkdir -p -m 700 "$2" && mv -n "$file" "$2/" || exit
+done
+"""
+
+
+def describe_adoption(home: ClusterHome, options: ClusterOptions) -> DescribedCluster:
+    """Return the cluster to adopt. Raises InventoryError if this machine already has a state for it."""
+    has_keys = (home.pki / "ca.key").exists()
+    if not home.adoption.exists() and (home.read_record() is not None or has_keys):
+        raise InventoryError(
+            f"this machine already has a state for cluster {home.name}",
+            why=f"it is in {home.path}",
+            next_step="If that state is outdated or damaged, move the directory elsewhere and run again.",
+        )
+    spec, record = describe_options(home, options, adopting=True)
+    return DescribedCluster(
+        dataclasses.replace(spec, quorum_formed=True), dataclasses.replace(record, quorum_formed=True)
+    )
+
+
+async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> None:
+    """Adopt the cluster, or resume. The caller holds the local lock. Raises ProvisionError."""
+    home = run.home
+    stage = read_stored(
+        home.adoption, CHANGE, lambda content: Stage(content["stage"]), next_step=f"Delete {home.path} and run again."
+    )
+    if stage in (None, Stage.START):
+        await _prepare(run, overwrite=overwrite)
+        stage = Stage.TRUST
+    await connect_hosts(run, run.spec.hosts, booting=False)
+    async with locked_hosts(run):
+        with Ledger(home.ledger, "adopt").running(f"adopt {run.spec.name}"):
+            await gather_facts(run, run.spec.hosts)
+            for one in list(_STAGES)[list(_STAGES).index(stage) :]:
+                write_stored(home.adoption, CHANGE, {"stage": one})
+                with run.progress.phase(_STAGES[one]):
+                    await _run_stage(run, one)
+                reach(f"after adopt/{one}")
+            _record_release(run)
+            await write_kubeconfig(run)
+            with run.progress.phase("Take a snapshot"):
+                await take_snapshot(run, keep=KEPT_SNAPSHOTS)
+    ca_generations.end(home.pki)
+    home.write_record(record)
+    home.adoption.unlink()
+
+
+async def _prepare(run: Run, *, overwrite: bool) -> None:
+    """Build the local state and check it against the cluster. Changes no host, and keeps no keys on failure."""
+    home = run.home
+    write_stored(home.adoption, CHANGE, {"stage": Stage.START})
+    try:
+        with run.progress.phase("Read the state from the hosts"):
+            await connect_hosts(run, run.spec.hosts, booting=False, foreign_too=True)
+            found = await read_hosts(run)
+            if problems := differences(run.spec, found):
+                raise mismatch_error(run.spec, problems)
+            for path, content in local_files(run.spec, found, home.pki).items():
+                write_atomically(path, content, mode=0o600)
+            _create_lost_keys(run, dt.datetime.now(dt.UTC))
+            keep_operator_files(run.operator_files, home.files)
+            write_for(run, run.spec.api_urls[0])
+            await gather_facts(run, run.spec.hosts)
+        with run.progress.phase("Compare the inventory with the cluster"):
+            await _require_all_hosts(run)
+            if not overwrite:
+                await _require_same_files(run)
+    except BaseException:
+        for folder in (home.pki, home.files):
+            if folder.exists():
+                shutil.rmtree(folder)
+        for path in (home.kubeconfig, home.path / "admin.conf", home.adoption):
+            path.unlink(missing_ok=True)
+        raise
+
+
+def _create_lost_keys(run: Run, now: dt.datetime) -> None:
+    pki = run.home.pki
+    pki.chmod(0o700)
+    for entry in _LOST:
+        certificate = pki / f"{entry.path}.crt"
+        old, new = certificate.read_bytes(), make_authority(entry.common_name, now=now)
+        # Hosts trust the old CA until the last stage. This copy lets the ownership check accept them.
+        write_atomically(pki / ca_generations.FOLDER / "lost" / f"{entry.path}.crt", old, mode=0o644)
+        write_atomically(pki / f"{entry.path}.key", new.key_pem, mode=0o600)
+        write_atomically(certificate, old + new.certificate_pem, mode=0o644)
+    ensure_keys(pki)
+    ensure_revocations(pki, now)
+    authority = load_authority((pki / "ca.crt").read_bytes(), (pki / "ca.key").read_bytes())
+    content = catalogue.ADMIN.content(catalogue.HostFacts("operator"), catalogue.ClusterFacts())
+    pair = issue_key_pair(authority, content, now=now, lifetime=catalogue.ADMIN.lifetime)
+    write_atomically(pki / "admin.key", pair.key_pem, mode=0o600)
+    write_atomically(pki / "admin.crt", pair.certificate_pem, mode=0o644)
+
+
+async def _require_all_hosts(run: Run) -> None:
+    """Compare Nodes and apiservers with the inventory. A master that is left out would lose access to etcd."""
+    try:
+        async with admin_client(run) as client:
+            nodes = {node["metadata"]["name"] for node in (await client.list(resources.NODES))["items"]}
+            apiservers = await client.get(resources.ENDPOINTS, "kubernetes", namespace="default")
+    except (ApiError, TimeoutError) as error:
+        raise HostUnreachableError(
+            f"cannot list the Nodes of cluster {run.spec.name}",
+            why=str(error) or "the API does not respond",
+            next_step="Nothing was changed. Start etcd and the apiservers, then run again.",
+        ) from error
+    problems = [f"Node {name} is not listed" for name in sorted(nodes - {host.name for host in run.spec.hosts})]
+    problems += [f"there is no Node {host.name}" for host in run.spec.with_role(Role.NODE) if host.name not in nodes]
+    serving = {one["ip"] for subset in apiservers.get("subsets") or () for one in subset.get("addresses") or ()}
+    missing = sorted(serving - {host.address for host in run.spec.masters})
+    problems += [f"the master at {address} is not listed" for address in missing]
+    if problems:
+        raise mismatch_error(run.spec, problems)
+
+
+async def _require_same_files(run: Run) -> None:
+    changed: set[str] = set()
+    for release in {run.facts_of(host).release for host in run.spec.hosts}:
+        hosts = [host for host in run.spec.hosts if run.facts_of(host).release == release]
+        results = await configure_hosts(with_etcd_as_it_runs(run), release, hosts, check=True)
+        changed |= {path for result in results.values() for path in result.changed}
+    # The playbook reports keys under a placeholder, and etcd's unit contains a hash of its CA.
+    expected = ("certificates and keys", f"{settings.PKI_DIR}/", f"/etc/systemd/system/{ETCD_UNIT}.service")
+    if unexpected := sorted(path for path in changed if not path.startswith(expected)):
+        raise InventoryError(
+            f"the inventory would change the configuration of cluster {run.spec.name}",
+            why=f"these files differ: {', '.join(unexpected)}",
+            next_step="Nothing was changed. Add the missing settings to the inventory. If the differences are "
+            "intended, or another version of Hanse wrote the files, add --overwrite.",
+        )
+
+
+async def _run_stage(run: Run, stage: Stage) -> None:
+    pki = run.home.pki
+    if stage is Stage.DROP:
+        for entry in _LOST:
+            write_atomically(pki / f"{entry.path}.crt", signer_pem(pki, entry), mode=0o644)
+    if stage is not Stage.TRUST:
+        await asyncio.to_thread(issue_certificates, run.spec, pki, dt.datetime.now(dt.UTC))
+    await write_files(run, run.spec.hosts)
+    members = run.spec.with_role(Role.ETCD)
+    for host in members:
+        unit = run.facts_of(host).unit(ETCD_UNIT)
+        if unit.stale or not unit.active:
+            await restart_member(run, host)
+    if stage is Stage.TRUST:
+        await for_each(members, lambda host: _move_old_snapshots(run, host))
+    if stage is not Stage.DROP:
+        await asyncio.sleep(SETTLE)
+    await for_each(run.spec.masters, lambda host: wait_api(run, host))
+
+
+async def _move_old_snapshots(run: Run, host: HostSpec) -> None:
+    """Keep snapshots that only the lost key decrypts out of the way of `etcd collect` and `etcd restore`."""
+    argv = ["sh", "-c", _MOVE_SNAPSHOTS, "sh", str(settings.SNAPSHOT_DIR), OLD_SNAPSHOTS, run.spec.name]
+    await etcd.run_checked(run.transport(host), argv, "move the old snapshots")
+
+
+def _record_release(run: Run) -> None:
+    """Record the hosts' release. If they run several, record an unfinished upgrade to that of the first master."""
+    facts = run.facts_of(run.spec.masters[0])
+    release = unpacked_bundle(run.home, facts.release, facts.releases[facts.release])
+    keep_release(run.home, release)
+    if any(run.facts_of(host).release != release.digest for host in run.spec.hosts):
+        begin_upgrade(run.home, release)
+        run.progress.line(f"warning: an upgrade did not finish; run `{run.home.command('upgrade')}`")

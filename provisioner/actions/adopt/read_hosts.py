@@ -1,0 +1,112 @@
+"""Copy certificates and keys from a running cluster's hosts, after checking that the inventory describes it."""
+
+import base64
+import json
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from cluster.pki import catalogue
+from cluster.settings import PKI_DIR
+from inventory.model import ClusterSpec, HostSpec, Role
+from provisioner.errors import HostUnfitError, InventoryError, ProvisionError
+from provisioner.execution.fan_out import for_each
+from provisioner.phases.issue_certificates import host_files
+from provisioner.phases.revoke_certificates import LIST
+from provisioner.run import Run
+from provisioner.snapshots.keys import PUBLIC_FILE
+
+HostFiles = Mapping[str, bytes]
+"""Absolute path on the host -> content."""
+
+_KUBECONFIG = "/etc/kubernetes/kubelet.conf"
+_APISERVER = "/etc/systemd/system/kube-apiserver.service"
+_CONTROLLER_MANAGER = "/etc/systemd/system/kube-controller-manager.service"
+_ETCD = "/etc/systemd/system/etcd.service"
+_ETCD_SERVERS = "/etc/kubernetes/etcd-servers.env"
+_BUNDLES = tuple(f"{entry.path}.crt" for entry in catalogue.AUTHORITIES)
+_PEM = re.compile(rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----\n", re.DOTALL)
+_READ = """
+import base64, json, os, sys
+print(json.dumps({p: base64.b64encode(open(p, "rb").read()).decode() for p in sys.argv[1:] if os.path.isfile(p)}))
+"""
+
+
+async def read_hosts(run: Run) -> dict[str, HostFiles]:
+    """Return the relevant files of each host, by host name."""
+
+    async def read(host: HostSpec) -> HostFiles:
+        paths = [f"{PKI_DIR}/{name}" for name in host_files(host, run.home.pki)]
+        units = (_KUBECONFIG, _APISERVER, _CONTROLLER_MANAGER, _ETCD, _ETCD_SERVERS)
+        result = await run.transport(host).run(["python3", "-I", "-c", _READ, *units, *paths])
+        if result.exit_code:
+            raise HostUnfitError(
+                "cannot read the host's certificates",
+                why=result.stderr.strip()[-300:],
+                next_step=f"Make sure that root can read {PKI_DIR}, then run again.",
+                host=host.name,
+            )
+        return {path: base64.b64decode(content) for path, content in json.loads(result.stdout).items()}
+
+    return dict(await for_each(run.spec.hosts, read))
+
+
+def differences(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> list[str]:
+    """Describe how the inventory contradicts the hosts in ways that would break the cluster. Pure."""
+    problems = []
+    for host in spec.hosts:
+        files = found[host.name]
+        name = re.search(rb"^current-context: (\S+)", files.get(_KUBECONFIG, b""), re.MULTILINE)
+        if f"{PKI_DIR}/ca.crt" not in files:
+            problems.append(f"{host.name} is not part of a cluster")
+            continue
+        if name and name[1].decode() != spec.name:
+            problems.append(f"{host.name} belongs to cluster {name[1].decode()}, not {spec.name}")
+        for role, unit in ((Role.CONTROL_PLANE, _APISERVER), (Role.ETCD, _ETCD)):
+            if host.has(role) != (unit in files):
+                problems.append(f"{host.name} {'has' if unit in files else 'does not have'} the role {role}")
+        for unit, flag, field, wanted in (
+            (_APISERVER, "advertise-address", "address", host.address),
+            (_APISERVER, "service-cluster-ip-range", "network.service_cidr", spec.network.service_cidr),
+            (_APISERVER, "service-account-issuer", "the issuer from network.domain", spec.service_account_issuer),
+            (_CONTROLLER_MANAGER, "cluster-cidr", "network.pod_cidr", spec.network.pod_cidr),
+        ):
+            actual = re.search(rf"--{flag}=(\S+)", files.get(unit, b"").decode(errors="replace"))
+            if actual and actual[1] != wanted:
+                problems.append(f"{field} is {actual[1]} on {host.name}, not {wanted}")
+        members = re.findall(r"https://([0-9.]+):2379", files.get(_ETCD_SERVERS, b"").decode(errors="replace"))
+        listed = {"127.0.0.1", *(member.address for member in spec.with_role(Role.ETCD))}
+        problems += [f"the etcd member at {address} is not listed" for address in members if address not in listed]
+    return list(dict.fromkeys(problems))
+
+
+def local_files(spec: ClusterSpec, found: Mapping[str, HostFiles], pki: Path) -> dict[Path, bytes]:
+    """Return local path -> content for everything that the hosts have. Raises ProvisionError if they disagree."""
+    files: dict[Path, bytes] = {}
+    for host in spec.hosts:
+        for name, local in host_files(host, pki).items():
+            path, content = Path(local), found[host.name].get(f"{PKI_DIR}/{name}")
+            if name == PUBLIC_FILE or (name == LIST and (content is None or path in files)):
+                continue
+            if content is None:
+                raise mismatch_error(spec, [f"{host.name} has no {PKI_DIR}/{name}, so it lacks a role or a feature"])
+            known = files.setdefault(path, content)
+            if name in _BUNDLES and set(_PEM.findall(known)) & set(_PEM.findall(content)):
+                # Hosts trust different generations after an interrupted rotation or adoption.
+                files[path] = b"".join(dict.fromkeys(_PEM.findall(known + content)))
+            elif known != content:
+                raise ProvisionError(
+                    f"cannot adopt cluster {spec.name}",
+                    why=f"{PKI_DIR}/{name} on {host.name} differs from that on the other hosts",
+                    next_step="Check that all hosts belong to one cluster. If a rotation was interrupted, copy the "
+                    "newest version of the file to the other hosts.",
+                )
+    return files
+
+
+def mismatch_error(spec: ClusterSpec, problems: list[str]) -> InventoryError:
+    return InventoryError(
+        f"the inventory does not describe the running cluster {spec.name}",
+        why="; ".join(problems),
+        next_step="Nothing was changed. Correct the inventory, including settings that were given as options.",
+    )

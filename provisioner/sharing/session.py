@@ -1,0 +1,184 @@
+"""
+Keep a local state directory in sync with its shared state. See decisions/0017-shared-state-and-adoption.md.
+
+The caller holds the local lock. Everything here blocks.
+"""
+
+import contextlib
+import datetime as dt
+import getpass
+import os
+import secrets
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+from cluster.process.atomic_file import write_atomically
+from provisioner.errors import ProvisionError
+from provisioner.sharing import archive
+from provisioner.sharing.archive import Archive
+from provisioner.sharing.bucket import BucketError, Lock, StateObject, Stored
+from provisioner.sharing.link import Link, write_link
+from provisioner.state import ClusterHome, LockedError, current_command
+
+UPLOAD_INTERVAL = 2.0  # seconds between checks for local changes
+LOCK_POLL_INTERVAL = 1.0  # seconds
+
+
+class SharedState:
+    def __init__(self, home: ClusterHome, link: Link, report: Callable[[str], None]) -> None:
+        self._home = home
+        self._link = link
+        self._report = report
+        self._object = StateObject(home, link.url, link.endpoint)
+        self._held: Stored | None = None
+        self._uploading = threading.Lock()
+        self.downloaded = False
+        """Whether local files were replaced."""
+
+    def __str__(self) -> str:
+        return str(self._object)
+
+    def read(self) -> Stored:
+        """Return the shared state. Raises ProvisionError if it is gone or older than the local copy."""
+        stored, home = self._object.read(), self._home
+        detach = f"`provision state detach {home.name}`"
+        if stored is not None and not stored.archive:
+            raise ProvisionError(
+                f"{home.kind} {home.name} was destroyed from another machine",
+                why=f"{self} records that",
+                next_step=f"Run {detach}, then delete {home.path} unless you need the snapshots in it.",
+            )
+        if stored is None or stored.revision < self._link.revision:
+            raise ProvisionError(
+                f"the shared state {self} is {'older than the local copy' if stored else 'missing'}",
+                why=f"this machine has revision {self._link.revision}",
+                next_step=f"Restore the object, or run {detach} and share the local copy again.",
+            )
+        return stored
+
+    def is_current(self, stored: Stored) -> bool:
+        """Return whether the local files are at least as new as the shared ones."""
+        return stored.revision == self._link.revision or self._is_own(stored.lock)
+
+    def download(self, stored: Stored) -> None:
+        """Replace the local files. Changes that a killed run did not upload are saved first."""
+        home, link = self._home, self._link
+        files = archive.decrypt(stored.archive, link.key, str(self)).files
+        local = archive.read_files(home)
+        if link.lock_id and archive.digest(local) != link.digest:
+            saved = home.path / archive.UNSENT / link.lock_id
+            for name, content in local.items():
+                write_atomically(saved / name, content, mode=0o600)
+            self._report(f"warning: another operator took over from an unfinished run; its files are now in {saved}")
+        self._save(lock_id="")
+        archive.write_files(home, files)
+        self._save(revision=stored.revision, digest=archive.digest(files))
+        self.downloaded = True
+
+    @contextlib.contextmanager
+    def locked(self, max_wait: float) -> Iterator[None]:
+        """Hold the shared lock with up-to-date local files, and upload changes. Raises LockedError."""
+        self._acquire(max_wait)
+        stopped = threading.Event()
+        uploader = threading.Thread(target=self._upload_until, args=(stopped,), name="state upload", daemon=True)
+        uploader.start()
+        self._home.checkpoint = self.upload
+        try:
+            yield
+        finally:
+            stopped.set()
+            uploader.join()
+            self.upload(unlock=True)
+
+    def upload(self, *, unlock: bool = False) -> None:
+        """Upload local changes. Raises LockedError if the lock was removed, and BucketError."""
+        with self._uploading:
+            held, home = self._held, self._home
+            assert held is not None  # noqa: S101 - only called inside `locked`
+            files = archive.read_files(home)
+            is_destroyed = archive.RECORD not in files
+            digest = archive.digest(files)
+            if not unlock and (is_destroyed or digest == self._link.digest):
+                return
+            new = replace(held, lock=None) if unlock else held
+            if digest != self._link.digest:
+                data = b"" if is_destroyed else archive.encrypt(Archive(home.kind, home.name, files), self._link.key)
+                new = replace(new, revision=held.revision + 1, archive=data)
+            self._held = self._replace_own(new, held)
+            if not is_destroyed:
+                self._save(revision=self._held.revision, digest=digest, lock_id="" if unlock else self._link.lock_id)
+
+    def remove_lock(self, stored: Stored) -> bool:
+        """Remove another run's lock. Return False if the object has changed since it was read."""
+        return self._object.write(replace(stored, lock=None), stored) is not None
+
+    def _replace_own(self, new: Stored, held: Stored) -> Stored:
+        written = self._object.write(new, held)
+        # An earlier upload may have succeeded although it was reported as failed.
+        if written is None and (found := self._object.read()) and self._is_own(found.lock):
+            written = self._object.write(replace(new, revision=found.revision + 1), found)
+        if written is None:
+            raise LockedError(
+                f"this run lost its lock on {self}",
+                why="another operator ran `provision state unlock`",
+                next_step="Make sure that no other run is in progress, then run the same command again.",
+            )
+        return written
+
+    def _acquire(self, max_wait: float) -> None:
+        deadline, is_waiting = time.monotonic() + max_wait, False
+        while self._held is None:
+            stored = self.read()
+            if stored.lock and not self._is_own(stored.lock):
+                if time.monotonic() >= deadline:
+                    raise locked_error(self._home, stored.lock)
+                if not is_waiting:
+                    self._report(f"waiting for {stored.lock.holder}, which holds the lock on {self}")
+                is_waiting = True
+                time.sleep(LOCK_POLL_INTERVAL)
+                continue
+            # Download before locking: a lock with this machine's ID means that the local files are the newest.
+            if not self.is_current(stored):
+                self.download(stored)
+            lock = _new_lock(self._link.lock_id or secrets.token_hex(6))
+            self._save(lock_id=lock.id)
+            self._held = self._object.write(replace(stored, lock=lock), stored)
+
+    def _upload_until(self, stopped: threading.Event) -> None:
+        reported = ""
+        while not stopped.wait(UPLOAD_INTERVAL):
+            try:
+                self.upload()
+            except (BucketError, LockedError) as error:  # the next checkpoint stops the run if this persists
+                if error.what != reported:
+                    self._report(f"warning: {error.what}: {error.why}")
+                reported = error.what
+
+    def _is_own(self, lock: Lock | None) -> bool:
+        return lock is not None and lock.id == self._link.lock_id
+
+    def _save(self, **changes: str | int) -> None:
+        self._link = replace(self._link, **changes)  # type: ignore[arg-type]
+        if self._home.path.exists():  # a destroy may have removed it
+            write_link(self._home, self._link)
+
+
+def locked_error(home: ClusterHome, lock: Lock) -> LockedError:
+    return LockedError(
+        f"{home.kind} {home.name} is being changed by another operator",
+        why=f"{lock.holder} has held the lock since {lock.since}",
+        next_step="Wait until that run finishes; $HANSE_LOCK_TIMEOUT sets the seconds to wait. If it was killed, run "
+        f"`{home.command('state unlock')} --id {lock.id}`.",
+    )
+
+
+def _new_lock(lock_id: str) -> Lock:
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):  # containers often run with a user ID that has no name
+        user = str(os.getuid())
+    holder = f"{user}@{socket.gethostname()}, process {os.getpid()}{current_command()}"
+    return Lock(lock_id, holder, f"{dt.datetime.now(dt.UTC):%Y-%m-%d %H:%M:%S} UTC")
