@@ -161,14 +161,27 @@ def _snapshot_times(spec: ClusterSpec, host: HostSpec) -> list[str]:
     return calendar(spec.etcd.snapshot_interval, len(members), members.index(host)) if host in members else []
 
 
-def _ssh_options(host: HostSpec, context: ExportContext) -> str:
+def connection_variables(host: HostSpec, known_hosts: str, keys: Mapping[str, str]) -> dict[str, Any]:
+    """Return the variables with which Ansible logs in to a host. The arguments are as in `ExportContext`."""
+    key = keys.get(host.ssh.key, host.ssh.key)
+    return {
+        "ansible_host": host.reached_at,
+        "ansible_port": host.ssh.port,
+        "ansible_user": host.ssh.user,
+        "ansible_ssh_common_args": _ssh_options(host, known_hosts, key),
+        **({"ansible_ssh_private_key_file": key} if key else {}),
+        **({"ansible_become": True} if host.ssh.become else {}),
+    }
+
+
+def _ssh_options(host: HostSpec, known_hosts: str, key_file: str) -> str:
     """
     Return the OpenSSH options for a host. They are repeated for its bastion, because `ProxyJump` does not pass them on.
     """
     options = [
         "-F none",  # use only the inventory; ~/.ssh/config differs between operators
         # Host keys are pinned per address; ignore the user's known_hosts files.
-        f"-o UserKnownHostsFile={context.known_hosts}",
+        f"-o UserKnownHostsFile={known_hosts}",
         "-o GlobalKnownHostsFile=/dev/null",
         "-o StrictHostKeyChecking=yes",
         # Detect an unresponsive host within 30 seconds; Ansible then reconnects (see ansible.cfg).
@@ -177,7 +190,7 @@ def _ssh_options(host: HostSpec, context: ExportContext) -> str:
     ]
     jump = []
     if hop := host.ssh.hop:
-        key = [f"-i {context.keys.get(host.ssh.key, host.ssh.key)}"] if host.ssh.key else []
+        key = [f"-i {key_file}"] if key_file else []
         through = " ".join(["ssh", *options, *key, f"-p {hop.port}", "-W [%h]:%p", f"{hop.user}@{hop.address}"])
         jump = [shlex.quote(f"-oProxyCommand={through}")]
     return " ".join([*options, "-o ControlMaster=auto", "-o ControlPersist=60s", *jump])
@@ -185,11 +198,8 @@ def _ssh_options(host: HostSpec, context: ExportContext) -> str:
 
 def _host_variables(spec: ClusterSpec, host: HostSpec, context: ExportContext) -> dict[str, Any]:
     variables: dict[str, Any] = {
-        "ansible_host": host.reached_at,
-        "ansible_port": host.ssh.port,
-        "ansible_user": host.ssh.user,
+        **connection_variables(host, context.known_hosts, context.keys),
         "ansible_python_interpreter": context.interpreters.get(host.name, "/usr/bin/python3"),
-        "ansible_ssh_common_args": _ssh_options(host, context),
         "hanse_host": {
             "name": host.name,
             "address": host.address,
@@ -214,8 +224,4 @@ def _host_variables(spec: ClusterSpec, host: HostSpec, context: ExportContext) -
         variables["hanse_host"]["provider_id"] = context.provider_ids[host.name]
     if host.has(Role.ETCD):
         variables["hanse_host"]["etcd_release"] = context.etcd_releases.get(host.name, context.release)
-    if host.ssh.key:
-        variables["ansible_ssh_private_key_file"] = context.keys.get(host.ssh.key, host.ssh.key)
-    if host.ssh.become:
-        variables["ansible_become"] = True
     return variables

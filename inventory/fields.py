@@ -41,7 +41,9 @@ SSH: Final[Mapping[str, Field]] = {
     "bastion": Field(kind="string", default="", meaning="Bastion (jump host), as user@host:port."),
     "become": Field(kind="boolean", default=False, meaning="Whether to become root with sudo."),
     "address": Field(
-        kind="address", default="", meaning="Address to connect to, if it differs from the host's `address`."
+        kind="address",
+        default="",
+        meaning="Address, host name or SSH alias to connect to, if it differs from the host's `address`.",
     ),
 }
 
@@ -53,7 +55,11 @@ HOST: Final[Mapping[str, Field]] = {
         words=HOST_NAME_HINT,
         meaning="Name of the host and its Node.",
     ),
-    "address": Field(kind="addresses", required=True, meaning="IP address at which the other hosts reach this host."),
+    "address": Field(
+        kind="addresses",
+        required=True,
+        meaning="IP address or host name at which the other hosts reach this host. Optional if `name` resolves.",
+    ),
     "roles": Field(
         kind="words",
         choices=ROLES,
@@ -243,6 +249,16 @@ LOGS: Final[Mapping[str, Field]] = {
     "ca": Field(kind="string", default="", meaning="File with the CA certificate that verifies the receiver."),
 }
 
+HOOKS: Final[Mapping[str, Field]] = {
+    f"{moment}_{event}": Field(kind="words", meaning=f"Playbooks to run {moment} {what}.")
+    for event, what in (
+        ("provision", "provisioning hosts"),
+        ("drain", "draining a node"),
+        ("upgrade", "upgrading a host"),
+    )
+    for moment in ("before", "after")
+}
+
 DOWNLOAD: Final[Mapping[str, Field]] = {
     "url": Field(
         kind="string",
@@ -307,6 +323,7 @@ CLUSTER: Final[Mapping[str, Field]] = {
         section=COMPONENTS,
         meaning="Upstream builds to use instead of Debian's. A change takes effect with the next `provision upgrade`.",
     ),
+    "hooks": Field(kind="section", section=HOOKS, meaning="Your own Ansible playbooks, run at these points."),
     "logs": Field(
         kind="section", section=LOGS, meaning="Where to send container and service logs. By default they are not sent."
     ),

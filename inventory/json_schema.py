@@ -25,12 +25,24 @@ _TYPES: dict[str, dict[str, Any]] = {
 
 def inventory_schema() -> dict[str, Any]:
     """Return the schema in JSON Schema draft 2020-12."""
-    return {
-        "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": "Hanse inventory",
-        "description": "A cluster and its hosts.",
-        **_section(fields.CLUSTER),
-    }
+    return _with_host_names(
+        {
+            "$schema": "https://json-schema.org/draft/2020-12/schema",
+            "title": "Hanse inventory",
+            "description": "A cluster and its hosts.",
+            **_section(fields.CLUSTER),
+        }
+    )
+
+
+def _with_host_names(schema: dict[str, Any]) -> dict[str, Any]:
+    """Allow the host names and omitted addresses that the provisioner resolves before it loads an inventory."""
+    host = schema["properties"]["hosts"]["items"]
+    host["required"].remove("address")
+    for section in (host, host["properties"]["ssh"]):
+        address = section["properties"]["address"]
+        address["anyOf"] = [*address["anyOf"], {"pattern": r"^([\w-]+\.)*[\w-]*[A-Za-z_][\w-]*$"}]
+    return schema
 
 
 def _section(known: Mapping[str, Field]) -> dict[str, Any]:

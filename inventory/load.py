@@ -287,6 +287,7 @@ def _build(given: Mapping[str, Any], name: str) -> ClusterSpec:
         control_plane=ControlPlaneSettings(**control_plane),
         logs=LogSettings(**given.get("logs", {})),
         addons=tuple(given.get("addons", [])),
+        hooks={hook: tuple(playbooks) for hook, playbooks in given.get("hooks", {}).items()},
         monitoring=_monitoring(given["monitoring"]) if given.get("monitoring") is not None else None,
         bgp=_bgp(given["bgp"]) if "bgp" in given else None,
         components=tuple(_component(name, build) for name, build in given.get("components", {}).items()),

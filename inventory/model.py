@@ -367,6 +367,8 @@ class ClusterSpec:
     bgp: BgpSettings | None = None
     """None if nodes announce Service addresses on the host network instead."""
     components: tuple[ComponentBuild, ...] = ()
+    hooks: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Hook, such as `before_drain` -> the operator's playbooks."""
     cloud: CloudAccess | None = None
     """None outside a cloud, or if the masters have no cloud role."""
     quorum_formed: bool = False

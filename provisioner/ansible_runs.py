@@ -64,8 +64,11 @@ class Ansible:
     hides its startup time.
     """
 
-    def __init__(self, playbook: str, *, check: bool, become_password: str) -> None:
+    def __init__(
+        self, playbook: str, *, check: bool, become_password: str, ssh_password: str = "", limit: Sequence[str] = ()
+    ) -> None:
         self._playbook = playbook
+        self._is_hook = bool(limit)
         self._results: dict[str, HostResult] = {}
         self._on_line: OnLine = lambda host, line: None
         self._stopped = threading.Event()
@@ -75,8 +78,10 @@ class Ansible:
         self._inventory = self.folder / "hosts.json"
         self._playbooks = _plain_playbooks(self.folder)
         options = ["-i", str(self._inventory), "--diff", *(["--check"] if check else [])]
+        if limit:
+            options.append(f"--limit={','.join((*limit, 'localhost'))}")
         options.append(str(self._playbooks / playbook))
-        self._ended = asyncio.ensure_future(asyncio.to_thread(self._run, options, become_password))
+        self._ended = asyncio.ensure_future(asyncio.to_thread(self._run, options, become_password, ssh_password))
 
     def plain_name(self, path: Path) -> str:
         """
@@ -106,7 +111,13 @@ class Ansible:
         with contextlib.suppress(FileNotFoundError):  # Ansible has already exited; the error is raised below
             partial.write_text(json.dumps(as_literal(inventory)))
             partial.rename(self._inventory)
+        if self._is_hook:
+            self._results.setdefault("localhost", HostResult())
         status, output = await asyncio.shield(self._ended)
+        if self._is_hook:  # its plays may select any subset of the hosts
+            for result in self._results.values():
+                result.visited = True
+                result.failed = result.failed if status != "successful" else ""  # ignored or rescued
         _require_all(self._playbook, self._results, status, output)
         return self._results
 
@@ -117,10 +128,15 @@ class Ansible:
         if not self._ended.cancelled():
             self._ended.exception()  # mark as retrieved; `run` raises it
 
-    def _run(self, options: Sequence[str], become_password: str) -> tuple[str, str]:
+    def _run(self, options: Sequence[str], become_password: str, ssh_password: str) -> tuple[str, str]:
         try:
-            with _password_pipe(self.folder, become_password) as password:
-                return _run(self.folder, self._playbooks, [*password, *options], self._on_event, self._stopped.is_set)
+            with (
+                _password_pipe(self.folder, become_password) as become,
+                _password_pipe(self.folder, ssh_password, "connection") as connection,
+            ):
+                options = [*become, *connection, *options]
+                settings = _hook_settings() if self._is_hook else {}
+                return _run(self.folder, self._playbooks, options, self._on_event, self._stopped.is_set, settings)
         finally:
             _end_connections(self.folder)
             remove_tree(self.folder)
@@ -131,13 +147,16 @@ class Ansible:
 
 
 @contextlib.asynccontextmanager
-async def start_ansible(playbook: str, *, check: bool = False, become_password: str = "") -> AsyncIterator[Ansible]:
+async def start_ansible(
+    playbook: str, *, check: bool = False, become_password: str = "", ssh_password: str = "", limit: Sequence[str] = ()
+) -> AsyncIterator[Ansible]:
     """
     Start Ansible for the duration of the block. `playbook` is a file name in `playbooks/`.
 
-    With `check`, nothing is changed. `become_password` is the password for sudo on the hosts.
+    With `check`, nothing is changed. `become_password` is the password for sudo on the hosts. With `limit`,
+    `playbook` is the absolute path of an operator's playbook, which runs on those hosts only.
     """
-    ansible = Ansible(playbook, check=check, become_password=become_password)
+    ansible = Ansible(playbook, check=check, become_password=become_password, ssh_password=ssh_password, limit=limit)
     try:
         yield ansible
     finally:
@@ -145,7 +164,7 @@ async def start_ansible(playbook: str, *, check: bool = False, become_password: 
 
 
 @contextlib.contextmanager
-def _password_pipe(folder: Path, password: str) -> Iterator[list[str]]:
+def _password_pipe(folder: Path, password: str, kind: str = "become") -> Iterator[list[str]]:
     """
     Yield the options that pass the password to Ansible through a named pipe.
 
@@ -154,16 +173,24 @@ def _password_pipe(folder: Path, password: str) -> Iterator[list[str]]:
     if not password:
         yield []
         return
-    pipe = folder / "become"
+    pipe = folder / kind
     os.mkfifo(pipe, 0o600)
     writer = threading.Thread(target=pipe.write_text, args=(f"{password}\n",), daemon=True)
     writer.start()
     try:
-        yield [f"--become-password-file={pipe}"]
+        yield [f"--{kind}-password-file={pipe}"]
     finally:
         unread = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)  # unblock the writer if Ansible did not read
         writer.join()
         os.close(unread)
+
+
+def _hook_settings() -> dict[str, str]:
+    """Restore the defaults that operators' playbooks rely on: facts, and their installed roles and collections."""
+    settings = {"ANSIBLE_GATHERING": "implicit"}
+    for variable, name in (("ANSIBLE_ROLES_PATH", "roles"), ("ANSIBLE_COLLECTIONS_PATH", "collections")):
+        settings[variable] = os.environ.get(variable) or f"~/.ansible/{name}:/usr/share/ansible/{name}"
+    return settings
 
 
 def _plain_playbooks(folder: Path) -> Path:
@@ -225,6 +252,7 @@ def _run(
     options: Sequence[str],
     on_event: Callable[[dict[str, Any]], bool],
     stopped: Callable[[], bool],
+    settings: Mapping[str, str],
 ) -> tuple[str, str]:
     """Run Ansible with the playbooks in `source`. Blocks. Return its status and the end of its output."""
     import ansible_runner  # imported late because it takes 0.3 s
@@ -237,6 +265,7 @@ def _run(
     own_programs = str(Path(sys.executable).parent)
     operators = {name for name in os.environ if name.startswith("ANSIBLE_")}
     overrides = {
+        **settings,
         "ANSIBLE_CONFIG": str(source / "ansible.cfg"),
         "ANSIBLE_LOCAL_TEMP": f"{folder}/work",
         "ANSIBLE_HOME": f"{folder}/home",
@@ -278,7 +307,7 @@ def _collect(event: Mapping[str, Any], results: Mapping[str, HostResult], on_lin
     kind = event.get("event", "")
     data = event.get("event_data") or {}
     if kind == "playbook_on_stats":
-        for host in data.get("processed") or {}:
+        for host in results.keys() & (data.get("processed") or {}):
             results[host].visited = True
         return
     host = data.get("host", "")
@@ -290,6 +319,8 @@ def _collect(event: Mapping[str, Any], results: Mapping[str, HostResult], on_lin
             seen.changed.extend(result.get("paths") or [task])
             seen.diff.extend(d for d in result.get("diff") or [] if isinstance(d, Mapping))
             on_line(host, task)
+        return
+    if data.get("ignore_errors"):
         return
     seen.unreachable = kind == "runner_on_unreachable"
     seen.failed = seen.failed or f"{task}: {result.get('msg') or result.get('censored') or 'no message'}"

@@ -28,7 +28,7 @@ from inventory.sources.nspawn import ipv6_subnet, local_cluster, local_federatio
 from inventory.validate import validate_zone
 from provisioner.actions.describe_cloud import NO_CLOUD, cloud_machines, cloud_record
 from provisioner.actions.immutable_fields import reject_immutable_changes, require_numbers
-from provisioner.actions.inventory_file import InventoryFile, shown, with_absolute_paths
+from provisioner.actions.inventory_file import InventoryFile, located_errors, shown, with_absolute_paths
 from provisioner.actions.pending_change import require_no_pending_change
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.machines.base import MachineProvider
@@ -138,7 +138,9 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
         monitoring=_monitoring(known, options),
         defaults_version=known.defaults_version if known else defaults.CURRENT,
     )
-    record = dataclasses.replace(record, ingress=_ingress(describe_record(home, record).network, known, options))
+    with located_errors(record.inventory, options.inventory.original if options.inventory else ""):
+        network = describe_record(home, record).network
+    record = dataclasses.replace(record, ingress=_ingress(network, known, options))
     spec = describe_record(home, record)
     if known:
         reject_immutable_changes(home, describe_record(home, known), spec)
@@ -391,14 +393,15 @@ def _as_described(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
             etcd_members=record.etcd_members,
             federation=federation,
         )
-    spec = load_cluster(
-        record.inventory,
-        shown(record.inventory_name),
-        name=home.name,
-        masters=record.masters,
-        etcd_members=record.etcd_members,
-        federation=federation,
-    )
+    with located_errors(record.inventory):
+        spec = load_cluster(
+            record.inventory,
+            shown(record.inventory_name),
+            name=home.name,
+            masters=record.masters,
+            etcd_members=record.etcd_members,
+            federation=federation,
+        )
     return with_absolute_paths(spec, record.inventory_name)
 
 

@@ -6,16 +6,26 @@ inventory.load interprets the content, and transports.key_file checks the keys.
 
 import contextlib
 import dataclasses
+import json
+import os
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from cluster import text_file
 from inventory.errors import FieldError, InvalidInventoryError
-from inventory.model import ClusterSpec, Provider
-from inventory.yaml_tree import MAX_BYTES, parse
+from inventory.model import ClusterSpec, Provider, SshSettings
+from inventory.sources import kubespray
+from inventory.sources.ansible_inventory import inventory_file_in, is_ansible_inventory
+from inventory.sources.letter_case import with_canonical_case
+from inventory.yaml_tree import MAX_BYTES, Document, parse
 from provisioner.state import ClusterHome, ClusterRecord
 
 DEFAULT_NAME = "dev"
+GENERATED = "# Generated from the inventory file.\n"
+_HOST_NOTE = " (host "
+SSH_USER, SSH_KEY = "HANSE_SSH_USER", "HANSE_SSH_KEY"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +35,14 @@ class InventoryFile:
     text: str
     source: str
     """The absolute path."""
+    original: str = ""
+    """What the operator wrote, if `text` was generated from a Hanse inventory."""
+    warnings: tuple[str, ...] = ()
+
+    def rewritten(self, document: Mapping[str, Any]) -> "InventoryFile":
+        """Return the inventory with this content. Errors still refer to the lines of the original."""
+        original = self.original if self.text.startswith(GENERATED) else self.text
+        return dataclasses.replace(self, text=GENERATED + _dump(document), original=original)
 
     @property
     def name(self) -> str:
@@ -38,8 +56,63 @@ class InventoryFile:
         return shown(self.source)
 
 
-def read_inventory(path: Path) -> InventoryFile:
-    """Read the file without parsing it. Raises InvalidInventoryError if it is unreadable or not text."""
+def read_inventory(path: Path | InventoryFile) -> InventoryFile:
+    """
+    Read the file without validating it, and convert it if it is an Ansible inventory. Return a file that was already
+    read as it is. Raises InvalidInventoryError.
+    """
+    if isinstance(path, InventoryFile):
+        return path
+    file = _read_text(inventory_file_in(path) if path.is_dir() else path)
+    if is_ansible_inventory(file.text):
+        folder = Path(file.source).parent
+        converted, warnings = kubespray.convert(file.text, file.shown, folder, lambda one: _read_text(one).text)
+        return InventoryFile(GENERATED + _dump(with_canonical_case(converted)), file.source, warnings=warnings)
+    document = parse(file.text)
+    canonical = with_canonical_case(document.value)
+    return file if document.faults or canonical == document.value else file.rewritten(canonical)
+
+
+@contextlib.contextmanager
+def located_errors(text: str, original: str = "") -> Iterator[None]:
+    """Make errors in a generated inventory refer to the original's lines, or else to host names."""
+    try:
+        yield
+    except InvalidInventoryError as error:
+        if not text.startswith(GENERATED) or error.source == "command line":
+            raise
+        document: Any = parse(text).value
+        marks = {_lower(path): mark for path, mark in parse(original).marks.items()} if original else {}
+        faults = []
+        for fault in error.faults:
+            line, column = Document(marks=marks).place(_lower(fault.path)) if original else (0, 0)
+            message = fault.message.partition(_HOST_NOTE)[0]
+            if not original and fault.path[:1] == ("hosts",) and len(fault.path) > 1:
+                host = document["hosts"][fault.path[1]]
+                message += f"{_HOST_NOTE}{host.get('name')})" if isinstance(host, dict) else ""
+            faults.append(FieldError(fault.path, message, line, column))
+        raise InvalidInventoryError(error.source, faults) from None
+
+
+def with_own_login(ssh: SshSettings) -> SshSettings:
+    """Apply $HANSE_SSH_USER and $HANSE_SSH_KEY, for operators who log in differently than the inventory says."""
+    user, key = os.environ.get(SSH_USER) or ssh.user, os.environ.get(SSH_KEY)
+    become = ssh.become if user == ssh.user else user != "root"
+    return dataclasses.replace(
+        ssh, user=user, become=become, key=str(Path(key).expanduser().absolute()) if key else ssh.key
+    )
+
+
+def _lower(path: tuple[str | int, ...]) -> tuple[str | int, ...]:
+    return tuple(part.lower() if isinstance(part, str) else part for part in path)
+
+
+def _dump(document: Mapping[str, Any]) -> str:
+    # JSON is YAML without aliases, whose number the parser limits.
+    return json.dumps(document, indent=1, ensure_ascii=False, default=str) + "\n"
+
+
+def _read_text(path: Path) -> InventoryFile:
     try:
         with path.open("rb") as file:
             data = file.read(MAX_BYTES + 1)
@@ -100,8 +173,9 @@ def with_absolute_paths(spec: ClusterSpec, source: str) -> ClusterSpec:
     def absolute(path: str) -> str:
         return str(folder.absolute() / Path(path).expanduser()) if path else ""
 
-    ssh = [dataclasses.replace(host.ssh, key=absolute(host.ssh.key)) for host in spec.hosts]
+    ssh = [with_own_login(dataclasses.replace(host.ssh, key=absolute(host.ssh.key))) for host in spec.hosts]
     hosts = [dataclasses.replace(host, ssh=one) for host, one in zip(spec.hosts, ssh, strict=True)]
+    spec = dataclasses.replace(spec, hooks={hook: tuple(map(absolute, paths)) for hook, paths in spec.hooks.items()})
     logs = dataclasses.replace(spec.logs, credentials=absolute(spec.logs.credentials), ca=absolute(spec.logs.ca))
     spec = dataclasses.replace(spec, settings=dataclasses.replace(spec.settings, directory=str(folder.absolute())))
     return dataclasses.replace(spec, hosts=tuple(hosts), logs=logs, addons=tuple(map(absolute, spec.addons)))

@@ -172,7 +172,7 @@ def _require_portable(home: ClusterHome) -> None:
         raise InventoryError(
             f"{home.kind} {home.name} cannot be managed from another machine",
             why="its hosts are local machines that run on this one",
-            next_step=f"To give a colleague API access, use `{home.command('kubeconfig')} --user NAME`.",
+            next_step="Use existing hosts or a cloud provider.",
         )
 
 

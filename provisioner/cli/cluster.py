@@ -223,7 +223,7 @@ def preflight(
 
     how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
-        home, file = resolve_home(name, inventory, progress, how)
+        home, file = resolve_home(name, inventory, progress, None if offline else how)
         described = describe_options(home, ClusterOptions(inventory=file)) if file else read_cluster(home)
         run = new_run(home, described, progress, how)
         found = run_offline_checks(run.spec, skipped)

@@ -195,7 +195,8 @@ def restore_elsewhere(
     how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with working_on(name, as_json, how) as work:
         file = chosen_snapshot(work, snapshot or moving.begun_with(work.home), s3_url, s3_endpoint)
-        move = moving.planned_move(work.home, work.cluster.record, inventory, file)
+        hosts = work.inventory(inventory)
+        move = moving.planned_move(work.home, work.cluster.record, hosts, file)
         old = work.run(DescribedCluster(describe_record(work.home, move.before), move.before))
         describe_record(work.home, move.after)  # reject an invalid inventory before releasing the old hosts
         moving.check_before(old, file)
@@ -203,7 +204,7 @@ def restore_elsewhere(
         async def leave() -> None:
             if not move.begun:
                 await moving.require_old_hosts_down(old)
-            await moving.leave_old_hosts(old, move, inventory)
+            await moving.leave_old_hosts(old, move, hosts)
 
         if inventory is not None and not move.begun:  # a foreign host must not enter the record
             new = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))

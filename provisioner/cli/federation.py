@@ -30,6 +30,7 @@ from provisioner.cli.frame import (
     sudo_password,
     working_on,
 )
+from provisioner.cli.state import state
 from provisioner.cli.upgrade import upgrade
 from provisioner.phases import zone_keys
 
@@ -47,6 +48,7 @@ def federation(context: click.Context) -> None:
 # These commands treat hosts as they do in a cluster. Commands that involve Nodes do not apply.
 federation.add_command(upgrade)
 federation.add_command(certs)
+federation.add_command(state)
 federation.add_command(
     click.Group(
         "etcd",

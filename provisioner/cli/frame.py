@@ -22,19 +22,20 @@ import click
 from click.core import ParameterSource
 from rich.console import Console
 
+from cluster.cli_support import options
 from cluster.cli_support.operator_files import describe_local_error, is_output_closed
 from cluster.cli_support.options import (
     ACCEPT_NEW_HOST_KEYS as ACCEPT_NEW_HOST_KEYS,
-    ASK_BECOME_PASS as ASK_BECOME_PASS,
     PASSWORD_FILE as PASSWORD_FILE,
     PROVIDER as PROVIDER,
     SKIP as SKIP,
 )
 from inventory.errors import InvalidInventoryError
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
+from provisioner.actions.host_names import with_addresses
 from provisioner.actions.inventory_file import InventoryFile, home_for, read_inventory
 from provisioner.actions.team_state import locked_state, refresh_state
-from provisioner.cli.secret_input import secret_in_file
+from provisioner.cli.secret_input import ASK_PASS, secret_in_file, ssh_password
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import disconnect
@@ -48,6 +49,8 @@ from provisioner.transports.login import SshAccess
 ResultT = TypeVar("ResultT")
 
 CLUSTER, FEDERATION = "cluster", "federation"
+ASK_BECOME_PASS = options.combined((ASK_PASS, options.ASK_BECOME_PASS))
+"""Adds both password options to a command that logs in to hosts."""
 JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON, one object per line.")
 FORGET_UNREACHABLE = click.option(
     "--forget-unreachable", is_flag=True, help="Skip unreachable hosts; nothing is removed from them."
@@ -79,10 +82,12 @@ def home_of(name: str) -> ClusterHome:
 
 
 def resolve_home(
-    name: str, inventory: Path | None, progress: Progress, how: "ConnectionOptions"
+    name: str, inventory: Path | None, progress: Progress, how: "ConnectionOptions | None"
 ) -> tuple[ClusterHome, InventoryFile | None]:
     """
     Return the state directory and the inventory file. Without a NAME argument, use the inventory's name and report it.
+
+    `how` is for discovering the hosts' addresses; with None, no host is contacted.
     """
     file = read_inventory(inventory) if inventory is not None else None
     is_typed = click.get_current_context().get_parameter_source("name") is not ParameterSource.DEFAULT
@@ -91,7 +96,21 @@ def resolve_home(
     if message:
         progress.line(message)
     refresh_state(home, progress)
-    return home, file
+    return home, file and _resolved(home, file, progress, how)
+
+
+def _resolved(
+    home: ClusterHome, file: InventoryFile, progress: Progress, how: "ConnectionOptions | None"
+) -> InventoryFile:
+    for warning in file.warnings:
+        progress.line(f"warning: {file.shown}: {warning}")
+    record = home.read_record()
+    known = describe_record(home, record).hosts if record and record.inventory else ()
+    access = None
+    if how is not None:
+        accept = how.accept_new_host_keys
+        access = SshAccess(known_hosts=home.known_hosts, accept_new_host_keys=accept, password=ssh_password())
+    return with_addresses(file, known, access, progress.line)
 
 
 def require_record(home: ClusterHome) -> ClusterRecord:
@@ -141,6 +160,7 @@ def new_run(
     access = SshAccess(
         known_hosts=home.known_hosts,
         accept_new_host_keys=how.accept_new_host_keys,
+        password=ssh_password(),
         become_password=how.password or password_in_file(),
         runtime_archive=lambda machine: runtime_archive(home, machine, progress.line),
     )
@@ -224,6 +244,10 @@ class CommandContext:
     def run(self, cluster: DescribedCluster | None = None) -> Run:
         """Create a run for `cluster`, by default the recorded one. Raises InventoryError."""
         return new_run(self.home, cluster or self.cluster, self.progress, self.how)
+
+    def inventory(self, path: Path | None) -> InventoryFile | None:
+        """Read an inventory with new hosts, and resolve their names."""
+        return None if path is None else _resolved(self.home, read_inventory(path), self.progress, self.how)
 
     def finish(self, run: Run, action: Coroutine[Any, Any, ResultT]) -> ResultT:
         """Run the action and return its result. Closes the run's connections, even on failure."""

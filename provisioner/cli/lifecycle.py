@@ -20,6 +20,7 @@ from provisioner.actions.cluster.cloud import (
 from provisioner.actions.cluster.destroy import destroy_cluster
 from provisioner.actions.cluster.machines import kill_machine, start_machine
 from provisioner.actions.describe import ClusterOptions, describe_options
+from provisioner.actions.hooks import EVENTS, require_playbooks, run_hook
 from provisioner.actions.nodes.joining import end_joining
 from provisioner.actions.status.read import read_status
 from provisioner.actions.status.text import status_lines
@@ -44,8 +45,9 @@ from provisioner.plan import Change
 from provisioner.preflight.checks import run_offline_checks
 from provisioner.preflight.results import warnings_of
 from provisioner.progress import Progress
+from provisioner.run import Run
 from provisioner.sharing.link import is_shared
-from provisioner.state import ClusterHome
+from provisioner.state import ClusterHome, ClusterRecord
 
 
 def show_plan(
@@ -95,7 +97,7 @@ def reconcile(
                 described = run_to_end(ensure_endpoints(home, described, progress))
                 run = new_run(home, described, progress, how, zone_keys)
                 run = dataclasses.replace(run, operator_files=operator_files)
-                changes = run_to_end(connected(run, apply_cluster(run, described.record)))
+                changes = run_to_end(connected(run, _apply_with_hooks(run, described.record)))
                 end_joining(home)
                 break
             except BaseException as failure:
@@ -112,6 +114,13 @@ def reconcile(
     return described.spec, changes
 
 
+async def _apply_with_hooks(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
+    await run_hook(run, "before_provision", run.spec.hosts)
+    changes = await apply_cluster(run, record)
+    await run_hook(run, "after_provision", run.spec.hosts)
+    return changes
+
+
 def _created_nothing(home: ClusterHome) -> bool:
     """
     Return whether no resource was created. A cloud cluster is recorded first, and each resource is journaled before it
@@ -123,6 +132,7 @@ def _created_nothing(home: ClusterHome) -> bool:
 
 def _check_inventory(spec: ClusterSpec, progress: Progress, how: ConnectionOptions) -> None:
     """Print inventory warnings. Raise InventoryError for problems that would fail on every host."""
+    require_playbooks(spec, *EVENTS)
     found = run_offline_checks(spec, how.skipped)
     for warning in warnings_of(found):
         progress.line(f"warning: {warning.why}. {warning.fix}")

@@ -108,7 +108,9 @@ def add(
         elif coming := joining(work.home, work.cluster.spec, command_line):
             names = _add_workers(work, work.cluster, coming, command_line, wanted)
         else:
-            grows = with_new_hosts(work.home, work.cluster, count, inventory, control_plane=control_plane)
+            grows = with_new_hosts(
+                work.home, work.cluster, count, work.inventory(inventory), control_plane=control_plane
+            )
             names = _add_new(work, *grows, command_line, wanted)
         if names:
             many = f"{len(names)} more {'master' if control_plane else 'node'}{'s' if len(names) > 1 else ''}"
@@ -211,7 +213,7 @@ def replace(
             change = resumed_change(home, spec, "nodes replace", pending, dead=dead)
         else:
             going = hosts_named(spec, hosts)
-            (_, after), new = with_replaced_hosts(home, work.cluster, going, inventory)
+            (_, after), new = with_replaced_hosts(home, work.cluster, going, work.inventory(inventory))
             change, pending = first_change(
                 home, spec, "nodes replace", after, new, going, dead=dead, command=command_line
             )

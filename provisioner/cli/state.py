@@ -67,7 +67,7 @@ def export(name: str, file: Path, as_json: bool) -> None:
 @REPLACE
 @JSON
 def import_(file: Path, replace: bool, as_json: bool) -> None:
-    """Read a file that `state export` wrote, so that this machine can manage the cluster."""
+    """Read an exported state, so that this machine can use it."""
     with reported(as_json) as progress:
         home = team_state.import_state(hanse_home(), file.read_bytes(), str(file), passphrase, replace=replace)
         _print_result(home, progress, as_json, f"Imported {home.kind} {home.name} into {home.path}.")

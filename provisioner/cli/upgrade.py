@@ -9,7 +9,9 @@ from pathlib import Path
 import click
 
 from inventory.load import load_cluster
-from provisioner.actions.inventory_file import read_inventory
+from inventory.model import ComponentBuild
+from provisioner.actions.host_names import with_addresses
+from provisioner.actions.inventory_file import located_errors, read_inventory
 from provisioner.actions.upgrade.apply import (
     UpgradeOptions,
     check_versions,
@@ -180,7 +182,11 @@ def bundle() -> None:
 def export(file: Path, architectures: tuple[str, ...], inventory: Path | None, as_json: bool) -> None:
     """Export the installed release to one file. The file contains everything the hosts need."""
     with reported(as_json) as progress:
-        components = load_cluster(read_inventory(inventory).text, str(inventory)).components if inventory else ()
+        components: tuple[ComponentBuild, ...] = ()
+        if inventory:
+            hosts = with_addresses(read_inventory(inventory), (), None, progress.line)
+            with located_errors(hosts.text, hosts.original):
+                components = load_cluster(hosts.text, str(inventory)).components
         wanted = set(map(Architecture, architectures))
         found = run_to_end(asyncio.to_thread(ensure_bundle, home_of("none").cache, progress.line, wanted, components))
         export_bundle(dataclasses.replace(found, checksums={one: found.checksums[one] for one in sorted(wanted)}), file)

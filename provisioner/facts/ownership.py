@@ -195,9 +195,9 @@ def find_conflict(
     return ForeignHostError(
         "the host belongs to another cluster",
         why=why,
-        next_step=f"Nothing was changed on it. To manage that {home.kind} from here, get its current state with "
-        f"`provision state import` or `provision state attach`, copy it to {home.path.with_name(name)}, or set "
-        "HANSE_HOME. If the state is lost, use `provision adopt`. To reuse the host, remove it from that "
+        next_step=f"Nothing was changed on it. To manage that {home.kind} from here, copy its current state to "
+        f"{home.path.with_name(name)} with `provision state import` or `provision state attach`, or set HANSE_HOME. "
+        "If the state is lost, use `provision adopt`. To reuse the host, remove it from that "
         f"{home.kind} first, or reinstall its operating system.",
     )
 

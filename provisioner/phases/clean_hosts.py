@@ -27,7 +27,9 @@ async def clean_hosts(run: Run, wanted: Sequence[HostSpec]) -> list[ProvisionErr
         return unreachable
     async with (
         locked_hosts(run, hosts),
-        start_ansible("reset.yml", become_password=run.access.become_password) as ansible,
+        start_ansible(
+            "reset.yml", become_password=run.access.become_password, ssh_password=run.access.password
+        ) as ansible,
     ):
         await gather_facts(run, hosts)
 

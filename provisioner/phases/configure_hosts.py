@@ -115,7 +115,9 @@ def wanted_inputs(run: Run, release: str) -> dict[str, str]:
 @contextlib.asynccontextmanager
 async def expecting_files(run: Run) -> AsyncIterator[None]:
     """Start Ansible in the background, for the next call of `configure_hosts` in the block."""
-    async with start_ansible(PLAYBOOK, become_password=run.access.become_password) as ansible:
+    async with start_ansible(
+        PLAYBOOK, become_password=run.access.become_password, ssh_password=run.access.password
+    ) as ansible:
         run.ready.append(ansible)
         try:
             yield
@@ -129,7 +131,9 @@ async def _ready_or_started(run: Run, *, check: bool) -> AsyncIterator[Ansible]:
     if run.ready and not check:
         yield run.ready.pop()  # `expecting_files` stops it
         return
-    async with start_ansible(PLAYBOOK, check=check, become_password=run.access.become_password) as ansible:
+    async with start_ansible(
+        PLAYBOOK, check=check, become_password=run.access.become_password, ssh_password=run.access.password
+    ) as ansible:
         yield ansible
 
 

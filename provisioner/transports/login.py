@@ -9,6 +9,7 @@ import contextlib
 import dataclasses
 import logging
 import os
+import re
 import shlex
 import socket
 import threading
@@ -23,13 +24,15 @@ from paramiko.ssh_exception import NoValidConnectionsError
 from cluster.process.atomic_file import write_atomically
 from cluster.shell_quoting import shell_command
 from inventory.model import HostSpec
-from provisioner.errors import HostUnreachableError
+from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.transports.host_keys import with_pin
 from provisioner.transports.host_python import RuntimeArchives
 from provisioner.transports.key_file import KeyFileError, is_encrypted, public_key, require_usable
 
 CONNECT_TIMEOUT = 10  # seconds each for the TCP connection, the banner and authentication
 SUDO_TIMEOUT = 30.0  # seconds; sudo may query a directory service
+# `ip route get` only reads the routing table.
+_ADDRESSES = 'set -- $SSH_CONNECTION; echo "src $3"; PATH=$PATH:/usr/sbin:/sbin; ip -4 route get 192.0.2.1'
 _NO_CONNECTION = 2  # SSH_OPEN_CONNECT_FAILED in RFC 4254; code 1 means that forwarding is prohibited
 
 # Without a handler, Python prints paramiko's log records, which repeat the errors that are raised here.
@@ -57,6 +60,8 @@ class SshAccess:
     """Pin the keys of unknown hosts. A changed key is still rejected."""
     accepted_fingerprint: str = ""
     """The fingerprint of a changed key that the operator has verified. That key replaces the pinned one."""
+    password: str = ""
+    """The SSH password, which is tried after the keys. It is never sent to a bastion."""
     become_password: str = ""
     """The password for sudo. It is sent only on the command's standard input."""
     runtime_archive: RuntimeArchives = lambda machine: None
@@ -107,7 +112,7 @@ def log_in(spec: HostSpec, access: SshAccess) -> Any:
     try:
         gateway = _connection(access, hop.user, hop.address, hop.port, key=spec.ssh.key) if hop else None
         route = (spec.ssh.user, spec.reached_at, spec.ssh.port)
-        connection = _connection(access, *route, key=spec.ssh.key, gateway=gateway)
+        connection = _connection(access, *route, key=spec.ssh.key, gateway=gateway, password=access.password)
     except KeyFileError as error:
         error.host = spec.name
         raise
@@ -173,7 +178,14 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
         raise AuthenticationFailedError(
             f"{subject} rejected the login",
             why=f"{connection.user}@{where}: {error}",
-            next_step=f"Check `ssh.{'bastion' if is_bastion else 'user'}` and `ssh.key` in the inventory.",
+            next_step=f"Check `ssh.{'bastion' if is_bastion else 'user'}` and `ssh.key` in the inventory."
+            + (
+                ""
+                if is_bastion
+                else " Check the SSH password."
+                if access.password
+                else " For a password, add --ask-pass."
+            ),
             host=spec.name,
         ) from error
     except paramiko.ChannelException as error:
@@ -194,6 +206,13 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
         failure.was_contacted = False
         raise failure from error
     except (OSError, EOFError, paramiko.SSHException) as error:
+        if str(error) == "No authentication methods available":
+            raise AuthenticationFailedError(
+                f"{subject} needs a key or a password",
+                why="there is no `ssh.key`, no SSH agent with a key, and no default key in ~/.ssh",
+                next_step="Set `ssh.key` in the inventory" + ("." if is_bastion else ", or add --ask-pass."),
+                host=spec.name,
+            ) from error
         kind = NoLoginError if _is_up(error) else HostUnreachableError
         raise kind(
             f"{subject} does not respond" if is_bastion else "no response",
@@ -219,8 +238,12 @@ def _pinned_as(connection: Any) -> str:
     return str(connection.host) if connection.port == 22 else f"[{connection.host}]:{connection.port}"
 
 
-def _connection(access: SshAccess, user: str, address: str, port: int, *, key: str, gateway: Any = None) -> Any:
+def _connection(
+    access: SshAccess, user: str, address: str, port: int, *, key: str, gateway: Any = None, password: str = ""
+) -> Any:
     options: dict[str, Any] = {"banner_timeout": CONNECT_TIMEOUT, "auth_timeout": CONNECT_TIMEOUT}
+    if password:
+        options["password"] = password
     if key and is_encrypted(key):
         options |= {"allow_agent": False, "look_for_keys": False, "pkey": _held_by_agent(key)}
     elif key:
@@ -312,6 +335,37 @@ def find_become(connection: Any, spec: HostSpec, access: SshAccess) -> list[str]
             host=spec.name,
         )
     return words
+
+
+def local_address(spec: HostSpec, access: SshAccess) -> str:
+    """
+    Log in and return the host's own IPv4 address: the one that the connection arrived at, which differs from the dialed
+    one behind NAT. If that is loopback or IPv6, return the source address of its default route.
+    """
+    connection = log_in(spec, access)
+    try:
+        channel = connection.transport.open_session(timeout=CONNECT_TIMEOUT)
+        channel.settimeout(CONNECT_TIMEOUT)
+        channel.exec_command(shlex.join(["sh", "-c", _ADDRESSES]))
+        output = channel.makefile("rb").read().decode(errors="replace")
+    except (OSError, EOFError, paramiko.SSHException) as error:
+        raise NoLoginError(
+            "the host accepted the login but does not respond",
+            why=str(error) or type(error).__name__,
+            next_step="Check the host's load and `journalctl -u ssh`, then run again.",
+            host=spec.name,
+        ) from error
+    finally:
+        hang_up(connection)
+    for address in re.findall(r"\bsrc ([0-9.]+)\s", output):
+        if not address.startswith("127."):
+            return str(address)
+    raise InventoryError(
+        "cannot discover the host's address",
+        why="it was not reached over IPv4 and has no IPv4 default route",
+        next_step="Set the host's `address` in the inventory.",
+        host=spec.name,
+    )
 
 
 def _command_error(connection: Any, command: str, given: str = "") -> str:

@@ -1,24 +1,14 @@
 """Three operators with separate state directories manage one cluster: one creates it, one shares it, one adopts it."""
 
-import asyncio
 import base64
-import dataclasses
 import json
-import pathlib
 import re
-import shutil
 
 import boto3
 import pytest
 
-from inventory.sources.nspawn import local_cluster
-from provisioner.machines.nspawn import NspawnMachines
-from provisioner.machines.subnets import choose_subnet
-from provisioner.state import ClusterHome
 from tests.long_runs import long_run
-from tests.machines.conftest import BIN, Done, Operator, run
-from tests.machines.other_releases import other_release
-from tests.machines.plain_hosts import Hosts
+from tests.machines.separate_operators import new_operators, plain_hosts
 from tests.moto_server import moto_server
 from tests.waiting import eventually
 
@@ -28,52 +18,14 @@ TEAM = "team"
 URL = "s3://states/clusters"
 
 
-@dataclasses.dataclass
-class Person:
-    home: pathlib.Path
-    env: dict[str, str]
-
-    def try_provision(self, *arguments: str, **env: str) -> Done:
-        own = {"HANSE_HOME": str(self.home), "KUBECONFIG": str(self.home / "merged-kubeconfig")}
-        return run([str(BIN / "provision"), *arguments], env={**self.env, **own, **env}, timeout=900)
-
-    def provision(self, *arguments: str) -> str:
-        done = self.try_provision(*arguments)
-        assert done.code == 0, done.err + done.out
-        return done.out
-
-    def try_kubectl(self, *arguments: str, kubeconfig: pathlib.Path | None = None) -> Done:
-        path = kubeconfig or self.home / "clusters" / TEAM / "kubeconfig"
-        return run([str(BIN / "kubectl"), f"--kubeconfig={path}", *arguments], env={"HOME": str(self.home)})
-
-    def kubectl(self, *arguments: str) -> str:
-        done = self.try_kubectl(*arguments)
-        assert done.code == 0, done.err
-        return done.out
-
-    def secret(self) -> bytes:
-        return base64.b64decode(self.kubectl("get", "secret", "old", "-o", "jsonpath={.data.word}"))
+def old_secret(person):
+    return base64.b64decode(person.kubectl("get", "secret", "old", "-o", "jsonpath={.data.word}"))
 
 
 @pytest.fixture(scope="module")
 def hosts(operator):
-    home = ClusterHome(operator.home, "team-hosts")
-
-    def remove():
-        asyncio.run(NspawnMachines(home, "10.89.255.0/24").destroy(print))  # uses the journal, not the subnet
-        home.remove()
-
-    remove()
-    subnet = choose_subnet(("10.96.0.0/16", "10.244.0.0/16", "10.233.0.0/16"))
-    spec = local_cluster("team", 1, subnet, str(home.ssh_key))
-    try:
-        machines = NspawnMachines(home, subnet, share_releases=False)
-        asyncio.run(machines.create(spec.hosts, print))
-        created = Hosts(spec, machines, home)
-        created.await_boot(0)
+    with plain_hosts(operator, TEAM, 1) as created:
         yield created
-    finally:
-        remove()
 
 
 @pytest.fixture(scope="module")
@@ -83,7 +35,6 @@ def folder(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def people(operator, folder):
-    """Three operators with empty state directories. They share only the download cache."""
     passphrase = folder / "passphrase"
     passphrase.touch(0o600)
     passphrase.write_text("a passphrase for the test\n")
@@ -94,15 +45,8 @@ def people(operator, folder):
         "AWS_DEFAULT_REGION": "us-east-1",
         "AWS_EC2_METADATA_DISABLED": "true",
     }
-    root = operator.home / "team-operators"
-    shutil.rmtree(root, ignore_errors=True)
-    (operator.home / "cache").mkdir(exist_ok=True)
-    found = [Person(root / name, dict(env)) for name in ("first", "second", "third")]
-    for person in found:
-        person.home.mkdir(parents=True)
-        (person.home / "cache").symlink_to(operator.home / "cache")
-    yield found
-    shutil.rmtree(root)
+    with new_operators(operator, TEAM, 3, env) as found:
+        yield found
 
 
 @pytest.fixture(scope="module")
@@ -161,7 +105,7 @@ def test_colleague_finishes_a_key_rotation_that_was_killed_on_another_machine(cr
         assert "Keys: key2;" in colleague.provision("secrets", "status", TEAM)
         for person in (creator, colleague):
             person.provision("state", "detach", TEAM)
-    assert colleague.secret() == b"before"
+    assert old_secret(colleague) == b"before"
 
 
 @pytest.mark.parametrize(
@@ -184,7 +128,7 @@ def test_adopt_rejects_an_inventory_with_other_settings(creator, people, hosts, 
 
 
 def test_adopted_cluster_is_up_to_date_and_rejects_the_lost_state(adopter, creator):
-    assert adopter.secret() == b"before"
+    assert old_secret(adopter) == b"before"
     assert "Nothing to do" in adopter.provision("cluster", TEAM)
 
     refused = creator.try_provision("cluster", TEAM)
@@ -197,17 +141,16 @@ def test_adopted_cluster_restores_a_snapshot(adopter):
 
     adopter.provision("etcd", "restore", TEAM)
 
-    assert adopter.secret() == b"before"
+    assert old_secret(adopter) == b"before"
 
 
 def test_adopted_cluster_upgrades(adopter, hosts, folder):
-    changes = {"site-packages/cluster/adopted.txt": "upgraded\n"}
-    release = other_release(Operator(adopter.home, str(BIN / "kubectl")), folder, "adopted", changes)
+    release = adopter.import_release(folder, "site-packages/cluster/adopted.txt", "upgraded\n")
 
     adopter.provision("upgrade", TEAM, f"--to={release}")
 
     assert hosts.sh(0, "cat /opt/hanse/current/site-packages/cluster/adopted.txt") == "upgraded\n"
-    assert adopter.secret() == b"before"
+    assert old_secret(adopter) == b"before"
 
 
 def test_adopted_cluster_rotates_its_cas(adopter):
@@ -217,4 +160,4 @@ def test_adopted_cluster_rotates_its_cas(adopter):
     adopter.provision("certs", "rotate-ca", TEAM)
 
     assert before not in ca.read_bytes()
-    assert adopter.secret() == b"before"
+    assert old_secret(adopter) == b"before"

@@ -9,6 +9,7 @@ import asyncio
 import dataclasses
 import datetime as dt
 import shutil
+from collections.abc import Mapping
 
 from cluster import settings
 from cluster.api import resources
@@ -20,7 +21,14 @@ from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import CHANGE
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import admin_client
-from provisioner.actions.adopt.read_hosts import differences, local_files, mismatch_error, read_hosts
+from provisioner.actions.adopt.read_hosts import (
+    HostFiles,
+    defaults_version,
+    differences,
+    local_files,
+    mismatch_error,
+    read_hosts,
+)
 from provisioner.actions.certs.rotation_gates import SETTLE
 from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options
 from provisioner.actions.etcd.snapshot import take_snapshot
@@ -85,10 +93,17 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> 
     stage = read_stored(
         home.adoption, CHANGE, lambda content: Stage(content["stage"]), next_step=f"Delete {home.path} and run again."
     )
+    with run.progress.phase("Read the state from the hosts"):
+        # `locked_hosts` checks the ownership of the hosts before any of them is changed.
+        await connect_hosts(run, run.spec.hosts, booting=False, foreign_too=True)
+        found = await read_hosts(run)
+    if problems := differences(run.spec, found):
+        raise mismatch_error(run.spec, problems)
+    record = dataclasses.replace(record, defaults_version=defaults_version(run.spec, found))
+    run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, defaults_version=record.defaults_version))
     if stage in (None, Stage.START):
-        await _prepare(run, overwrite=overwrite)
+        await _prepare(run, found, overwrite=overwrite)
         stage = Stage.TRUST
-    await connect_hosts(run, run.spec.hosts, booting=False)
     async with locked_hosts(run):
         with Ledger(home.ledger, "adopt").running(f"adopt {run.spec.name}"):
             await gather_facts(run, run.spec.hosts)
@@ -106,23 +121,18 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> 
     home.adoption.unlink()
 
 
-async def _prepare(run: Run, *, overwrite: bool) -> None:
+async def _prepare(run: Run, found: Mapping[str, HostFiles], *, overwrite: bool) -> None:
     """Build the local state and check it against the cluster. Changes no host, and keeps no keys on failure."""
     home = run.home
     write_stored(home.adoption, CHANGE, {"stage": Stage.START})
     try:
-        with run.progress.phase("Read the state from the hosts"):
-            await connect_hosts(run, run.spec.hosts, booting=False, foreign_too=True)
-            found = await read_hosts(run)
-            if problems := differences(run.spec, found):
-                raise mismatch_error(run.spec, problems)
+        with run.progress.phase("Compare the inventory with the cluster"):
             for path, content in local_files(run.spec, found, home.pki).items():
                 write_atomically(path, content, mode=0o600)
             _create_lost_keys(run, dt.datetime.now(dt.UTC))
             keep_operator_files(run.operator_files, home.files)
             write_for(run, run.spec.api_urls[0])
             await gather_facts(run, run.spec.hosts)
-        with run.progress.phase("Compare the inventory with the cluster"):
             await _require_all_hosts(run)
             if not overwrite:
                 await _require_same_files(run)

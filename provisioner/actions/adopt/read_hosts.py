@@ -9,6 +9,7 @@ from pathlib import Path
 from cluster.pki import catalogue
 from cluster.settings import PKI_DIR
 from inventory.model import ClusterSpec, HostSpec, Role
+from inventory.settings import defaults
 from provisioner.errors import HostUnfitError, InventoryError, ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.phases.issue_certificates import host_files
@@ -49,6 +50,12 @@ async def read_hosts(run: Run) -> dict[str, HostFiles]:
         return {path: base64.b64decode(content) for path, content in json.loads(result.stdout).items()}
 
     return dict(await for_each(run.spec.hosts, read))
+
+
+def defaults_version(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> int:
+    """Return the version of the defaults that the cluster was created with, judging by its apiserver's flags. Pure."""
+    has_audit_log = b"--audit-" in found[spec.masters[0].name].get(_APISERVER, b"")
+    return defaults.AUDIT_LOG if has_audit_log else 0
 
 
 def differences(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> list[str]:

@@ -23,7 +23,7 @@ from provisioner.actions.cluster.apply import apply_cluster
 from provisioner.actions.cluster.cloud import record_with_endpoints
 from provisioner.actions.describe import describe_record, free_subnet
 from provisioner.actions.etcd.restore import check_snapshot, restore_etcd, resume_or_start_restore, unfinished_restore
-from provisioner.actions.inventory_file import read_inventory
+from provisioner.actions.inventory_file import InventoryFile, read_inventory
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.fan_out import for_each
 from provisioner.operations.api_probe import operator_tls, readiness
@@ -49,7 +49,9 @@ class Move:
     """Whether an earlier, unfinished run started the move."""
 
 
-def planned_move(home: ClusterHome, record: ClusterRecord, inventory: Path | None, snapshot: Path) -> Move:
+def planned_move(
+    home: ClusterHome, record: ClusterRecord, inventory: Path | InventoryFile | None, snapshot: Path
+) -> Move:
     """
     Return the move. Changes nothing. The same command returns the same move until it is finished.
 
@@ -75,7 +77,7 @@ def planned_move(home: ClusterHome, record: ClusterRecord, inventory: Path | Non
         after = dataclasses.replace(
             record,
             inventory=read_inventory(inventory).text,
-            inventory_name=str(inventory.absolute()),
+            inventory_name=read_inventory(inventory).source,
             absent=(),
             roles={},
             quorum_formed=False,
@@ -122,7 +124,7 @@ f"`provision etcd restore` recovers the cluster on them. To replace them, shut t
         )  # fmt: skip
 
 
-def note_move(home: ClusterHome, move: Move, inventory: Path | None) -> None:
+def note_move(home: ClusterHome, move: Move, inventory: Path | InventoryFile | None) -> None:
     """Record the move so that the same command resumes it."""
     wanted = hashlib.sha256(read_inventory(inventory).text.encode()).hexdigest() if inventory else ""
     note = {
@@ -134,7 +136,7 @@ def note_move(home: ClusterHome, move: Move, inventory: Path | None) -> None:
     write_stored(_note(home), CHANGE, note)
 
 
-async def leave_old_hosts(old: Run, move: Move, inventory: Path | None) -> None:
+async def leave_old_hosts(old: Run, move: Move, inventory: Path | InventoryFile | None) -> None:
     """Switch the record to the new hosts. Machines that Hanse created are deleted; other hosts are treated as lost."""
     home = old.home
     if not move.begun:

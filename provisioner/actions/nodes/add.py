@@ -11,6 +11,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec, Provider
 from provisioner.actions.action_log import admin_client, log_actions
+from provisioner.actions.hooks import with_hooks
 from provisioner.actions.nodes.plan import plan_addition
 from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import ActionPlan
@@ -115,10 +116,10 @@ class Joining:
             "ready": (self._wait_ready, self._is_ready),
         }
         read_only = ("certificates", "fit", "ready")
-        return {
-            f"{self._host.name}/{name}": Step(do if name in read_only else self._counted(do), done)
-            for name, (do, done) in table.items()
-        }
+        steps = {name: Step(do if name in read_only else self._counted(do), done) for name, (do, done) in table.items()}
+        steps["fit"] = with_hooks(self._run, self._host, steps["fit"], before="before_provision")
+        steps["ready"] = with_hooks(self._run, self._host, steps["ready"], after="after_provision")
+        return {f"{self._host.name}/{name}": step for name, step in steps.items()}
 
     def _counted(self, do: Callable[[], Awaitable[None]]) -> Callable[[], Awaitable[None]]:
         async def counted() -> None:

@@ -9,6 +9,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec, Provider
 from provisioner.actions.action_log import admin_client, log_actions
+from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
 from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import Ledger
@@ -74,7 +75,9 @@ class Leaving:
             "clean": (self._clean, self._is_clean),
             "node": (self._delete_node, self._has_no_node),
         }
-        return {f"{self._host.name}/{name}": Step(do, done) for name, (do, done) in table.items()}
+        steps = {name: Step(do, done) for name, (do, done) in table.items()}
+        steps["drain"] = with_hooks(self._run, self._host, steps["drain"], **AROUND_DRAIN, unless=self._has_no_node)
+        return {f"{self._host.name}/{name}": step for name, step in steps.items()}
 
     async def _cordon(self) -> None:
         await drain.cordon(self._client, self._host.name)

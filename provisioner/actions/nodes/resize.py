@@ -9,7 +9,7 @@ import yaml
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from inventory.sources.placement import placed_evenly
 from provisioner.actions.describe import DescribedCluster, describe_record
-from provisioner.actions.inventory_file import read_inventory
+from provisioner.actions.inventory_file import InventoryFile, read_inventory
 from provisioner.actions.nodes.plan import roles_of
 from provisioner.errors import InventoryError
 from provisioner.state import ClusterHome, ClusterRecord
@@ -24,7 +24,7 @@ def with_new_hosts(
     home: ClusterHome,
     cluster: DescribedCluster,
     count: int | None,
-    inventory: Path | None,
+    inventory: Path | InventoryFile | None,
     *,
     control_plane: bool = False,
 ) -> tuple[DescribedCluster, Sequence[HostSpec]]:
@@ -53,7 +53,7 @@ def with_new_hosts(
 
 
 def with_replaced_hosts(
-    home: ClusterHome, cluster: DescribedCluster, old: Sequence[HostSpec], inventory: Path | None
+    home: ClusterHome, cluster: DescribedCluster, old: Sequence[HostSpec], inventory: Path | InventoryFile | None
 ) -> tuple[DescribedCluster, Sequence[HostSpec]]:
     """
     Return the cluster with each old host replaced by a new one with the same roles, and the new hosts.
@@ -80,7 +80,7 @@ def with_replaced_hosts(
     return _final(home, without, {name: had for name, had in kept.items() if name not in leaving}, roles)
 
 
-def _enlarged_record(record: ClusterRecord, count: int | None, inventory: Path | None) -> ClusterRecord:
+def _enlarged_record(record: ClusterRecord, count: int | None, inventory: Path | InventoryFile | None) -> ClusterRecord:
     if Provider(record.provider).makes_machines:
         if inventory is not None:
             raise InventoryError(

@@ -13,6 +13,7 @@ from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec
 from provisioner.actions.action_log import admin_client, log_actions
 from provisioner.actions.etcd.snapshot import take_snapshot
+from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
 from provisioner.actions.os_update.plan import OsState, plan_os_update
 from provisioner.actions.upgrade.steps import KEPT_SNAPSHOTS
 from provisioner.execution.actions import ActionPlan
@@ -120,10 +121,11 @@ class _UpdateSteps:
         async def drained() -> bool:
             return await needs_no_reboot() or not await drain.pods_to_evict(self._client, host.name)
 
+        evict = Step(lambda: drain.drain(self._client, host.name, self._drain_timeout), drained)
         return {
             f"{host.name}/packages": Step(install, is_installed),
             f"{host.name}/cordon": Step(lambda: self._cordon(host), cordoned),
-            f"{host.name}/drain": Step(lambda: drain.drain(self._client, host.name, self._drain_timeout), drained),
+            f"{host.name}/drain": with_hooks(self._run, host, evict, **AROUND_DRAIN, unless=needs_no_reboot),
             f"{host.name}/reboot": Step(lambda: self._reboot(host), needs_no_reboot),
             f"{host.name}/gate": Step(lambda: self._gate(host), lambda: self._has_passed(host)),
             f"{host.name}/uncordon": Step(lambda: self._uncordon(host), lambda: self._is_uncordoned(host)),

@@ -15,6 +15,7 @@ from collections.abc import Mapping, Sequence
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import admin_client, log_actions
+from provisioner.actions.hooks import require_playbooks
 from provisioner.actions.upgrade.plan import (
     EtcdVersions,
     check_containerd,
@@ -90,6 +91,7 @@ async def upgrade(run: Run, bundle: Bundle, options: UpgradeOptions) -> ActionPl
     rollback failed too.
     """
     plan = planned_upgrade(run, bundle, options)
+    require_playbooks(run.spec, "upgrade")
     _remember_current(run)
     before = releases_before(run, bundle)
     apart = etcd_versions(run, bundle).moves_apart

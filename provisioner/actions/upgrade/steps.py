@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
 from provisioner.actions.etcd.snapshot import take_snapshot
+from provisioner.actions.hooks import run_hook
 from provisioner.actions.write_files import with_etcd_as_it_runs
 from provisioner.bundle.model import Bundle
 from provisioner.execution.execute import Step
@@ -61,8 +62,8 @@ class UpgradeSteps:
         for host in self._run.spec.hosts:
             table: dict[str, tuple[Callable[[HostSpec], Awaitable[None]], Callable[[HostSpec], Awaitable[bool]]]] = {
                 "release": (self._push, self._has_release),
-                "upgrade": (self.upgrade, self._is_upgraded),
-                "gate": (self.gate, self._has_passed),
+                "upgrade": (self._upgrade_with_hook, self._is_upgraded),
+                "gate": (self._gate_with_hook, self._has_passed),
                 "etcd": (self.move_etcd, self._has_moved),
             }
             found |= {f"{host.name}/{name}": _step(do, done, host) for name, (do, done) in table.items()}
@@ -83,6 +84,14 @@ class UpgradeSteps:
     async def _has_release(self, host: HostSpec) -> bool:
         await gather_facts(self._run, [host])
         return self._digest in self._run.facts_of(host).releases
+
+    async def _upgrade_with_hook(self, host: HostSpec) -> None:
+        await run_hook(self._run, "before_upgrade", [host])
+        await self.upgrade(host)
+
+    async def _gate_with_hook(self, host: HostSpec) -> None:
+        await self.gate(host)
+        await run_hook(self._run, "after_upgrade", [host])
 
     async def upgrade(self, host: HostSpec) -> None:
         """Install the files for the release, then restart the changed services, etcd first."""

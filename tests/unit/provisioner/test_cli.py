@@ -39,7 +39,7 @@ def test_even_etcd_member_count_exits_with_2_and_creates_nothing(home: pathlib.P
 
 def test_invalid_inventory_is_rejected_with_all_errors(tmp_path: pathlib.Path) -> None:
     file = tmp_path / "hosts.yaml"
-    file.write_text("hosts:\n  - {name: A, address: x}\n")
+    file.write_text("hosts:\n  - {name: _, address: 1.2.3}\n")
 
     result = call("cluster", "--provider", "static", "--inventory", str(file))
 

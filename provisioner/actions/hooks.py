@@ -1,0 +1,110 @@
+"""Run the operator's own playbooks before and after provisioning, draining and upgrading."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+from inventory.ansible_export import cluster_variables, connection_variables
+from inventory.model import ClusterSpec, HostSpec, Role
+from inventory.sources.kubespray import ROLE_GROUPS
+from provisioner.ansible_runs import start_ansible
+from provisioner.errors import InventoryError, ProvisionError
+from provisioner.execution.execute import Step
+from provisioner.phases.connect import connect_hosts
+from provisioner.phases.gather_facts import gather_facts
+from provisioner.run import Run
+
+EVENTS = ("provision", "drain", "upgrade")
+AROUND_DRAIN = {"before": "before_drain", "after": "after_drain"}
+
+
+class HookFailedError(ProvisionError):
+    """One of the operator's playbooks failed."""
+
+
+def require_playbooks(spec: ClusterSpec, *events: str) -> None:
+    """Raise InventoryError if a playbook for these events is missing, so that a command fails before it starts."""
+    for hook in (f"{moment}_{event}" for event in events for moment in ("before", "after")):
+        for playbook in spec.hooks.get(hook, ()):
+            if not Path(playbook).is_file():
+                raise InventoryError(
+                    f"cannot run the {hook} hook",
+                    why=f"there is no file {playbook}",
+                    next_step="Correct `hooks` in the inventory. If the inventory is in another directory on this "
+                    "machine, pass it to `provision cluster` with --inventory first.",
+                )
+
+
+async def run_hook(run: Run, hook: str, hosts: Sequence[HostSpec]) -> None:
+    """Run the hook's playbooks in order, limited to these hosts. Raises ProvisionError."""
+    playbooks = run.spec.hooks.get(hook, ())
+    if not playbooks or not hosts:
+        return
+    await connect_hosts(run, hosts, booting=False)
+    await gather_facts(run, [host for host in hosts if host.name not in run.facts])
+    for playbook in playbooks:
+        run.progress.line(f"run the {hook} hook {Path(playbook).name}", hosts[0].name if len(hosts) == 1 else "")
+        passwords = {"become_password": run.access.become_password, "ssh_password": run.access.password}
+        async with start_ansible(playbook, limit=[host.name for host in hosts], check=False, **passwords) as ansible:
+            inventory = _inventory(run, hook, hosts, ansible.plain_name)
+            results = await ansible.run(inventory, lambda host, task: run.progress.line(f"changed: {task}", host))
+        if failures := [f"{name}: {result.failed}" for name, result in sorted(results.items()) if result.failed]:
+            raise HookFailedError(
+                f"the {hook} hook {playbook} failed",
+                why="; ".join(failures),
+                next_step="Correct the playbook or the host, then run the same command again.",
+            )
+
+
+def with_hooks(
+    run: Run,
+    host: HostSpec,
+    step: Step,
+    *,
+    before: str = "",
+    after: str = "",
+    unless: Callable[[], Awaitable[bool]] | None = None,
+) -> Step:
+    """Return a step that runs hooks around `step`. They run even if the step has nothing to do, `unless` that holds."""
+    if not run.spec.hooks.get(before) and not run.spec.hooks.get(after):
+        return step
+    require_playbooks(run.spec, (before or after).partition("_")[2])
+    has_run = False
+
+    async def do() -> None:
+        nonlocal has_run
+        await run_hook(run, before, [host])
+        await step.do()
+        await run_hook(run, after, [host])
+        has_run = True
+
+    async def done() -> bool:
+        return (has_run or (unless is not None and await unless())) and await step.done()
+
+    return Step(do, done)
+
+
+def _inventory(run: Run, hook: str, hosts: Sequence[HostSpec], name: Callable[[Path], str]) -> dict[str, Any]:
+    """List all hosts, so that a playbook can delegate tasks to those that it is not limited to."""
+    everyone = {host.name: host for host in (*run.spec.hosts, *hosts)}.values()
+    keys = {host.ssh.key: name(Path(host.ssh.key).expanduser()) for host in everyone if host.ssh.key}
+    variables = {
+        host.name: {
+            **connection_variables(host, name(run.home.known_hosts), keys),
+            "ansible_python_interpreter": run.facts[host.name].python_path if host.name in run.facts else "auto_silent",
+            "hanse_host": {"name": host.name, "address": host.address, "roles": sorted(host.roles)},
+        }
+        for host in everyone
+    }
+    groups: dict[str, Any] = {
+        group: {"hosts": {host.name: {} for host in everyone if host.has(Role(role))}}
+        for role, names in ROLE_GROUPS.items()
+        for group in (role, names[0])
+    }
+    settings = cluster_variables(run.spec)
+    shared = {
+        "hanse_hook": hook,
+        "hanse_kubeconfig": name(run.home.kubeconfig),
+        "hanse_cluster": {key: settings[key] for key in ("name", "service_cidr", "pod_cidr", "dns_domain")},
+    }
+    return {"all": {"hosts": variables, "vars": shared, "children": groups}}

@@ -1,0 +1,85 @@
+"""Operators with separate state directories, and plain hosts for them."""
+
+import asyncio
+import contextlib
+import dataclasses
+import pathlib
+import shutil
+from collections.abc import Iterator
+
+from inventory.sources.nspawn import local_cluster
+from provisioner.machines.nspawn import NspawnMachines
+from provisioner.machines.subnets import choose_subnet
+from provisioner.state import ClusterHome
+from tests.machines.conftest import BIN, Done, Operator, run
+from tests.machines.other_releases import other_release
+from tests.machines.plain_hosts import Hosts
+
+
+@dataclasses.dataclass
+class Person:
+    """An operator of one cluster."""
+
+    home: pathlib.Path
+    cluster: str
+    env: dict[str, str]
+
+    def try_provision(self, *arguments: str, **env: str) -> Done:
+        own = {"HANSE_HOME": str(self.home), "KUBECONFIG": str(self.home / "merged-kubeconfig")}
+        return run([str(BIN / "provision"), *arguments], env={**self.env, **own, **env}, timeout=900)
+
+    def provision(self, *arguments: str) -> str:
+        done = self.try_provision(*arguments)
+        assert done.code == 0, done.err + done.out
+        return done.out
+
+    def try_kubectl(self, *arguments: str, kubeconfig: pathlib.Path | None = None) -> Done:
+        path = kubeconfig or self.home / "clusters" / self.cluster / "kubeconfig"
+        return run([str(BIN / "kubectl"), f"--kubeconfig={path}", *arguments], env={"HOME": str(self.home)})
+
+    def kubectl(self, *arguments: str) -> str:
+        done = self.try_kubectl(*arguments)
+        assert done.code == 0, done.err
+        return done.out
+
+    def import_release(self, folder: pathlib.Path, path: str, content: str) -> str:
+        """Import a release with one more file, and return its digest."""
+        return other_release(Operator(self.home, str(BIN / "kubectl")), folder, self.cluster, {path: content})
+
+
+@contextlib.contextmanager
+def new_operators(operator: Operator, cluster: str, count: int, env: dict[str, str]) -> Iterator[list[Person]]:
+    """Yield operators with empty state directories. They share only the download cache."""
+    root = operator.home / f"{cluster}-operators"
+    shutil.rmtree(root, ignore_errors=True)
+    (operator.home / "cache").mkdir(exist_ok=True)
+    people = [Person(root / str(number), cluster, env) for number in range(count)]
+    for person in people:
+        person.home.mkdir(parents=True)
+        (person.home / "cache").symlink_to(operator.home / "cache")
+    try:
+        yield people
+    finally:
+        shutil.rmtree(root)
+
+
+@contextlib.contextmanager
+def plain_hosts(operator: Operator, name: str, count: int) -> Iterator[Hosts]:
+    home = ClusterHome(operator.home, f"{name}-hosts")
+
+    def remove() -> None:
+        asyncio.run(NspawnMachines(home, "10.89.255.0/24").destroy(print))  # uses the journal, not the subnet
+        home.remove()
+
+    remove()
+    subnet = choose_subnet(("10.96.0.0/16", "10.244.0.0/16", "10.233.0.0/16"))
+    spec = local_cluster(name, count, subnet, str(home.ssh_key))
+    try:
+        machines = NspawnMachines(home, subnet, share_releases=False)
+        asyncio.run(machines.create(spec.hosts, print))
+        created = Hosts(spec, machines, home)
+        for number in range(count):
+            created.await_boot(number)
+        yield created
+    finally:
+        remove()

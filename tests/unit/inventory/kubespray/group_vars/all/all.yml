@@ -1,0 +1,1 @@
+bin_dir: /usr/local/bin
