@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from inventory.field import Field as Field
+from inventory.hardening.fields import HARDENING
 from inventory.settings import fields as settings
 from inventory.snapshot_times import LONGEST
 
@@ -338,6 +339,7 @@ CLUSTER: Final[Mapping[str, Field]] = {
         switch=True,
         meaning="Monitor the cluster with Prometheus; `true` enables it with the defaults.",
     ),
+    "hardening": HARDENING,
     **settings.IMAGES,
     **settings.NODE,
     "groups": settings.GROUPS,

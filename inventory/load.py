@@ -13,6 +13,7 @@ from typing import Any
 from inventory import fields, topology
 from inventory.errors import FieldError, InvalidInventoryError, Path, did_you_mean, not_allowed
 from inventory.fields import Field
+from inventory.hardening.fields import hardening_settings
 from inventory.model import (
     BgpRouter,
     BgpSettings,
@@ -292,6 +293,7 @@ def _build(given: Mapping[str, Any], name: str) -> ClusterSpec:
         bgp=_bgp(given["bgp"]) if "bgp" in given else None,
         components=tuple(_component(name, build) for name, build in given.get("components", {}).items()),
         settings=settings.cluster_settings(given),
+        hardening=hardening_settings(given.get("hardening", {})),
     )
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
+from inventory.hardening_model import HardeningSettings
 from inventory.settings_model import ClusterSettings, NodeSettings
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -374,6 +375,7 @@ class ClusterSpec:
     quorum_formed: bool = False
     """Whether etcd has been bootstrapped. If so, a member without data joins instead of forming a new etcd cluster."""
     settings: ClusterSettings = field(default_factory=ClusterSettings)
+    hardening: HardeningSettings = field(default_factory=HardeningSettings)
     defaults_version: int = 0
     """Which defaults apply: see `inventory.settings.defaults`."""
 

@@ -75,6 +75,8 @@ class ClusterSettings:
     enabled_admission_plugins: tuple[str, ...] = ()
     disabled_admission_plugins: tuple[str, ...] = ()
     pod_security: PodSecurity | None = None
+    limits_event_rate: bool = False
+    """Whether Hanse configures the admission plugin EventRateLimit. Set by the hardening profile."""
     extra_args: Flags = field(default_factory=dict)
     ca: OwnAuthority | None = None
 

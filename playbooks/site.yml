@@ -30,3 +30,5 @@
   tasks:
     - name: Install the roles' files
       hanse_files:
+        # Overrides users, owners and modes, and confines the units; see inventory/hardening.
+        hardening: "{{ hanse_settings.hardening }}"

@@ -5,7 +5,7 @@ import yaml
 from inventory.model import ClusterSpec
 from inventory.settings import defaults
 from inventory.settings.host_file import HEADER, HostFile, stored_name
-from inventory.settings_model import Audit, Oidc, PodSecurity
+from inventory.settings_model import Audit, ClusterSettings, Oidc, PodSecurity
 
 AUDIT_LOG = "/var/log/hanse/audit/audit.log"
 _AUDIT_POLICY = "/etc/kubernetes/audit-policy.yaml"
@@ -65,7 +65,7 @@ def apiserver_flags(spec: ClusterSpec) -> dict[str, str]:
     if settings.disabled_admission_plugins:
         disabled = ("NetworkPoliciesUnenforced", *settings.disabled_admission_plugins)
         flags["disable-admission-plugins"] = ",".join(disabled)
-    if settings.pod_security:
+    if settings.pod_security or settings.limits_event_rate:
         flags["admission-control-config-file"] = _ADMISSION
     return flags | dict(settings.extra_args.get("apiserver", {}))
 
@@ -77,8 +77,8 @@ def apiserver_files(spec: ClusterSpec) -> list[HostFile]:
         files.append(own if audit.policy else HostFile(_AUDIT_POLICY, _DEFAULT_POLICY))
     if settings.oidc and settings.oidc.ca:
         files.append(HostFile(_OIDC_CA, source=stored_name(settings.oidc.ca)))
-    if settings.pod_security:
-        files.append(HostFile(_ADMISSION, _admission_configuration(settings.pod_security)))
+    if settings.pod_security or settings.limits_event_rate:
+        files.append(HostFile(_ADMISSION, _admission_configuration(settings)))
     return files
 
 
@@ -97,16 +97,26 @@ def _oidc_flags(oidc: Oidc) -> dict[str, str]:
     return {name: value for name, value in flags.items() if value}
 
 
-def _admission_configuration(levels: PodSecurity) -> str:
-    configuration = {
+def _pod_security_configuration(levels: PodSecurity) -> dict[str, object]:
+    return {
         "apiVersion": "pod-security.admission.config.k8s.io/v1",
         "kind": "PodSecurityConfiguration",
         "defaults": {"enforce": levels.enforce, "audit": levels.audit, "warn": levels.warn},
         "exemptions": {"namespaces": sorted({"kube-system", *levels.exempt_namespaces})},
     }
+
+
+def _admission_configuration(settings: ClusterSettings) -> str:
+    plugins = {"PodSecurity": _pod_security_configuration(settings.pod_security)} if settings.pod_security else {}
+    if settings.limits_event_rate:
+        plugins["EventRateLimit"] = {
+            "apiVersion": "eventratelimit.admission.k8s.io/v1alpha1",
+            "kind": "Configuration",
+            "limits": [{"type": "Namespace", "qps": 50, "burst": 500}],
+        }
     document = {
         "apiVersion": "apiserver.config.k8s.io/v1",
         "kind": "AdmissionConfiguration",
-        "plugins": [{"name": "PodSecurity", "configuration": configuration}],
+        "plugins": [{"name": name, "configuration": configuration} for name, configuration in plugins.items()],
     }
     return HEADER + yaml.safe_dump(document, sort_keys=False)

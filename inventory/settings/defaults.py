@@ -10,5 +10,8 @@ from typing import Final
 AUDIT_LOG: Final = 1
 """From this version on, the apiserver writes an audit log."""
 
+HARDENING: Final = 1
+"""From this version on, the hardening profile is `standard`."""
+
 CURRENT: Final = 1
 """The version for new clusters. Clusters that were created before versions were recorded have version 0."""

@@ -178,6 +178,8 @@ CONTROL_PLANE: Final[Section] = {
 
 KUBELET: Final[Section] = {
     "maxPods": _integer(1, 10_000, "Maximum number of Pods.", 110),
+    "podPidsLimit": _integer(-1, 4_194_304, "Maximum processes and threads per Pod; -1 for no limit. See `hardening`."),
+    "seccompDefault": Field(kind="boolean", meaning="Whether Pods get the runtime's seccomp profile by default."),
     "systemReserved": Field(kind="values", choices=_RESOURCES, meaning="Resources reserved for the system."),
     "kubeReserved": Field(kind="values", choices=_RESOURCES, meaning="Resources reserved for Kubernetes services."),
     "reservedSystemCPUs": Field(

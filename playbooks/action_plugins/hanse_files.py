@@ -17,6 +17,7 @@ from __future__ import annotations
 import base64
 import fnmatch
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +44,8 @@ class ActionModule(ActionBase):  # type: ignore[misc]  # ansible publishes no ty
             roles = [json.loads(line) for line in wanted.read_text().splitlines()]
             contents = {path: content for role in roles for path, content in self._take_copies(role)}
             contents |= {path: content for role in roles for path, content in self._take_sources(role)}
+            if hardening := arguments.pop("hardening", None):
+                harden(roles, hardening)
             arguments |= {"roles": roles, "contents": contents}
         result.update(self._execute_module("hanse_files", module_args=arguments, task_vars=task_vars))
         result.pop("invocation", None)
@@ -74,6 +77,29 @@ class ActionModule(ActionBase):  # type: ignore[misc]  # ansible publishes no ty
             for file in files
         ]
         return [(file["path"], _read(file["source"], file["path"], file["content"])) for file in files]
+
+
+def harden(roles: list[dict[str, Any]], hardening: dict[str, Any]) -> None:
+    """Apply the option `hardening` to the roles' declarations; see inventory.hardening.export."""
+    for key in ("users", "directories"):
+        roles[0][key] = [*roles[0].get(key, []), *hardening[key]]
+    for role in (role for role in roles if not role.get("exclusive")):  # the operator's own files stay as declared
+        for unit in role.get("units", []):
+            unit["mode"] = hardening["unit_mode"]
+            unit["content"] = with_directives(unit["content"], hardening["units"].get(unit["name"], {}))
+        for file in (*role.get("files", []), *role["secrets"]):
+            if rule := next(
+                (rule for rule in hardening["files"] if fnmatch.fnmatch(file["path"], rule["match"])), None
+            ):
+                file.update({key: rule[key] for key in ("mode", "owner") if key in rule}, show_diff=True)
+
+
+def with_directives(unit: str, directives: dict[str, str]) -> str:
+    """Set directives in a unit's [Service] section, in place of any with the same name."""
+    for name in directives:
+        unit = re.sub(rf"^{name}=.*\n", "", unit, flags=re.MULTILINE)
+    lines = "".join(f"{name}={value}\n" for name, value in sorted(directives.items()))
+    return unit.replace("[Service]\n", f"[Service]\n{lines}", 1)
 
 
 def _read(source: str, name: str, prefix: str = "") -> str:

@@ -40,6 +40,7 @@ options:
     default: present
   roles: {description: The declarations of the roles; set by the action plugin., type: list, elements: dict}
   contents: {description: Path to base64 content of files that are secret; filled in by the action., type: dict}
+  hardening: {description: Overrides for the files and units of all roles; applied by the action., type: dict}
   role: {description: Name of the role that owns the files., type: str}
   users: {description: System users to create., type: list, elements: dict}
   directories: {description: Directories with mode, owner and group., type: list, elements: dict}
@@ -154,7 +155,9 @@ class Installer:
         if before != content:
             if secret:
                 self.paths.append(str(path) if wanted.get("named") else SECRETS)
-            elif not int(wanted.get("mode", "0644"), 8) & 0o4 or (before and not path.stat().st_mode & 0o4):
+            elif not wanted.get("show_diff") and (
+                not int(wanted.get("mode", "0644"), 8) & 0o4 or (before and not path.stat().st_mode & 0o4)
+            ):
                 self.note(path)  # a private file may contain a password
             else:
                 self.note(path, (before or b"").decode(errors="replace"), content.decode(errors="replace"))
@@ -222,7 +225,9 @@ class Installer:
         line = f"[Service]\nEnvironment=HANSE_INPUTS={digest.hexdigest()[:16]}\n"
         content = wanted["content"].replace("[Service]\n", line, 1).encode()
         before = len(self.paths)
-        self.file({"path": str(UNIT_DIR / wanted["name"]), "mode": "0644"}, content)
+        self.file(
+            {"path": str(UNIT_DIR / wanted["name"]), "mode": wanted.get("mode", "0644"), "show_diff": True}, content
+        )
         for link in wants_of(wanted):
             self.link(link, str(UNIT_DIR / wanted["name"]))
         self.units_changed = self.units_changed or len(self.paths) > before

@@ -22,7 +22,17 @@ RECORDS = "/var/lib/hanse/files"
 """Exists from the first file that is installed until the last step of the removal."""
 RELEASE = "/opt/hanse/current"
 DEVICES = ("hanse-vxlan", "hanse-dns0", "hanse-bgp")
-USERS = ("hanse-etcd", "hanse-control", "hanse-federation", "hanse-dns", "hanse-ingress", "hanse-prometheus")
+USERS = (
+    "hanse-etcd",
+    "hanse-control",
+    "hanse-federation",
+    "hanse-dns",
+    "hanse-ingress",
+    "hanse-prometheus",
+    "hanse-controller-manager",
+    "hanse-scheduler",
+    "hanse-ingress-controller",
+)
 MOUNTED = ("/run/netns/cni-", "/run/containerd/", "/var/lib/kubelet/", "/var/lib/containerd/")
 FOLDERS = (
     "/opt/hanse",

@@ -71,7 +71,7 @@ async def test_the_zone_moves_to_bind_and_back(host: Host, tmp_path: pathlib.Pat
         key = key_file(tmp_path / "key", "fed-a")
         given = ("--dns-provider=rfc2136", f"--dns-server={gateway}:{port}", f"--dns-key-file={key}")
         assert host.federate("init", FEDERATION, *given)["warnings"] == []
-        assert host.sh(f"stat -c '%U %a' {PKI}/zone-update.key") == "hanse-federation 600"
+        assert host.sh(f"stat -c '%U %a' {PKI}/zone-update.key") == "hanse-controller-manager 600"
         assert host.sh("systemctl is-active federation-dns") != "active"
         assert host.federate("init", FEDERATION)["changes"] == 0
         _names_are_published(host, port, tmp_path)

@@ -190,7 +190,8 @@ def bare(site):
             "set -e; mkdir /data; mount --bind /var/lib/containerd /data; umount /var/lib/containerd /var/lib/etcd",
         )
     directories = {name: f"/data/{name}" for name in ("containerd", "kubelet", "etcd")}
-    return {"hosts": [{}, {}], "data_directories": directories}
+    # The tests turn DenyServiceExternalIPs on and off through `admission`.
+    return {"hosts": [{}, {}], "data_directories": directories, "hardening": {"deny_external_ips": False}}
 
 
 @pytest.fixture(scope="module")

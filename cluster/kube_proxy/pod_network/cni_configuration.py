@@ -54,6 +54,7 @@ def write_configuration(directory: Path, content: Object) -> bool:
     # The runtime reads only *.conf, *.conflist and *.json, so it never sees the temporary file.
     draft = directory / f".{FILE_NAME}.new"
     with draft.open("wb") as file:
+        os.fchmod(file.fileno(), 0o600)
         file.write(wanted)
         file.flush()
         os.fsync(file.fileno())

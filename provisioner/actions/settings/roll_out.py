@@ -77,7 +77,9 @@ def with_settings_of(wanted: ClusterSpec, previous: ClusterSpec) -> ClusterSpec:
         for host in previous.hosts
         for other in [new.get(host.name, host)]
     )
-    return dataclasses.replace(previous, hosts=hosts, settings=wanted.settings, etcd=wanted.etcd)
+    return dataclasses.replace(
+        previous, hosts=hosts, settings=wanted.settings, hardening=wanted.hardening, etcd=wanted.etcd
+    )
 
 
 def _settings(run: Run, host: HostSpec) -> tuple[object, ...]:

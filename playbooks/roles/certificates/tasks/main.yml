@@ -8,6 +8,8 @@
     directories:
       - {path: /etc/kubernetes/pki/etcd}
     copies_root: /etc/kubernetes/pki
-    copies: "{{ hanse_pki }}"
+    copies: >-
+      {{ hanse_pki | combine({hanse_settings.hardening.signing_key_copy: hanse_pki['sa.key']}
+      if hanse_settings.hardening.signing_key_copy and 'sa.key' in hanse_pki else {}) }}
     copies_owners: "{{ certificates_owners }}"
     copies_renewed: "{{ hanse_renewed }}"
