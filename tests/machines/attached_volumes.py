@@ -123,7 +123,7 @@ def attached_volumes(cluster: Operator, numbers: Iterable[int], *, kills: int = 
             undo.callback(on_host, cluster, number, f"systemctl stop csi-driver; rm -rf {FOLDER}")
             unpack = f"mkdir -p {FOLDER} && tar -x -C {FOLDER}"
             subprocess.run([*shell_on(cluster, number), unpack], input=files, check=True, timeout=120)
-            program = f"/usr/bin/python3 -I {FOLDER}/driver.py $(hostname) {kills}"
+            program = f"/opt/hanse/current/runtime/bin/python3 -I {FOLDER}/driver.py $(hostname) {kills}"
             on_host(cluster, number, f"systemd-run --quiet --collect --unit=csi-driver {program}")
         attacher.start()
         undo.callback(attacher.end)

@@ -70,7 +70,7 @@ END
 echo '[]' > {FOLDER}/writes
 sed -E 's#https://[^" ]+#http://127.0.0.1:7443#' /etc/kubernetes/controller-manager.conf > {FOLDER}/kubeconfig
 chmod 0644 {FOLDER}/kubeconfig
-systemd-run --quiet --collect --unit=killing-relay /usr/bin/python3 -I {FOLDER}/relay.py KINDS
+systemd-run --quiet --collect --unit=killing-relay /opt/hanse/current/runtime/bin/python3 -I {FOLDER}/relay.py KINDS
 {{
   printf '[Service]\\nExecStart=\\n'
   sed -n '/^ExecStart=/,/[^\\\\]$/p' /etc/systemd/system/{UNIT}.service |

@@ -133,7 +133,7 @@ def _suggested_fix(code: str, call: str) -> str:
                 "permissions in policy.json, which copies from earlier releases lack, or run the same command with "
                 "--control-role none."
             )
-        return "Grant these credentials the permissions listed in the README, then run again."
+        return "Grant these credentials the permissions listed in docs/aws.md, then run again."
     if code in ("AuthFailure", "InvalidClientTokenId", "ExpiredToken", "RequestExpired"):
         return "Renew the credentials (AWS_PROFILE, or AWS_ACCESS_KEY_ID in the environment), then run again."
     return "Correct the cause, then run the same command to resume."
