@@ -10,6 +10,7 @@ from provisioner.machines.base_image import DEFAULT_IMAGE, REQUIRED_PACKAGES, Ba
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
+from tests.machines.cdi_plugin import RESOURCE, SPECIFICATION, cdi_plugin
 from tests.machines.conftest import WEB, run
 from tests.machines.plain_hosts import Hosts
 from tests.waiting import eventually
@@ -147,6 +148,18 @@ def test_pod_runs_with_strict_groups_and_a_recursively_read_only_mount(kubectl):
     options = [mount[3].split(",")[0] for mount in mounts if mount[1].startswith("/host")]
     assert len(options) > 1
     assert set(options) == {"ro"}
+
+
+def test_pod_gets_a_cdi_device_from_a_device_plugin(hosts, kubectl):
+    hosts.sh(MINIMAL, f"mkdir -p /run/cdi; echo '{json.dumps(SPECIFICATION)}' > /run/cdi/card.json")
+    container = {"name": "web", "image": WEB, "resources": {"limits": {RESOURCE: "1"}}}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "card"}, "spec": {"containers": [container]}}
+
+    with cdi_plugin(hosts.root(MINIMAL) / "var/lib/kubelet/device-plugins"):
+        kubectl("create", "-f", "-", stdin=json.dumps(pod))
+        kubectl("wait", "--for=condition=Ready", "pod/card", "--timeout=120s")
+
+    assert kubectl("exec", "card", "--", "sh", "-c", "test -c /dev/card0 && echo $CARD").strip() == "from-cdi"
 
 
 def test_destroy_cleans_a_host_without_python(operator, hosts, kubectl, original_files):
