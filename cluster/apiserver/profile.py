@@ -109,5 +109,9 @@ CLUSTER = Profile(
     replaceable=frozenset({metrics.GROUP}),
     views=lambda registry, _, kubelets: MetricsApi(registry, kubelets),
     viewed=metrics.VIEWS,
-    public=lambda options: cluster_pages(has_history=bool(options.prometheus_url)),
+    public=lambda options: cluster_pages(
+        has_history=bool(options.prometheus_url),
+        oidc_issuer=options.access.oidc.issuer_url,
+        oidc_client=options.access.oidc.client_id,
+    ),
 )

@@ -7,9 +7,11 @@ files to run: no inline scripts, no external scripts, and no object data rendere
 
 import gzip
 import hashlib
+import html
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from urllib.parse import quote, urlsplit
 
 from aiohttp import web
 
@@ -67,15 +69,20 @@ class StaticPages:
     Every page also serves the shared files in `base/`: the API client, colours and controls.
     """
 
-    def __init__(self, root: str, folder: Path, replaced: Mapping[bytes, bytes] | None = None) -> None:
+    def __init__(
+        self, root: str, folder: Path, replaced: Mapping[bytes, bytes] | None = None, *, other_origin: str = ""
+    ) -> None:
         """
         Args:
             root: the path that the page is served at, such as `/ui`.
             replaced: substitutions to apply to the HTML.
+            other_origin: an origin that the page may send requests to, besides the API server.
         """
         self._root = root
         self._folder = folder
         self._replaced = replaced or {}
+        policy = _POLICY.replace("connect-src 'self'", f"connect-src 'self' {other_origin}".rstrip())
+        self._headers = {**_HEADERS, "Content-Security-Policy": policy}
         self._pages: dict[str, Page] = {}
 
     def find(self, request: web.BaseRequest) -> web.Response | None:
@@ -92,8 +99,8 @@ class StaticPages:
         if request.method not in ("GET", "HEAD"):
             return web.Response(status=405, headers={"Allow": "GET, HEAD"})
         if request.headers.get("If-None-Match") == page.etag:
-            return web.Response(status=304, headers={**_HEADERS, "ETag": page.etag})
-        headers = {**_HEADERS, "ETag": page.etag, "Content-Type": page.content_type}
+            return web.Response(status=304, headers={**self._headers, "ETag": page.etag})
+        headers = {**self._headers, "ETag": page.etag, "Content-Type": page.content_type}
         if "gzip" in request.headers.get("Accept-Encoding", ""):
             return web.Response(body=page.compressed, headers={**headers, "Content-Encoding": "gzip"})
         return web.Response(body=page.body, headers=headers)
@@ -118,14 +125,19 @@ class StaticPages:
         return Page(body, gzip.compress(body, mtime=0), _TYPES[file.suffix], etag)
 
 
-def cluster_pages(*, has_history: bool = False) -> StaticPages:
+def cluster_pages(*, has_history: bool = False, oidc_issuer: str = "", oidc_client: str = "") -> StaticPages:
     """
     Return the cluster's web page.
 
     Args:
         has_history: whether the API server proxies a Prometheus that the page can query.
+        oidc_issuer: the URL of an OpenID Connect provider through which users can sign in.
+        oidc_client: the client ID at that provider.
     """
-    original = b'<html lang="en">'
-    return StaticPages(
-        "/ui", Path(__file__).parent / "ui", {original: original[:-1] + b" data-history>"} if has_history else None
-    )
+    attributes = " data-history" if has_history else ""
+    origin = ""
+    if oidc_issuer:
+        attributes += f' data-oidc-issuer="{html.escape(oidc_issuer)}" data-oidc-client="{html.escape(oidc_client)}"'
+        origin = "https://" + quote(urlsplit(oidc_issuer).netloc, safe=":[]")
+    replaced = {b'<html lang="en">': f'<html lang="en"{attributes}>'.encode()}
+    return StaticPages("/ui", Path(__file__).parent / "ui", replaced, other_origin=origin)

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
+from typing import BinaryIO, TypeVar
 
 import pytest
 
@@ -62,8 +62,7 @@ class Namespace:
         def enter() -> None:
             try:
                 with (NETNS / self.name).open("rb") as handle:
-                    if _LIBC.setns(handle.fileno(), _CLONE_NEWNET):
-                        raise OSError(ctypes.get_errno(), f"cannot enter {self.name}")
+                    _enter(handle)
                 results.append(make())
             except BaseException as error:  # handed to the caller's thread
                 errors.append(error)
@@ -79,6 +78,11 @@ class Namespace:
         """Create a socket in the namespace, in the family of `address` (IPv4 by default)."""
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         return self.inside(lambda: socket.socket(family, kind))
+
+
+def _enter(namespace: BinaryIO) -> None:
+    if _LIBC.setns(namespace.fileno(), _CLONE_NEWNET):
+        raise OSError(ctypes.get_errno(), f"cannot enter {namespace.name}")
 
 
 def _call(*argv: str) -> str:
@@ -100,6 +104,21 @@ def namespaces(*names: str) -> Iterator[tuple[Namespace, ...]]:
     finally:
         for each in made:
             subprocess.run(["ip", "netns", "del", each.name], capture_output=True, check=False)
+
+
+@contextlib.contextmanager
+def private_loopback() -> Iterator[None]:
+    """Move this thread, and the threads and processes that it starts, to a namespace with only a loopback interface."""
+    with (
+        namespaces("private") as (private,),
+        Path("/proc/thread-self/ns/net").open("rb") as original,
+        (NETNS / private.name).open("rb") as handle,
+    ):
+        _enter(handle)
+        try:
+            yield
+        finally:
+            _enter(original)
 
 
 def connect(left: Namespace, left_name: str, right: Namespace, right_name: str) -> None:

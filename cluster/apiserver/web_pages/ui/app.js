@@ -5,6 +5,7 @@ import { byId, el, fill, update } from "./dom.js";
 import { path, kindOf } from "./kinds.js";
 import { Live } from "./live.js";
 import { say } from "./components.js";
+import { finishSignIn, providerHost, startSignIn } from "./oidc.js";
 import { Rights } from "./permissions.js";
 import { pageOf, PLACES } from "./router.js";
 import { THEMES, Theme } from "./theme.js";
@@ -154,6 +155,8 @@ function signOut(why = "") {
 }
 
 function translate() {
+  byId("sign-in-provider").hidden = !providerHost;
+  byId("sign-in-provider").textContent = t("signIn.provider", { host: providerHost });
   for (const one of document.querySelectorAll("[data-t]")) one.textContent = t(one.dataset.t);
   for (const one of document.querySelectorAll("[data-t-label]")) one.setAttribute("aria-label", t(one.dataset.tLabel));
   for (const one of document.querySelectorAll("[data-t-placeholder]")) one.placeholder = t(one.dataset.tPlaceholder);
@@ -175,7 +178,17 @@ async function submitted(event) {
   }
 }
 
+async function signInWithProvider() {
+  try {
+    await startSignIn(byId("keep").checked);
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    byId("sign-in-error").textContent = error.message;
+  }
+}
+
 function listen() {
+  byId("sign-in-provider").onclick = signInWithProvider;
   byId("sign-in-form").onsubmit = submitted;
   byId("sign-out").onclick = () => signOut();
   byId("theme").onchange = (event) => theme.choose(event.target.value);
@@ -229,6 +242,13 @@ function listen() {
 async function begin() {
   translate();
   listen();
+  try {
+    const issued = await finishSignIn();
+    if (issued) return await signIn(issued.token, issued.keep);
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    return signOut(error.code === 401 ? t("signIn.refused") : error.message);
+  }
   const token = sessionStorage.getItem(TOKEN);
   // Over plain HTTP the page is served through `kubectl proxy`, which authenticates the requests.
   if (!token && location.protocol === "https:") return signOut();
