@@ -268,7 +268,7 @@ def second(site, first, registry):
         "control_plane": {
             **plane,
             "oidc": {**plane["oidc"], "client_id": "other", "username_prefix": "-"},
-            "audit": {"policy": "policy.yaml", "max_backups": 2},
+            "audit": {"policy": "policy.yaml", "max_backups": 2, "max_megabytes": 1},
             "admission": {"disable": ["DefaultTolerationSeconds"]},
             "pod_security": {"enforce": "restricted", "exempt_namespaces": ["default"]},
             "extra_args": {"apiserver": {"service-node-port-range": "21000-21100"}, "etcd": {"snapshot-count": 6000}},
@@ -437,6 +437,22 @@ def test_change_settings(site, second, registry, issuer, proxy):
     assert {(one["key"], one.get("value")) for one in node["spec"]["taints"]} == {("by-hand", None), ("dedicated", "b")}
     assert site.hosts.sh(WORKER, "cat /proc/sys/net/core/somaxconn /etc/site/*") == "2345\nsecond secret"
     eventually(lambda: runtime_classes(site) == ["other"], "the RuntimeClass is replaced", timeout=120)
+
+
+def test_audit_log_is_rotated(site):
+    for number in range(5):
+        large = {
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": f"large-{number}"},
+            "data": {"text": "x" * 600_000},
+        }
+        site.kubectl("create", "-f", "-", stdin=json.dumps(large))
+
+    def sizes():
+        return [int(size) for size in site.hosts.sh(MASTER, f"stat -c %s $(dirname {AUDIT_LOG})/*").split()]
+
+    eventually(lambda: len(sizes()) == 3 and max(sizes()) <= 2**20, "the log and two backups remain")
 
 
 def test_setting_that_breaks_the_first_host_is_rolled_back(site, second):
