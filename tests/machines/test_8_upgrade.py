@@ -100,7 +100,7 @@ def test_the_cluster_stays_on_its_release_until_it_is_upgraded(cluster: Operator
 
     assert done.code == 0, done.err
     assert "Nothing to do" in done.out
-    assert f"stays on its release {now}; `provision upgrade {NAME}`" in done.err
+    assert f"stays on its release {now}; run `provision upgrade {NAME}`" in done.err
 
 
 @pytest.mark.parametrize(("version", "said"), [("1.35.4", "cannot be downgraded"), ("1.38.0", "in one step")])
