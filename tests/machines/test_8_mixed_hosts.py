@@ -153,7 +153,8 @@ def test_pod_runs_with_strict_groups_and_a_recursively_read_only_mount(kubectl):
 def test_pod_gets_a_cdi_device_from_a_device_plugin(hosts, kubectl):
     hosts.sh(MINIMAL, f"mkdir -p /run/cdi; echo '{json.dumps(SPECIFICATION)}' > /run/cdi/card.json")
     container = {"name": "web", "image": WEB, "resources": {"limits": {RESOURCE: "1"}}}
-    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "card"}, "spec": {"containers": [container]}}
+    spec = {"containers": [container], "tolerations": [{"operator": "Exists"}]}  # the host is the master
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "card"}, "spec": spec}
 
     with cdi_plugin(hosts.root(MINIMAL) / "var/lib/kubelet/device-plugins"):
         kubectl("create", "-f", "-", stdin=json.dumps(pod))
