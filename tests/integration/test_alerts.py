@@ -84,35 +84,35 @@ STORIES = {
     "TargetDown": AlertCase(
         {'up{job="etcd",instance="m1"}': always(0), 'up{job="etcd",instance="m2"}': always(1)},
         {'up{job="etcd",instance="m1"}': always(1)},
-        "50 % of etcd do not tell their metrics",
+        "50 % of etcd targets are down",
         {"job": "etcd"},
     ),
-    "KubeAPIErrorBudgetBurn": AlertCase(requests(200), requests(5), "20% of requests to the API fail", {}),
+    "KubeAPIErrorBudgetBurn": AlertCase(requests(200), requests(5), "20% of API requests fail", {}),
     "CertificateExpiration": AlertCase(
         {CERTIFICATE: always(6 * 86400)},
         {CERTIFICATE: always(30 * 86400)},
-        "certificate kubelet-server of n1 ends in less than a week",
+        "certificate kubelet-server of n1 expires in less than a week",
         {"certificate": "kubelet-server", "instance": "n1"},
     ),
     "etcdNoLeader": AlertCase(
         {LEADER: always(0)},
         {LEADER: always(1)},
-        "member m1 of etcd has no leader",
+        "etcd member m1 has no leader",
         {"job": "etcd", "instance": "m1"},
     ),
     "etcdDatabaseQuotaLowSpace": AlertCase(
         share(*DATABASE, 96),
         share(*DATABASE, 50),
-        "the database of m1 is full to 96%",
+        "the etcd database on m1 is 96% full",
         {"job": "etcd", "instance": "m1"},
     ),
     "etcdHighFsyncDurations": AlertCase(
-        fsyncs(100), fsyncs(0), "the disk below etcd on m1 takes 992.5ms for a write", {"instance": "m1"}
+        fsyncs(100), fsyncs(0), "etcd's disk on m1 takes 992.5ms for a write", {"instance": "m1"}
     ),
     "LogLinesLost": AlertCase(
         {'hanse_log_lines_lost_total{job="log-shipper",instance="n1"}': growing(2)},
         {'hanse_log_lines_lost_total{job="log-shipper",instance="n1"}': always(7)},
-        "30 lines of logs were lost on n1",
+        "30 log lines were lost on n1",
         {"instance": "n1"},
     ),
     "KubeNodeNotReady": AlertCase(
@@ -130,14 +130,14 @@ STORIES = {
     "KubePodCrashLooping": AlertCase(
         pod("kube_pod_container_status_waiting_reason", 1, container="c", reason="CrashLoopBackOff"),
         pod("kube_pod_container_status_waiting_reason", 1, container="c", reason="ContainerCreating"),
-        "container c of a/b ends again and again",
+        "container c of a/b is crash looping",
         {**OF_STATE, **OF_POD, "container": "c", "reason": "CrashLoopBackOff"},
     ),
     "KubePodNotReady": AlertCase(
         pod("kube_pod_status_phase", 1, phase="Pending"),
         # A Pod of a Job that has since succeeded.
         {**pod("kube_pod_status_phase", 1, phase="Failed"), **pod("kube_pod_owner", 1, owner_kind="Job")},
-        "Pod a/b does not run",
+        "Pod a/b is not running",
         OF_POD,
     ),
     "KubeDeploymentRolloutStuck": AlertCase(
@@ -149,7 +149,7 @@ STORIES = {
     "KubeHpaMaxedOut": AlertCase(
         autoscaler(5),
         autoscaler(4),
-        "a/b may add no more Pods",
+        "a/b has reached its maximum replicas",
         {**OF_STATE, "namespace": "a", "horizontalpodautoscaler": "b"},
     ),
     "KubeJobFailed": AlertCase(
