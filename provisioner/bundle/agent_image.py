@@ -15,7 +15,7 @@ NAME = "hanse.local/federation-agent"
 """The tag is Hanse's version. `federate join --pull` expects this image on the nodes of Hanse clusters."""
 MODULES = (
     "_cffi_backend*.so", "_yaml", "aiohappyeyeballs", "aiohttp", "aiosignal", "attr", "attrs", "cryptography",
-    "frozenlist", "idna", "jwt", "multidict", "orjson", "propcache", "python_socks", "yaml",
+    "frozenlist", "idna", "jwt", "msgspec", "multidict", "orjson", "propcache", "python_socks", "yaml",
     "yarl",
 )  # fmt: skip
 """Patterns for the packages in site-packages that the agent imports. uvloop would be a sixth of the image."""
