@@ -24,7 +24,7 @@ from tests.ports import free_port
 ADMIN, USER = "bench-administrator", "bench-user"
 """Bearer tokens for one run on loopback. The load runs as the user, who is authorized through RBAC."""
 OBJECT_BYTES = 2048
-NAMESPACE = "bench"
+NAMESPACE = "team"
 _MEMORY_DISK = "/dev/shm"
 _ROLE = {
     "kind": "ClusterRole",

@@ -9,6 +9,7 @@ import ssl
 import time
 import uuid
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 from tests.bench.control_plane import ADMIN, NAMESPACE, USER, Server, put
@@ -24,22 +25,29 @@ _numbers = itertools.count()
 
 
 class Client:
-    def __init__(self, server: Server, etcd_url: str, connections: contextlib.ExitStack) -> None:
-        self.server = server
-        self.etcd_url = etcd_url
+    """A user of the namespace NAMESPACE."""
+
+    def __init__(
+        self, address: tuple[str, int], ca_file: str | Path, token: str, connections: contextlib.ExitStack
+    ) -> None:
+        self.token = token
+        self._address = address
         self._connections = connections
-        self._tls = ssl.create_default_context(cafile=server.certificate)
-        self._link = http.client.HTTPSConnection("127.0.0.1", server.port, context=self._tls, timeout=120)
+        self._tls = ssl.create_default_context(cafile=ca_file)
+        self._link = http.client.HTTPSConnection(*address, context=self._tls, timeout=120)
         connections.callback(self._link.close)
 
     def prepare(
-        self, method: str, path: str, body: Any = None, media: str = JSON, *, accept: str = JSON, token: str = USER
+        self, method: str, path: str, body: Any = None, media: str = JSON, *, accept: str = JSON, token: str = ""
     ) -> Work:
         data = body if body is None or isinstance(body, bytes) else json.dumps(body, separators=(",", ":")).encode()
 
         def send() -> int:
             self._link.request(
-                method, path, data, {"Authorization": f"Bearer {token}", "Content-Type": media, "Accept": accept}
+                method,
+                path,
+                data,
+                {"Authorization": f"Bearer {token or self.token}", "Content-Type": media, "Accept": accept},
             )
             response = self._link.getresponse()
             while response.read(1 << 16):
@@ -48,7 +56,7 @@ class Client:
 
         return send
 
-    def require(self, method: str, path: str, body: Any, media: str = JSON, *, token: str = USER) -> None:
+    def require(self, method: str, path: str, body: Any, media: str = JSON, *, token: str = "") -> None:
         if (status := self.prepare(method, path, body, media, token=token)()) >= 300:
             raise SystemExit(f"{method} {path} failed with {status}")
 
@@ -57,11 +65,20 @@ class Client:
         plain = socket.socket()
         plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         plain.settimeout(120)
-        plain.connect(("127.0.0.1", self.server.port))
-        secure = self._connections.enter_context(self._tls.wrap_socket(plain, server_hostname="127.0.0.1"))
+        plain.connect(self._address)
+        secure = self._connections.enter_context(self._tls.wrap_socket(plain, server_hostname=self._address[0]))
         with contextlib.suppress(ConnectionError, ssl.SSLError):  # the server closed it because of a limit
             secure.sendall(head)
         return secure
+
+
+class BenchClient(Client):
+    """A client of the benchmark's own server, which can also act as its administrator and write to its etcd."""
+
+    def __init__(self, server: Server, etcd_url: str, connections: contextlib.ExitStack) -> None:
+        super().__init__(("127.0.0.1", server.port), server.certificate, USER, connections)
+        self.server = server
+        self.etcd_url = etcd_url
 
 
 def _name() -> str:
@@ -177,7 +194,7 @@ def _policy_over_pairs(client: Client, size: int) -> Work:
     return _post("configmaps", lambda n: {"metadata": {"labels": {"policy": name}}, "data": _keys(n)})(client, size)
 
 
-def _fill(client: Client, count: int) -> str:
+def _fill(client: BenchClient, count: int) -> str:
     """Create ServiceAccounts up to this number, and return their path."""
     path = f"{CORE}/serviceaccounts"
     present = client.server.call("GET", f"{path}?limit=1")["metadata"].get("remainingItemCount", 0)
@@ -195,23 +212,23 @@ def _fill(client: Client, count: int) -> str:
     return path
 
 
-def _list(accept: str) -> Callable[[Client, int], Work]:
+def _list(accept: str) -> Callable[[BenchClient, int], Work]:
     return lambda client, size: client.prepare("GET", f"{_fill(client, size)}?limit={size}", accept=accept)
 
 
-def _selector(client: Client, size: int) -> Work:
+def _selector(client: BenchClient, size: int) -> Work:
     return client.prepare("GET", f"{_fill(client, 2000)}?labelSelector={','.join(_keys(size, prefix='!k'))}")
 
 
-def _watch(obj: dict[str, Any]) -> bytes:
+def _watch(client: Client, obj: dict[str, Any]) -> bytes:
     target = f"{CONFIG_MAPS}?watch=1&fieldSelector=metadata.name%3D{obj['metadata']['name']}"
-    return f"GET {target} HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {USER}\r\n\r\n".encode()
+    return f"GET {target} HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {client.token}\r\n\r\n".encode()
 
 
 def _unread_watches(client: Client, size: int) -> Work:
     obj = _config_map(client, 1)
     for _ in range(size):
-        client.raw(_watch(obj))
+        client.raw(_watch(client, obj))
     writes = [client.prepare("PUT", _path(obj), {**obj, "data": {"a": str(at % 10) * 10**6}}) for at in range(12)]
     return lambda: max(write() for write in writes)
 
@@ -221,7 +238,7 @@ def _status(connection: ssl.SSLSocket) -> int:
 
 
 def _watches(client: Client, size: int) -> Work:
-    head = _watch(_config_map(client, 1))
+    head = _watch(client, _config_map(client, 1))
     return lambda: max(_status(client.raw(head)) for _ in range(size))
 
 
@@ -247,7 +264,7 @@ def _role(size: int) -> dict[str, Any]:
 _PAIRS = [{"rule": "self.all(a, self.exists_one(b, a == b))"}]
 _UNIQUE = {"type": "array", "maxItems": 1000, "items": {"type": "integer"}, "x-kubernetes-validations": _PAIRS}
 
-CASES: dict[str, tuple[Callable[[Client, int], Work], int]] = {
+TENANT_CASES: dict[str, tuple[Callable[[Client, int], Work], int]] = {
     "header of blanks": (_header_of_blanks, 800),
     "body": (_post("configmaps", lambda n: {"data": {"a": "x" * n}}), 100_000),
     "Secret keys": (_post("secrets", lambda n: {"data": _keys(n, "eA==")}), 6000),
@@ -275,13 +292,18 @@ CASES: dict[str, tuple[Callable[[Client, int], Work], int]] = {
     "apply of keys": (_apply_keys, 5000),
     "apply of env": (_patch_variables(APPLY), 5000),
     "Role product": (_post(f"/apis/rbac.authorization.k8s.io/v1/namespaces/{NAMESPACE}/roles", _role), 30),
+    "unread watches": (_unread_watches, 10),
+    "watches": (_watches, 30),
+    "incomplete heads": (_incomplete_heads, 5),
+}
+"""The cases that need only the rights of one namespace."""
+
+CASES: dict[str, tuple[Callable[[BenchClient, int], Work], int]] = {
+    **TENANT_CASES,
     "CEL rule over pairs": (_custom(_UNIQUE, lambda n: list(range(n))), 100),
     "custom list": (_custom({"type": "array", "items": {"type": "integer", "minimum": 0}}, lambda n: [1] * n), 100_000),
     "schema pattern": (_custom({"type": "string", "pattern": "^(a+)+$"}, lambda n: "a" * n + "!"), 100_000),
     "CEL policy over pairs": (_policy_over_pairs, 300),
-    "unread watches": (_unread_watches, 10),
-    "watches": (_watches, 30),
-    "incomplete heads": (_incomplete_heads, 5),
     "selector terms": (_selector, 500),
     "list as JSON": (_list(JSON), 2000),
     "list as table": (_list("application/json;as=Table;v=v1;g=meta.k8s.io"), 2000),

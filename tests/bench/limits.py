@@ -18,7 +18,7 @@ from pathlib import Path
 from tests.bench import limit_cases
 from tests.bench.control_plane import NAMESPACE, Server, apiserver, etcd
 from tests.bench.figures import Figures, resident_memory
-from tests.bench.limit_cases import CASES, Client, Work
+from tests.bench.limit_cases import CASES, BenchClient, Work
 
 ADDRESS_SPACE = 3 << 30
 _RBAC = "rbac.authorization.k8s.io"
@@ -39,13 +39,15 @@ def measure(figures: Figures, names: Sequence[str] = ()) -> None:
             prepare, usual = CASES[name]
             for size in (usual, 10 * usual):
                 with contextlib.ExitStack() as connections:
-                    _report(figures, f"{name}, {size}", _cost(server, prepare(Client(server, url, connections), size)))
+                    _report(
+                        figures, f"{name}, {size}", _cost(server, prepare(BenchClient(server, url, connections), size))
+                    )
 
 
 def measure_definitions(figures: Figures) -> None:
     """Measure one more CRD and the OpenAPI documents beside 10 and 200 large CRDs (1,000 in the long form)."""
     with _server() as (server, url), contextlib.ExitStack() as connections:
-        client, installed = Client(server, url, connections), 0
+        client, installed = BenchClient(server, url, connections), 0
         for count in (10, 1000 if figures.full else 200):
             for at in range(installed, count):
                 limit_cases.define(client, limit_cases.large_schema(), f"group{at % 100}.example.com")

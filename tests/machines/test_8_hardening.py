@@ -18,6 +18,7 @@ from inventory.sources.nspawn import local_cluster
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
+from tests.bench.limit_cases import TENANT_CASES, Client
 from tests.long_runs import long_run
 from tests.machines import hostile_tenant as hostile
 from tests.machines.conftest import ROOT, Done, Operator, run
@@ -208,6 +209,18 @@ def ingress_traffic(site: Site) -> Iterator[list[tuple[int, str]]]:
         requests.result()
 
 
+def send_large_requests(site: Site) -> dict[str, int]:
+    """Send the limits benchmark's requests at ten times their usual size as a tenant, and return the statuses."""
+    site.kubectl("-n", "team", "create", "rolebinding", "api", "--clusterrole=admin", "--serviceaccount=team:default")
+    token = site.kubectl("-n", "team", "create", "token", "default").strip()
+    ca_file = ClusterHome(site.operator.home, NAME).pki / "ca.crt"
+    statuses = {}
+    for name, (prepare, usual) in TENANT_CASES.items():
+        with contextlib.ExitStack() as connections:
+            statuses[name] = prepare(Client((site.address, 6443), ca_file, token, connections), 10 * usual)()
+    return statuses
+
+
 def test_hostile_tenant_disturbs_neither_another_team_nor_the_services(site: Site) -> None:
     def roll_out() -> None:
         site.kubectl("--as=shop", "-n", "shop", "rollout", "restart", "deployment/web")
@@ -250,7 +263,13 @@ def test_hostile_tenant_disturbs_neither_another_team_nor_the_services(site: Sit
             cases
         )
         assert "Use of external IPs is denied" in done.err
-        roll_out()
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            large_requests = pool.submit(send_large_requests, site)
+            roll_out()
+        statuses = large_requests.result()
+        assert statuses.pop("header of blanks") == 401  # the only request without a token
+        assert {name: status for name, status in statuses.items() if status == 401 or status >= 500} == {}
+        assert (statuses["body"], statuses["empty containers"]) == (201, 413)
 
         finished = ("deep", *(f"fifo-{number}" for number in range(6)))
         eventually(lambda: {phases()[name] for name in finished} == {"Succeeded"}, "the Pods end", timeout=240)
