@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import psutil
 import pytest
@@ -63,7 +63,7 @@ class ControlPlane:
 
 
 @contextlib.contextmanager
-def running(home: pathlib.Path, *services: str) -> Iterator[ControlPlane]:
+def running(home: pathlib.Path, *services: str, apiserver_flags: Sequence[str] = ()) -> Iterator[ControlPlane]:
     """Run a control plane. `services` are additional modules of `cluster`, such as controller_manager."""
     client, peer, port = free_ports(3)
     etcd, peer_url = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
@@ -102,6 +102,7 @@ def running(home: pathlib.Path, *services: str) -> Iterator[ControlPlane]:
                 f"--token-auth-file={home}/tokens.csv",
                 "--authorization-mode=Node,RBAC",
                 "--service-cluster-ip-range=10.96.0.0/16",
+                *apiserver_flags,
             )
         )
         plane = ControlPlane(home, port, config, certificate, apiserver, etcd)

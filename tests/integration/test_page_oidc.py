@@ -1,14 +1,14 @@
 """Sign-in to the web UI through the provider of the package oidc-provider-mock, in a real browser."""
 
 import threading
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from tests.integration.conftest import serving
+from tests.integration.control_plane_processes import running
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
 from tests.integration.network.namespaces import lacking, private_loopback
 from tests.integration.web_page import browser as browser, page as page, shows
@@ -71,16 +71,15 @@ def provider(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Provid
 
 
 @pytest.fixture
-async def ui(provider: Provider, tmp_path: Path) -> AsyncIterator[str]:
+def ui(provider: Provider, tmp_path: Path) -> Iterator[str]:
+    """The page's URL. Request it before `page`, so that the tab closes before the API server stops."""
     flags = (
         f"--oidc-issuer-url={provider.url}",
         f"--oidc-client-id={CLIENT}",
         f"--oidc-ca-file={tmp_path}/site-ca.crt",
     )
-    async with serving(
-        f"embedded://{tmp_path}/store.db", tmp_path / "apiserver", *flags, "--oidc-username-prefix=-"
-    ) as api:
-        yield f"{api.url}/ui/"
+    with running(tmp_path, apiserver_flags=(*flags, "--oidc-username-prefix=-")) as plane:
+        yield f"{plane.url}/ui/"
 
 
 async def start_sign_in(page: Page, url: str) -> None:
@@ -90,7 +89,7 @@ async def start_sign_in(page: Page, url: str) -> None:
     await page.run("document.getElementById('sign-in-provider').click()")
 
 
-async def test_user_signs_in_and_returns_to_the_requested_page(page: Page, ui: str, provider: Provider) -> None:
+async def test_user_signs_in_and_returns_to_the_requested_page(ui: str, provider: Provider, page: Page) -> None:
     from authlib.oauth2.rfc7636 import create_s256_code_challenge
 
     page.expected = ("403", "404")  # the user has no roles
@@ -107,7 +106,7 @@ async def test_user_signs_in_and_returns_to_the_requested_page(page: Page, ui: s
     assert create_s256_code_challenge(grant["code_verifier"]) == asked["code_challenge"]
 
 
-async def test_failed_sign_ins_are_explained(page: Page, ui: str, provider: Provider) -> None:
+async def test_failed_sign_ins_are_explained(ui: str, provider: Provider, page: Page) -> None:
     page.expected = ("CORS", "ERR_FAILED")
     await start_sign_in(page, ui)
     await page.until("document.querySelector('button[value=deny]')")
