@@ -197,7 +197,7 @@ async def test_deletion_propagation_policy_applies_in_members(clients: Clients, 
             found: Object = await member.get(DEPLOYMENTS, name, namespace="default")
             return "federation.hanse.io/managed" not in (found["metadata"].get("labels") or {})
 
-        await until_passes(let_go, f"it stays in {one} and is nobody's")
+        await until_passes(let_go, f"it stays in {one} without an owner")
 
 
 async def test_copy_is_restored_after_label_removal_or_deletion(clients: Clients) -> None:

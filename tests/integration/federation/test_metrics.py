@@ -73,8 +73,8 @@ def test_top_shows_members_with_metrics_and_warns_about_the_rest(federated: Fede
     for member in (east, west):
         member.did("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=json.dumps(ELSEWHERE))
         member.did("wait", "--for=condition=Available=false", f"apiservice/v1beta1.{GROUP}", "--timeout=20s")
-    nobody = federated.api.kubectl("top", "pods")
-    assert "cluster east is omitted" in nobody.stderr
+    partial = federated.api.kubectl("top", "pods")
+    assert "cluster east is omitted" in partial.stderr
     east.did("delete", f"apiservice/v1beta1.{GROUP}")
     node = east.did("get", "nodes", "-o", "jsonpath={.items[0].metadata.name}")
     measure(east, node, "250m")
