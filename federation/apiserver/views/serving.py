@@ -26,6 +26,7 @@ from cluster.apiserver.reads import list_options
 from cluster.apiserver.reads.watch import MAX_SECONDS, MIN_SECONDS
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.requests import Authorizer
+from cluster.apiserver.verbs import Verbs
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import (
     ApiError,
@@ -73,7 +74,9 @@ _STREAMS = frozenset({"log", "exec", "attach", "portforward", "proxy"})
 class MemberViews:
     """Implements `cluster.apiserver.profile.Views`."""
 
-    def __init__(self, registry: Registry, authorizer: Authorizer, kubelets: Kubelets | None = None) -> None:
+    def __init__(
+        self, registry: Registry, authorizer: Authorizer, kubelets: Kubelets | None = None, verbs: Verbs | None = None
+    ) -> None:
         """`kubelets` is unused, because a federation has none."""
         self._budgets = WatchBudgets()
         self._registry = registry
