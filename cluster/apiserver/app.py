@@ -113,7 +113,8 @@ class Apiserver:
         self.services = ServiceResolver(self.registry, to_endpoints=options.enable_aggregator_routing)
         self.webhooks: WebhookClient | None = None
         plugin_context = PluginContext(self.registry, self.registry, authorizer)
-        self.hooks = Webhooks(plugin_context, self._webhook_client, self.registry)
+        extensions = profile.extensions(self.registry)
+        self.hooks = Webhooks(PluginContext(extensions, self.registry, authorizer), self._webhook_client, self.registry)
         kinds = ServedKinds(self.registry)
         admission = build_admission(
             options.enable_admission_plugins,
@@ -141,13 +142,13 @@ class Apiserver:
             profile.viewed,
             profile.groups,
         )
-        self.aggregator = Aggregator(self.registry, options, self.services)
+        self.aggregator = Aggregator(self.registry, options, self.services, extensions)
         self.lister = Lister(self.cache, self.store)
         self.watcher = Watcher(self.cache, self.lister, _converting_stream)
         self.verbs = Verbs(self.writer, self.lister, self.watcher, authorizer)
         self.kubelets = KubeletProxy(options, self.registry)
         self.prometheus = Prometheus(options.prometheus_url, options) if options.prometheus_url else None
-        self.views = profile.views(self.registry, authorizer, self.kubelets) if profile.views is not None else None
+        self.views = profile.views(self.registry, authorizer, self.kubelets, self.verbs) if profile.views else None
         self.audit = _recorder(options)
         seats = options.max_requests_inflight + options.max_mutating_requests_inflight
         flow_control = FlowControl(self.registry, seats) if options.enable_priority_and_fairness else None

@@ -23,6 +23,7 @@ from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.registry.strategy import MakeStrategy
 from cluster.apiserver.requests import Authorizer, ObjectReader
 from cluster.apiserver.router import Route
+from cluster.apiserver.verbs import Verbs
 from cluster.apiserver.web_pages.static_pages import cluster_pages
 from cluster.machinery.objects import Object
 
@@ -75,13 +76,15 @@ class Profile:
     """Admission plugins to disable because they depend on controllers that do not run here."""
     plugins: tuple[type[Plugin], ...] = ()
     """Additional admission plugins."""
+    extensions: Callable[[ObjectReader], ObjectReader] = lambda reader: reader
+    """Wraps the cache to hide the admission webhooks and APIServices that this server stores but must not call."""
     authorizer: Callable[[ObjectReader], UserAuthorizer] | None = None
     """An authorizer for users whose permissions depend on stored objects, as a kubelet's do."""
     token_sources: tuple[Callable[[Options], TokenSource], ...] = ()
     """Token authenticators in addition to those that the flags configure."""
     strategies: Mapping[str, MakeStrategy] = field(default_factory=dict)
     """Strategy overrides, keyed by `Resource.qualified`."""
-    views: Callable[[Registry, Authorizer, Kubelets], Views] | None = None
+    views: Callable[[Registry, Authorizer, Kubelets, Verbs], Views] | None = None
     viewed: frozenset[tuple[str, str]] = frozenset()
     """(group, plural) of the read-only resources that `views` serves."""
     connected: frozenset[tuple[str, str, str]] = frozenset()
@@ -107,7 +110,7 @@ READS = frozenset({"get", "list", "watch"})
 CLUSTER = Profile(
     definitions=metrics.definitions(),
     replaceable=frozenset({metrics.GROUP}),
-    views=lambda registry, _, kubelets: MetricsApi(registry, kubelets),
+    views=lambda registry, _, kubelets, __: MetricsApi(registry, kubelets),
     viewed=metrics.VIEWS,
     public=lambda options: cluster_pages(
         has_history=bool(options.prometheus_url),

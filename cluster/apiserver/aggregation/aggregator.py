@@ -18,6 +18,7 @@ from cluster.apiserver.aggregation.api_services import (
 )
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.registry.registry import Registry
+from cluster.apiserver.requests import ObjectReader
 from cluster.apiserver.router import Route
 from cluster.apiserver.webhooks.service_resolver import ServiceResolver
 from cluster.machinery.objects import Object
@@ -32,7 +33,9 @@ log = logging.getLogger(__name__)
 class Aggregator:
     """The aggregation routing table. `run` needs a task; cache updates and requests call the rest synchronously."""
 
-    def __init__(self, registry: Registry, options: Options, resolver: ServiceResolver) -> None:
+    def __init__(self, registry: Registry, options: Options, resolver: ServiceResolver, reader: ObjectReader) -> None:
+        """`reader` lists the APIServices that are in effect at this server."""
+        self._reader = reader
         self._registry = registry
         self._options = options
         self._resolver = resolver
@@ -71,7 +74,7 @@ class Aggregator:
 
     def _sync(self) -> None:
         wanted: dict[GroupVersion, Object] = {}
-        for api_service in self._registry.list(API_SERVICES):
+        for api_service in self._reader.list(API_SERVICES):
             key = group_version(api_service)
             if (api_service.get("spec") or {}).get("service") and key[0] != OWN_GROUP:
                 wanted[key] = api_service
