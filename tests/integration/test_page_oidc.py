@@ -10,20 +10,12 @@ import pytest
 
 from tests.integration.control_plane_processes import running
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
-from tests.integration.network.namespaces import lacking, private_loopback
 from tests.integration.web_page import browser as browser, page as page, shows
 from tests.machines.site_services import write_certificates
 
-pytestmark = [NEEDS_CHROMIUM, pytest.mark.skipif(bool(lacking()), reason=lacking())]
+pytestmark = NEEDS_CHROMIUM
 
 CLIENT = 'web "ui" <b>'
-
-
-@pytest.fixture(scope="module", autouse=True)
-def stable_network() -> Iterator[None]:
-    """Chromium aborts a redirect when another test adds a network interface."""
-    with private_loopback():
-        yield
 
 
 @dataclass

@@ -7,6 +7,7 @@ import itertools
 import json
 import pathlib
 import shutil
+import sys
 import time
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
@@ -34,10 +35,8 @@ _FLAGS = (
     "--ignore-certificate-errors",
     "--remote-debugging-port=0",
 )
+_WITHOUT_NETLINK = (sys.executable, "-m", "tests.without_netlink")
 START_SECONDS = 40.0
-OPEN_SECONDS = 60.0
-_NETWORK_CHANGED = "net::ERR_NETWORK_CHANGED"
-"""Chromium aborts loads when a network interface is added or removed, which other tests do."""
 
 
 class Page:
@@ -54,7 +53,6 @@ class Page:
         self.expected: tuple[str, ...] = ()
         self.asked: list[str] = []
         """The URL of each request and WebSocket."""
-        self._dropped = False
 
     async def listen(self) -> None:
         async for message in self._socket:
@@ -65,9 +63,7 @@ class Page:
                 self.asked.append(reported["params"]["request"]["url"])
             elif reported["method"] == "Network.webSocketCreated":
                 self.asked.append(reported["params"]["url"])
-            elif _NETWORK_CHANGED in (complaint := _complaint(reported)):
-                self._dropped = True
-            elif complaint and not any(word in complaint for word in self.expected):
+            elif (complaint := _complaint(reported)) and not any(word in complaint for word in self.expected):
                 self.complaints.append(complaint)
 
     async def send(self, method: str, **params: Any) -> dict[str, Any]:
@@ -97,13 +93,8 @@ class Page:
 
     async def open(self, url: str) -> None:
         """Load a URL and its subresources."""
-        async with asyncio.timeout(OPEN_SECONDS):
-            while True:
-                self._dropped = False
-                await self.send("Page.navigate", url=url)
-                await self.until("document.readyState === 'complete'")
-                if not self._dropped:
-                    return
+        await self.send("Page.navigate", url=url)
+        await self.until("document.readyState === 'complete'")
 
     async def type(self, text: str) -> None:
         await self.send("Input.insertText", text=text)
@@ -148,7 +139,7 @@ def browser(home: pathlib.Path) -> Iterator[str]:
     home.mkdir(parents=True, exist_ok=True)
     profile, log = home / "profile", home / "chromium.log"
     port = profile / "DevToolsActivePort"
-    with process(log, CHROMIUM, *_FLAGS, f"--user-data-dir={profile}", "about:blank") as running:
+    with process(log, *_WITHOUT_NETLINK, CHROMIUM, *_FLAGS, f"--user-data-dir={profile}", "about:blank") as running:
         deadline = time.monotonic() + START_SECONDS
         while not (port.exists() and port.read_text().strip()):
             assert time.monotonic() < deadline, log.read_text(errors="replace")[-2000:]
