@@ -81,6 +81,10 @@ spec:
               region: {type: string}
               zones: {type: array, items: {type: string}}
               lastProbeTime: {type: string, format: date-time}
+              syncSequence:
+                type: integer
+                minimum: -1
+                description: Grows with writes to the member, which keeps a copy, so that a restored store is detected. -1 after a restore.
               conditions:
                 type: array
                 x-kubernetes-list-type: map
