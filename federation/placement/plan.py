@@ -46,11 +46,13 @@ def plan(
     current assignments are kept. Members that are not ready get nothing new and keep their assignments until they are
     `lost`. Unready Pods stay where they are if no other cluster can take them.
     """
-    if plan_input.unready:
+    if plan_input.unready or plan_input.unable:
         elsewhere = _best(template, members := tuple(members), policy, plan_input)
         if elsewhere.assignments and not elsewhere.unplaced and not elsewhere.fault:
             return elsewhere
-        plan_input = replace(plan_input, unready=frozenset())
+        held = {one.cluster for one in plan_input.held}
+        unable = {name: why for name, why in plan_input.unable.items() if name not in held}
+        plan_input = replace(plan_input, unready=frozenset(), unable=unable)
     return _best(template, members, policy, plan_input)
 
 
@@ -117,6 +119,7 @@ def _selection_request(
         plan_input.together,
         plan_input.apart,
         plan_input.fresh,
+        {**plan_input.unable, **plan_input.barred},
     )
 
 

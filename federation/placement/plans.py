@@ -78,6 +78,10 @@ class PlanInput:
     """Replicas that each cluster runs beyond its assignment. They use capacity until their replacements are ready."""
     limits: Mapping[str, int] = field(default_factory=dict)
     """The maximum replicas that each cluster can run, inferred from its unschedulable Pods."""
+    barred: Mapping[str, str] = field(default_factory=dict)
+    """Members that must not have the object, with the reason. An existing copy is removed."""
+    unable: Mapping[str, str] = field(default_factory=dict)
+    """Like `barred`, except that an existing copy stays if no other member can take it."""
     lost: frozenset[str] = frozenset()
     """Members to evict because they have been Unreachable beyond the toleration. Empty during isolation."""
     together: frozenset[str] | None = None

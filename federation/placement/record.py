@@ -101,6 +101,8 @@ class Record:
     """The spec of the lazy policy at the time of placement. The policy may have changed since."""
     suspended_in: tuple[str, ...] = ()
     """Clusters to which propagation is suspended."""
+    defaults_version: int = 0
+    """The version of the default rules that the object was placed by, so that an upgrade moves nothing."""
     rebalanced: str = ""
     """The last fulfilled rebalance request."""
     paths: KindPaths = NO_PATHS
@@ -172,6 +174,7 @@ def record_of(placement: Object) -> Record:
         unplaced=spec.get("unplaced") or 0,
         fault=spec.get("fault") or "",
         lazy_policy=spec.get("lazyPolicy"),
+        defaults_version=spec.get("defaultsVersion") or 0,
         rebalanced=spec.get("rebalanced") or "",
         paths=paths_of(spec),
         kept_replicas=KeptReplicas(kept["replicas"], kept["before"], kept["since"]) if kept else None,
@@ -278,6 +281,7 @@ def spec_of(ref: Ref, record: Record) -> Object:
         "unplaced": record.unplaced,
         "fault": record.fault[:_MAX_ERROR],
         "lazyPolicy": record.lazy_policy,
+        "defaultsVersion": record.defaults_version,
         "rebalanced": record.rebalanced,
         "keptReplicas": asdict(record.kept_replicas) if record.kept_replicas is not None else None,
         "leftVolumes": _without_empty_fields(

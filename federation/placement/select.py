@@ -39,6 +39,7 @@ class SelectionRequest:
     apart: frozenset[str] = frozenset()
     fresh: bool = False
     """Whether to ignore the current placement when ranking clusters."""
+    barred: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +134,7 @@ def _eviction_reason(
         return LEAVING, "it is leaving the federation"
     if member.name in request.unready:
         return UNREADY, _UNREADY
-    why = group.why_not(member)
+    why = request.barred.get(member.name) or group.why_not(member)
     return (NOT_SELECTED, why) if why else None
 
 
@@ -141,7 +142,7 @@ def _exclusion_reason(
     request: SelectionRequest, member: Member, policy: PropagationPolicy, group: Affinity
 ) -> str | None:
     """Return the first reason why the cluster gets nothing new, in the order that a user would check."""
-    outside = group.why_not(member)
+    outside = request.barred.get(member.name) or group.why_not(member)
     if outside:
         return outside
     if not member.serves(request.api_version, request.kind):

@@ -68,6 +68,7 @@ spec:
                     type: array
                     maxItems: 64
                     items: {type: string, maxLength: 512}
+              defaultsVersion: {type: integer, minimum: 0, description: The version of the default rules that the object was placed by.}
               rebalanced: {type: string, maxLength: 1024, description: The last fulfilled rebalance request.}
               keptReplicas:
                 type: object
