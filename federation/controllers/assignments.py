@@ -7,6 +7,7 @@ from cluster.machinery.objects import Key, Object, key_of
 from federation.placement.kind_rules import NO_PATHS, KindPaths
 from federation.placement.plans import Assignment
 from federation.placement.record import assignment_of, paths_of
+from federation.placement.rollout.release import NO_RELEASE, Release, release_of
 
 APPLIED, PENDING, CONFLICT, FAILED, DELETING, GONE = "Applied", "Pending", "Conflict", "Failed", "Deleting", "Gone"
 """Placement.status.clusters[].state."""
@@ -42,6 +43,8 @@ class ClusterAssignment:
     suspended: bool = False
     paths: KindPaths = NO_PATHS
     """Field paths from the KindRule for the template's kind."""
+    release: Release = NO_RELEASE
+    """The revision and the budgets that the rollout gives this cluster."""
 
     @property
     def empty(self) -> bool:
@@ -63,6 +66,7 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
         overwrite=spec.get("conflictResolution") == "Overwrite",
         suspended=bool(spec.get("suspended")) or cluster in (spec.get("suspendedIn") or ()),
         paths=paths_of(spec),
+        release=release_of(spec, cluster),
     )
 
 

@@ -24,6 +24,7 @@ from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref, ref_of
 from federation.placement.not_propagated import is_propagated, is_propagated_kind
 from federation.placement.rendering.member_owned import needs_managed_fields
+from federation.placement.rollout.revisions import snapshot_source
 
 log = logging.getLogger(__name__)
 
@@ -112,9 +113,13 @@ class Templates:
 
     def get(self, ref: Ref) -> Object | None:
         """Return the template, or None if it does not exist or is not propagated."""
-        kind = self._kinds.get(GroupKind(ref.group, ref.kind))
-        found = kind.informer.get(Key(ref.namespace, ref.name)) if kind is not None else None
+        found = self.stored(ref)
         return found if found is not None and is_propagated(found) else None
+
+    def stored(self, ref: Ref) -> Object | None:
+        """Return an object of a propagated kind even if it is not a template, such as the snapshot of a revision."""
+        kind = self._kinds.get(GroupKind(ref.group, ref.kind))
+        return kind.informer.get(Key(ref.namespace, ref.name)) if kind is not None else None
 
     def list(self, namespace: str = "") -> Iterator[Object]:
         """Yield all templates, or those in one namespace."""
@@ -253,6 +258,8 @@ class Templates:
             self._changed.set()
             if not kind.informer.catching_up:
                 self._note_definition(old, new)
+        if (changed := new or old) is not None and (source := snapshot_source(changed)):
+            self._notify(ref_of(changed)._replace(name=source), Change.LISTED)
         was, stays = old is not None and is_propagated(old), new is not None and is_propagated(new)
         listed = kind.informer.catching_up
         if new is None and old is not None and was:

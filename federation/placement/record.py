@@ -11,6 +11,7 @@ from cluster.machinery.objects import Object
 from federation.api.refs import Ref
 from federation.placement.kind_rules import NO_PATHS, KindPaths, path_of, text_of
 from federation.placement.plans import Assignment, Displaced
+from federation.placement.rollout.state import Rollout, rollout_of, stored_form
 
 BACKGROUND, FOREGROUND, ORPHAN = "Background", "Foreground", "Orphan"
 """Deletion propagation of a tombstone. With Orphan, the copy stays in the member as an unmanaged object."""
@@ -111,6 +112,7 @@ class Record:
     """Hash of the template's labels when its policy selected it. Empty without a policy."""
     kept_replicas: KeptReplicas | None = None
     left_volumes: tuple[LeftVolumes, ...] = ()
+    rollout: Rollout | None = None
 
     @property
     def empty(self) -> bool:
@@ -177,6 +179,7 @@ def record_of(placement: Object) -> Record:
         defaults_version=spec.get("defaultsVersion") or 0,
         rebalanced=spec.get("rebalanced") or "",
         paths=paths_of(spec),
+        rollout=rollout_of(spec.get("rollout")),
         kept_replicas=KeptReplicas(kept["replicas"], kept["before"], kept["since"]) if kept else None,
         left_volumes=tuple(
             LeftVolumes(one["cluster"], one["ordinalStart"], one["replicas"], one["since"], bool(one.get("deleted")))
@@ -294,6 +297,7 @@ def spec_of(ref: Ref, record: Record) -> Object:
             }
             for one in record.left_volumes
         ),
+        "rollout": stored_form(record.rollout) if record.rollout is not None else None,
         "rule": {
             name: value
             for name, value in (

@@ -22,6 +22,8 @@ spec:
     - {name: Name, type: string, jsonPath: .spec.template.name}
     - {name: Clusters, type: string, jsonPath: .spec.where}
     - {name: Applied, type: string, jsonPath: '.status.conditions[?(@.type=="Applied")].status'}
+    - {name: Rollout, type: string, jsonPath: .spec.rollout.phase, priority: 1}
+    - {name: Progress, type: string, jsonPath: .spec.rollout.message, priority: 1}
     - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
     schema:
       openAPIV3Schema:
@@ -69,6 +71,66 @@ spec:
                     maxItems: 64
                     items: {type: string, maxLength: 512}
               defaultsVersion: {type: integer, minimum: 0, description: The version of the default rules that the object was placed by.}
+              rollout:
+                type: object
+                description: The revision that each cluster runs, and its part of the object's budgets.
+                properties:
+                  phase:
+                    type: string
+                    enum: [Complete, Progressing, Soaking, AwaitingApproval, Paused, Halted, RolledBack]
+                  message: {type: string, maxLength: 4096}
+                  number: {type: integer, description: 'Counts rollouts, so that an approval applies to only one.'}
+                  target: {type: string, maxLength: 64, description: The revision of the template.}
+                  stable: {type: string, maxLength: 64, description: The revision of the last complete rollout.}
+                  cause: {type: string, maxLength: 64, description: Hash of everything whose change starts a rollout.}
+                  stages: {type: array, maxItems: 65, items: {type: string, maxLength: 63}}
+                  stage: {type: string, maxLength: 63, description: The current stage.}
+                  approved: {type: boolean, description: Whether the current stage may start.}
+                  since: {type: string, maxLength: 64, description: 'When the deadline began to run, or the rollout failed.'}
+                  readySince: {type: string, maxLength: 64, description: When the current stage began to soak.}
+                  inheritedGeneration:
+                    type: integer
+                    description: A generation of a StatefulSet whose partition is passed to the clusters unchanged.
+                  revisions:
+                    type: array
+                    maxItems: 5000
+                    items:
+                      type: object
+                      required: [name]
+                      properties:
+                        name: {type: string, maxLength: 64}
+                        content: {type: string, description: JSON. Omitted for ConfigMaps and Secrets.}
+                  clusters:
+                    type: array
+                    maxItems: 5000
+                    items:
+                      type: object
+                      required: [name]
+                      properties:
+                        name: {type: string, maxLength: 253}
+                        state: {type: string, enum: [Updated, Waiting, Draining, Stopping, Updating, Reverting]}
+                        stage: {type: string, maxLength: 63}
+                        step: {type: integer, description: Counts the changes that the cluster must confirm.}
+                        revision: {type: string, maxLength: 64}
+                        patch: {type: string, description: JSON patch with the effect of overrides on the Pod template.}
+                        partition: {type: integer}
+                        lastGood:
+                          type: object
+                          description: 'What the cluster ran after the last complete rollout, if that differs.'
+                          properties:
+                            revision: {type: string, maxLength: 64}
+                            patch: {type: string}
+                            partition: {type: integer}
+                        grant:
+                          type: object
+                          description: The cluster's part of the budget while it updates.
+                          required: [maxUnavailable, maxSurge]
+                          properties:
+                            maxUnavailable: {type: integer}
+                            maxSurge: {type: integer}
+                        since: {type: string, maxLength: 64, description: When the cluster began to drain.}
+                        trafficPercent: {type: integer, description: The cluster's share of DNS answers.}
+                        settings: {type: string, maxLength: 4096, description: JSON merge patch for the spec of the copy.}
               rebalanced: {type: string, maxLength: 1024, description: The last fulfilled rebalance request.}
               keptReplicas:
                 type: object
@@ -221,5 +283,6 @@ spec:
                     uid: {type: string, maxLength: 253}
                     generation: {type: integer}
                     observed: {type: integer}
+                    step: {type: integer, description: The step of the rollout that the copy was written from.}
                     message: {type: string, maxLength: 4096}
                     status: {type: object, x-kubernetes-preserve-unknown-fields: true}

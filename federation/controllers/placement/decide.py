@@ -184,6 +184,7 @@ def tombstone_all(record: Record, why: str, now: dt.datetime, propagation: str =
         unplaced=0,
         fault="",
         suspended=False,
+        rollout=None,
     )
 
 

@@ -1,0 +1,172 @@
+"""The state of a rollout, and its stored form in `Placement.spec.rollout`. Pure."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from cluster.machinery.objects import Object
+
+COMPLETE, PROGRESSING, SOAKING, AWAITING_APPROVAL = "Complete", "Progressing", "Soaking", "AwaitingApproval"
+PAUSED, HALTED, ROLLED_BACK = "Paused", "Halted", "RolledBack"
+"""Phases of a rollout."""
+FAILED_PHASES = frozenset({HALTED, ROLLED_BACK})
+UPDATED, WAITING, DRAINING, STOPPING, UPDATING = "Updated", "Waiting", "Draining", "Stopping", "Updating"
+REVERTING = "Reverting"
+"""States of one cluster in a rollout."""
+
+
+@dataclass(frozen=True, slots=True)
+class Version:
+    """What one cluster runs."""
+
+    revision: str = ""
+    patch: str = ""
+    """A JSON patch with the effect of the cluster's overrides on the revision's Pod template."""
+    partition: int = 0
+    """For a StatefulSet: the partition of the whole set."""
+
+
+@dataclass(frozen=True, slots=True)
+class Budget:
+    """A number of Pods that may be unavailable, and a number that may run in addition."""
+
+    unavailable: int = 0
+    surge: int = 0
+
+    def __bool__(self) -> bool:
+        return bool(self.unavailable or self.surge)
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterRollout:
+    """One cluster's part in a rollout."""
+
+    cluster: str
+    runs: Version = Version()
+    good: Version = Version()
+    """What the cluster ran after the last complete rollout."""
+    step: int = 1
+    """Counts the changes that the cluster must confirm. Its report repeats the number."""
+    state: str = UPDATED
+    stage: str = ""
+    grant: Budget | None = None
+    """The cluster's part of the workload's budget, from the start of its update until its Pods are ready."""
+    since: str = ""
+    """When the cluster began to drain. RFC 3339."""
+    traffic: int | None = None
+    """The cluster's percentage of DNS answers, if the rollout limits it."""
+    settings: str = ""
+    """A JSON merge patch for the spec of the cluster's copy."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rollout:
+    clusters: tuple[ClusterRollout, ...] = ()
+    revisions: Mapping[str, str] = field(default_factory=dict)
+    """The JSON content of each revision in use. It is empty for ConfigMaps and Secrets, which have snapshots."""
+    target: str = ""
+    """The revision of the template."""
+    stable: str = ""
+    """The revision of the last complete rollout."""
+    cause: str = ""
+    """A hash of everything whose change starts a new rollout."""
+    number: int = 0
+    """Counts rollouts, so that an approval applies to only one."""
+    phase: str = COMPLETE
+    message: str = ""
+    stages: tuple[str, ...] = ()
+    stage: str = ""
+    """The current stage."""
+    approved: bool = False
+    """Whether the current stage may start."""
+    since: str = ""
+    """When the deadline of the current stage began to run, or when the rollout failed. RFC 3339."""
+    ready_since: str = ""
+    """When the current stage began to soak. RFC 3339."""
+    inherited: int | None = None
+    """A template generation whose partition is passed on unchanged, because an earlier release placed it so."""
+
+    def of(self, cluster: str) -> ClusterRollout | None:
+        return next((one for one in self.clusters if one.cluster == cluster), None)
+
+
+def rollout_of(given: Object | None) -> Rollout | None:
+    """Parse a Placement's `spec.rollout`."""
+    if not given:
+        return None
+    return Rollout(
+        clusters=tuple(_cluster_of(one) for one in given.get("clusters") or ()),
+        revisions={one["name"]: one.get("content") or "" for one in given.get("revisions") or ()},
+        target=given.get("target") or "",
+        stable=given.get("stable") or "",
+        cause=given.get("cause") or "",
+        number=given.get("number") or 0,
+        phase=given.get("phase") or COMPLETE,
+        message=given.get("message") or "",
+        stages=tuple(given.get("stages") or ()),
+        stage=given.get("stage") or "",
+        approved=bool(given.get("approved")),
+        since=given.get("since") or "",
+        ready_since=given.get("readySince") or "",
+        inherited=given.get("inheritedGeneration"),
+    )
+
+
+def stored_form(rollout: Rollout) -> Object:
+    """Build a Placement's `spec.rollout`, omitting empty fields."""
+    return _without_empty(
+        clusters=[_stored_cluster(one) for one in rollout.clusters],
+        revisions=[_without_empty(name=name, content=text) for name, text in sorted(rollout.revisions.items())],
+        target=rollout.target,
+        stable=rollout.stable,
+        cause=rollout.cause,
+        number=rollout.number,
+        phase=rollout.phase,
+        message=rollout.message,
+        stages=list(rollout.stages),
+        stage=rollout.stage,
+        approved=rollout.approved,
+        since=rollout.since,
+        readySince=rollout.ready_since,
+        inheritedGeneration=rollout.inherited,
+    )
+
+
+def _cluster_of(given: Object) -> ClusterRollout:
+    runs, grant = _version_of(given), given.get("grant")
+    return ClusterRollout(
+        cluster=given["name"],
+        runs=runs,
+        good=_version_of(given["lastGood"]) if "lastGood" in given else runs,
+        step=given.get("step") or 1,
+        state=given.get("state") or UPDATED,
+        stage=given.get("stage") or "",
+        grant=Budget(grant["maxUnavailable"], grant["maxSurge"]) if grant else None,
+        since=given.get("since") or "",
+        traffic=given.get("trafficPercent"),
+        settings=given.get("settings") or "",
+    )
+
+
+def _stored_cluster(one: ClusterRollout) -> Object:
+    found = _stored_version(one.runs) | _without_empty(
+        name=one.cluster, step=one.step, state=one.state, stage=one.stage, since=one.since, settings=one.settings
+    )
+    if one.good != one.runs:
+        found["lastGood"] = _stored_version(one.good)
+    if one.grant is not None:
+        found["grant"] = {"maxUnavailable": one.grant.unavailable, "maxSurge": one.grant.surge}
+    if one.traffic is not None:
+        found["trafficPercent"] = one.traffic
+    return found
+
+
+def _version_of(given: Object) -> Version:
+    return Version(given.get("revision") or "", given.get("patch") or "", given.get("partition") or 0)
+
+
+def _stored_version(version: Version) -> Object:
+    return _without_empty(revision=version.revision, patch=version.patch, partition=version.partition)
+
+
+def _without_empty(**fields: object) -> Object:
+    return {name: value for name, value in fields.items() if value}

@@ -1,0 +1,51 @@
+"""Finds the limits that rollouts put on the DNS answers of a Service, Ingress or HTTPRoute. Pure."""
+
+from collections.abc import Callable, Iterable, Iterator
+
+import orjson
+
+from cluster.machinery.objects import Object
+
+
+def traffic_of(placement: Object) -> dict[str, int]:
+    """Return the percentage of DNS answers for each cluster that the Placement's rollout limits."""
+    entries = (placement["spec"].get("rollout") or {}).get("clusters") or ()
+    return {one["name"]: one["trafficPercent"] for one in entries if "trafficPercent" in one}
+
+
+def limits_for(named: Object, service: Callable[[str], Object | None], placements: Iterable[Object]) -> dict[str, int]:
+    """
+    Return the lowest percentage for each cluster among the rollouts of the Pods behind an object.
+
+    Args:
+        named: a Service, Ingress or HTTPRoute.
+        service: returns a Service in its namespace by name.
+        placements: the Placements in its namespace that limit traffic.
+    """
+    found: dict[str, int] = {}
+    for placement in placements:
+        services = [named] if named["kind"] == "Service" else map(service, _backends(named))
+        selectors = [selector for one in services if (selector := ((one or {}).get("spec") or {}).get("selector"))]
+        if any(selector.items() <= labels.items() for labels in _pod_labels(placement) for selector in selectors):
+            for cluster, percent in traffic_of(placement).items():
+                found[cluster] = min(percent, found.get(cluster, percent))
+    return found
+
+
+def _pod_labels(placement: Object) -> Iterator[Object]:
+    for one in placement["spec"]["rollout"].get("revisions") or ():
+        content = orjson.loads(one.get("content") or "{}")
+        pod = (content.get("spec") or {}).get("template") or content  # a custom workload, or a Pod template
+        yield (pod.get("metadata") or {}).get("labels") or {}
+
+
+def _backends(route: Object) -> Iterator[str]:
+    spec = route.get("spec") or {}
+    rules = spec.get("rules") or ()
+    if route["kind"] != "Ingress":
+        yield from (one["name"] for rule in rules for one in rule.get("backendRefs") or ())
+        return
+    paths = (path for rule in rules for path in (rule.get("http") or {}).get("paths") or ())
+    for backend in (spec.get("defaultBackend"), *(path.get("backend") for path in paths)):
+        if name := ((backend or {}).get("service") or {}).get("name"):
+            yield name
