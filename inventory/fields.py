@@ -9,6 +9,7 @@ from typing import Final
 
 from inventory.field import Field as Field
 from inventory.hardening.fields import HARDENING
+from inventory.pools.fields import POOLS
 from inventory.settings import fields as settings
 from inventory.snapshot_times import LONGEST
 
@@ -309,7 +310,8 @@ CLUSTER: Final[Mapping[str, Field]] = {
     "kubernetes_version": Field(
         kind="string", default="1.36", choices=("1.36",), meaning="The Kubernetes API version to serve."
     ),
-    "hosts": Field(kind="sections", required=True, section=HOST, meaning="The machines."),
+    "hosts": Field(kind="sections", required=True, section=HOST, meaning="The machines, unless the file has `pools`."),
+    "pools": POOLS,
     "ssh": Field(kind="section", section=SSH, meaning="Default SSH settings for all hosts."),
     "etcd": Field(kind="section", section=ETCD, meaning="etcd settings."),
     "network": Field(kind="section", section=NETWORK, meaning="Pod and Service networking."),

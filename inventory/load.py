@@ -7,7 +7,7 @@ Parsing is in yaml_tree.py, the field table in fields.py, and cross-field valida
 import dataclasses
 import ipaddress
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from inventory import fields, topology
@@ -34,9 +34,10 @@ from inventory.model import (
 )
 from inventory.settings import build as settings, fields as setting_fields
 from inventory.validate import validate
-from inventory.yaml_tree import parse
+from inventory.yaml_tree import Document, parse
 
 _NO_ROLES = "all hosts of a federation have the same roles; remove this key"
+_NO_POOLS = "pools are only for a cluster's local or cloud machines; use `groups` for existing hosts"
 _KIND_NAMES = {
     "string": "a string",
     "integer": "an integer",
@@ -82,6 +83,8 @@ def load_cluster(
     checker = _Checker()
     given = checker.section(document.value, fields.CLUSTER, ()) if not document.faults else {}
     errors = [*document.faults, *checker.faults]
+    if "pools" in given:
+        errors.append(FieldError(("pools",), _NO_POOLS))
     spec = None
     if not errors:
         errors += settings.reference_errors(given, is_federation=federation is not None)
@@ -97,14 +100,25 @@ def load_cluster(
             spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
             errors += validate(spec)
     if errors:
-        placed = [
-            f if f.line else dataclasses.replace(f, line=p[0], column=p[1])
-            for f in errors
-            for p in [document.place(f.path)]
-        ]
-        raise InvalidInventoryError(source, sorted(placed, key=lambda fault: (fault.line, fault.column)))
+        raise InvalidInventoryError(source, with_positions(errors, document))
     assert spec is not None  # noqa: S101 - without errors, the spec was built
     return spec
+
+
+def with_positions(errors: Iterable[FieldError], document: Document) -> list[FieldError]:
+    """Return the errors with their lines and columns, in file order."""
+    placed = [
+        f if f.line else dataclasses.replace(f, line=p[0], column=p[1])
+        for f in errors
+        for p in [document.place(f.path)]
+    ]
+    return sorted(placed, key=lambda fault: (fault.line, fault.column))
+
+
+def checked_section(value: Any, known: Mapping[str, Field]) -> tuple[dict[str, Any], list[FieldError]]:
+    """Check a parsed document against these fields, and return its values and errors."""
+    checker = _Checker()
+    return checker.section(value, known, ()), checker.faults
 
 
 def section_faults(section: str, given: Mapping[str, str]) -> list[FieldError]:

@@ -7,7 +7,7 @@ load.py checks the format of single values; provisioner.phases.validate_hosts ch
 import ipaddress
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import combinations
 
 from inventory.errors import FieldError, Path, not_allowed
@@ -145,17 +145,29 @@ def _hosts(spec: ClusterSpec) -> list[FieldError]:
         if not spec.federation and len(host.name) > MAX_NODE_NAME:
             why = f"the name has {len(host.name)} characters, but a Node's certificate allows at most {MAX_NODE_NAME}"
             errors.append(FieldError((*here, "name"), why))
-        for index, taint in enumerate(host.taints):
-            if not _TAINT.fullmatch(taint):
-                errors.append(FieldError((*here, "taints", index), f'"{taint}" is not key=value:Effect'))
-        for key, value in host.labels.items():
-            if not _LABEL_KEY.fullmatch(key):
-                errors.append(FieldError((*here, "labels", key), f'"{key}" is not a valid label key'))
-            if not _LABEL_VALUE.fullmatch(value):
-                errors.append(FieldError((*here, "labels", key), f'"{value}" is not a valid label value'))
+        errors += label_and_taint_errors(host.labels, host.taints, here)
         if host.ssh.bastion and not _BASTION.fullmatch(host.ssh.bastion):
             errors.append(FieldError((*here, "ssh", "bastion"), f'"{host.ssh.bastion}" is not user@host:port'))
     return errors
+
+
+def label_and_taint_errors(labels: Mapping[str, str], taints: Sequence[str], here: Path) -> list[FieldError]:
+    errors = [
+        FieldError((*here, "taints", index), f'"{taint}" is not key=value:Effect')
+        for index, taint in enumerate(taints)
+        if not _is_taint(taint)
+    ]
+    for key, value in labels.items():
+        if not _LABEL_KEY.fullmatch(key):
+            errors.append(FieldError((*here, "labels", key), f'"{key}" is not a valid label key'))
+        if not _LABEL_VALUE.fullmatch(value):
+            errors.append(FieldError((*here, "labels", key), f'"{value}" is not a valid label value'))
+    return errors
+
+
+def _is_taint(text: str) -> bool:
+    key, _, value = text.rpartition(":")[0].partition("=")
+    return bool(_TAINT.fullmatch(text) and _LABEL_KEY.fullmatch(key) and _LABEL_VALUE.fullmatch(value))
 
 
 def _networks(spec: ClusterSpec) -> list[FieldError]:

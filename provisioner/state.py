@@ -33,6 +33,7 @@ from cluster import stored_formats
 from cluster.cli_support import home_layout
 from cluster.cli_support.operator_files import state_folder
 from inventory.model import LogSettings, ZoneSettings
+from inventory.pools.model import NO_POOLS, NodePools, machine_from_json, pools_from_json
 from inventory.sources.cloud import CloudSettings, ExistingNetwork
 from provisioner.errors import ProvisionError
 from provisioner.remove_tree import remove_tree
@@ -93,6 +94,10 @@ class ClusterRecord:
     """Whether a destroy has started. The cluster may have lost quorum, so only another destroy may follow."""
     defaults_version: int = 0
     """The version of the defaults that it was created with; see `inventory.settings.defaults`."""
+    pools: NodePools = NO_POOLS
+    """Node pools. Their members are not counted in `nodes` and are never listed in `absent`."""
+    cloud_disks: bool = False
+    """Whether the cluster is prepared for the cloud's CSI driver."""
 
 
 class ClusterHome:
@@ -264,10 +269,13 @@ def record_of(reported: Any) -> ClusterRecord:
         key: tuple(one) if isinstance(one, list) else one for key, one in (reported.get("cloud") or {}).items()
     }
     given = cloud.get("given")
+    if machines := cloud.get("machine_of_host"):
+        cloud["machine_of_host"] = {host: machine_from_json(one) for host, one in machines.items()}
     read = {
         "absent": tuple(reported.get("absent") or ()),
         "addons": tuple(reported.get("addons") or ()),
         "logs": LogSettings(**(reported.get("logs") or {})),
+        "pools": pools_from_json(reported.get("pools") or {}),
         "roles": roles,
         "served": ZoneSettings(**served),
         "cloud": CloudSettings(**{**cloud, "given": ExistingNetwork(**given) if given else None}) if cloud else None,

@@ -22,6 +22,8 @@ from inventory.model import (
     Role,
     SshSettings,
 )
+from inventory.pools.hosts import with_pool_hosts
+from inventory.pools.model import NO_POOLS, MachineSettings, NodePools
 from inventory.validate import validate
 
 MAX_ZONES = 4
@@ -91,6 +93,13 @@ class CloudSettings:
     """Fallback instance types of hosts for which the first type had no capacity."""
     full_price: tuple[str, ...] = ()
     """Workers that run on demand because no spot capacity was available."""
+    machine_of_host: Mapping[str, MachineSettings] = field(default_factory=dict)
+    """The settings of pool members, which replace the cluster's. Use `machine_of`."""
+    address_of_host: Mapping[str, str] = field(default_factory=dict)
+    """Private addresses of hosts whose computed address was in use."""
+    architecture: str = "amd64"
+    image_name: str = ""
+    """The --image value that was resolved to `image`."""
     etcd_gib: int = 0
     """Size of the dedicated etcd disk; 0 for none."""
     image: str
@@ -115,6 +124,23 @@ class CloudSettings:
     """Whether all resources that the machines depend on exist and match these settings."""
     generation: int = 0
     """How many times all machines were lost and re-created."""
+
+
+def machine_of(settings: CloudSettings, host: str) -> MachineSettings:
+    """Return what the named host's machine is created from: its pool's settings, or else the cluster's."""
+    return settings.machine_of_host.get(host) or MachineSettings(
+        instance_types=(settings.instance_type, *settings.substitutes),
+        architecture=settings.architecture,
+        image=settings.image,
+        user=settings.user,
+        zones=settings.zones,
+        spot=settings.spot_workers,
+    )
+
+
+def pool_slots(settings: CloudSettings) -> int:
+    """Return the number of addresses for pool members, which is the upper half of the smallest subnet."""
+    return min(ipaddress.ip_network(text).num_addresses for text in zone_networks(settings).values()) // 2 - 1
 
 
 def zone_networks(settings: CloudSettings) -> dict[str, str]:
@@ -160,6 +186,7 @@ def cloud_cluster(
     masters: int | None = None,
     etcd_members: int | None = None,
     federation: FederationSettings | None = None,
+    pools: NodePools = NO_POOLS,
 ) -> ClusterSpec:
     """
     Build the spec of a cluster of cloud instances.
@@ -173,6 +200,7 @@ def cloud_cluster(
         masters: Overrides the default number of masters.
         etcd_members: Overrides the default number of etcd members.
         federation: Set if the machines serve a federation; the two overrides do not apply then.
+        pools: The node pools, whose members are added to `machines`.
 
     Raises:
         InvalidInventoryError: The options do not form a valid cluster.
@@ -185,25 +213,8 @@ def cloud_cluster(
     ]
     if errors:
         raise InvalidInventoryError("command line", errors)
-    networks = {zone: ipaddress.ip_network(text) for zone, text in zone_networks(settings).items()}
     first = settings.given.first_host if settings.given else FIRST_HOST
-    zones = {
-        number: settings.zone_of_host.get(f"{name}-{number + 1}") or home_zone(settings, f"{name}-{number + 1}")
-        for number in range(machines)
-    }
-    hosts = tuple(
-        HostSpec(
-            name=f"{name}-{number + 1}",
-            address=str(networks[zone][first + number]),
-            ssh=_ssh(f"{name}-{number + 1}", settings, key),
-            labels={
-                REGION_LABEL: settings.region,
-                ZONE_LABEL: zone,
-                TYPE_LABEL: settings.type_of_host.get(f"{name}-{number + 1}") or settings.instance_type,
-            },
-        )
-        for number, zone in zones.items()
-    )
+    hosts = tuple(_host(f"{name}-{number + 1}", first + number, settings, key) for number in range(machines))
     spec = ClusterSpec(
         name=name,
         hosts=hosts,
@@ -219,6 +230,8 @@ def cloud_cluster(
         spec = topology.with_federation_roles(spec)
     else:
         spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
+        # The last address of a subnet is reserved.
+        spec = with_pool_hosts(spec, pools, lambda member: _host(member.name, -2 - member.slot, settings, key))
     if errors := validate(spec):
         raise InvalidInventoryError("command line", errors)
     return spec
@@ -229,12 +242,28 @@ def is_control(host: HostSpec) -> bool:
     return host.serves_api or host.has(Role.ETCD)
 
 
+def _host(name: str, index: int, settings: CloudSettings, key: str) -> HostSpec:
+    """Return a host whose address has this index in the subnet of its zone."""
+    zone = settings.zone_of_host.get(name) or home_zone(settings, name)
+    return HostSpec(
+        name=name,
+        address=settings.address_of_host.get(name) or str(ipaddress.ip_network(zone_networks(settings)[zone])[index]),
+        ssh=_ssh(name, settings, key),
+        labels={
+            REGION_LABEL: settings.region,
+            ZONE_LABEL: zone,
+            TYPE_LABEL: settings.type_of_host.get(name) or machine_of(settings, name).instance_types[0],
+        },
+    )
+
+
 def _ssh(host: str, settings: CloudSettings, key: str) -> SshSettings:
     """Return a host's SSH settings. A host without a static public address uses one that has one as its bastion."""
     own = settings.addresses.get(host, "")
     public_addresses = [address for _, address in sorted(settings.addresses.items())]
     bastion = f"{settings.user}@{public_addresses[0]}:22" if settings.is_public and public_addresses and not own else ""
-    return SshSettings(user=settings.user, key=key, become=settings.user != "root", address=own, bastion=bastion)
+    user = machine_of(settings, host).user
+    return SshSettings(user=user, key=key, become=user != "root", address=own, bastion=bastion)
 
 
 def _validate_network(machines: int, settings: CloudSettings) -> list[FieldError]:

@@ -18,6 +18,9 @@ from inventory.model import (
     Provider,
     SshSettings,
 )
+from inventory.pools.hosts import with_pool_hosts
+from inventory.pools.model import NO_POOLS, NodePools, PoolMember
+from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL
 from inventory.validate import validate
 
 FIRST_HOST = 11
@@ -25,6 +28,9 @@ FIRST_HOST = 11
 
 MAX_MACHINES = 200
 """Fits in a /24 together with the gateway and the virtual IP, with a margin."""
+
+POOL_SLOTS = MAX_MACHINES // 2
+"""Pool members get the upper half of the addresses."""
 
 INTERFACE = "host0"
 """The name that systemd-nspawn gives a machine's interface."""
@@ -40,6 +46,7 @@ def local_cluster(
     etcd_members: int | None = None,
     labels: Mapping[str, str] | None = None,
     network: NetworkSettings | None = None,
+    pools: NodePools = NO_POOLS,
 ) -> ClusterSpec:
     """
     Build the spec of a cluster of local machines.
@@ -53,6 +60,7 @@ def local_cluster(
         etcd_members: Overrides the default number of etcd members.
         labels: Labels for every Node.
         network: Overrides the default network settings. Machines get an address of each of its IP families.
+        pools: The node pools, whose members are added to `machines`.
 
     Raises:
         InvalidInventoryError: The options do not form a valid cluster.
@@ -69,7 +77,14 @@ def local_cluster(
         network=network,
         control_plane=ControlPlaneSettings(virtual_address=_last_address(subnets[0])),
     )
-    return _validated_spec(topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members))
+
+    def pool_host(member: PoolMember) -> HostSpec:
+        own = {ZONE_LABEL: member.zone, TYPE_LABEL: next(iter(member.machine.instance_types), "")}
+        merged = {**(labels or {}), **{label: value for label, value in own.items() if value}}
+        return _machine(member.name, FIRST_HOST + MAX_MACHINES - 1 - member.slot, subnets, key, merged)
+
+    spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
+    return _validated_spec(with_pool_hosts(spec, pools, pool_host))
 
 
 def local_federation(name: str, machines: int, subnet: str, key: str, settings: FederationSettings) -> ClusterSpec:
@@ -95,22 +110,25 @@ def ipv6_subnet(subnet: str) -> str:
 def _machines(
     name: str, machines: int, subnets: Sequence[str], key: str, labels: Mapping[str, str]
 ) -> tuple[HostSpec, ...]:
-    """Build the hosts. `subnets` has one entry per IP family; a host's addresses end in the same digits in both."""
+    return tuple(
+        _machine(f"{name}-{number + 1}", FIRST_HOST + number, subnets, key, labels) for number in range(machines)
+    )
 
-    def address(subnet: str, number: int) -> str:
+
+def _machine(name: str, number: int, subnets: Sequence[str], key: str, labels: Mapping[str, str]) -> HostSpec:
+    """Build a host. `subnets` has one entry per IP family; the host's addresses end in the same digits in both."""
+
+    def address(subnet: str) -> str:
         network = ipaddress.ip_network(subnet)
         return str(network[number if network.version == 4 else int(str(number), 16)])
 
-    return tuple(
-        HostSpec(
-            name=f"{name}-{number + 1}",
-            address=address(subnets[0], FIRST_HOST + number),
-            second_address=address(subnets[1], FIRST_HOST + number) if len(subnets) > 1 else "",
-            ssh=SshSettings(key=key),
-            labels=labels,
-            interface=INTERFACE,
-        )
-        for number in range(machines)
+    return HostSpec(
+        name=name,
+        address=address(subnets[0]),
+        second_address=address(subnets[1]) if len(subnets) > 1 else "",
+        ssh=SshSettings(key=key),
+        labels=labels,
+        interface=INTERFACE,
     )
 
 

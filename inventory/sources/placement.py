@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from inventory.model import HostSpec
-from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL, CloudSettings, home_zone, is_control
+from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL, CloudSettings, home_zone, is_control, machine_of
 
 
 class Placement(NamedTuple):
@@ -21,18 +21,19 @@ class Placement(NamedTuple):
 
 
 def placement_of(settings: CloudSettings, host: HostSpec) -> Placement:
-    is_spot = settings.spot_workers and not is_control(host) and host.name not in settings.full_price
+    is_spot = machine_of(settings, host.name).spot and not is_control(host) and host.name not in settings.full_price
     return Placement(host.labels[ZONE_LABEL], host.labels[TYPE_LABEL], is_spot)
 
 
 def placements(settings: CloudSettings, host: HostSpec, home: str) -> Iterator[Placement]:
     """Yield all placements to try, in order. `home` is the host's preferred zone."""
-    begin = settings.zones.index(home)
-    zones = (home,) if is_control(host) else (*settings.zones[begin:], *settings.zones[:begin])
-    markets = (True, False) if settings.spot_workers and not is_control(host) else (False,)
+    machine = machine_of(settings, host.name)
+    begin = machine.zones.index(home)
+    zones = (home,) if is_control(host) else (*machine.zones[begin:], *machine.zones[:begin])
+    markets = (True, False) if machine.spot and not is_control(host) else (False,)
     for zone in zones:
         for is_spot in markets:
-            for kind in (settings.instance_type, *settings.substitutes):
+            for kind in machine.instance_types:
                 yield Placement(zone, kind, is_spot)
 
 
@@ -75,10 +76,12 @@ def with_next_placement(settings: CloudSettings, host: HostSpec, home: str) -> C
     if not rest:
         return None
     zone, kind, is_spot = rest[0]
-    full = {*settings.full_price} - {host.name} | (set() if is_spot else {host.name})
+    full = {*settings.full_price} - {host.name} | (
+        {host.name} if machine_of(settings, host.name).spot and not is_spot else set()
+    )
     return dataclasses.replace(
         settings,
         zone_of_host={**settings.zone_of_host, host.name: zone},
         type_of_host={**settings.type_of_host, host.name: kind},
-        full_price=tuple(sorted(full)) if settings.spot_workers else (),
+        full_price=tuple(sorted(full)),
     )

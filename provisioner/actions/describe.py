@@ -381,6 +381,7 @@ def _as_described(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
             etcd_members=record.etcd_members,
             labels=_topology_labels(record),
             network=_networks(record.service_cidr, record.pod_cidr),
+            pools=record.pools,
         )
     if record.cloud is not None:
         return cloud_cluster(
@@ -392,6 +393,7 @@ def _as_described(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
             masters=record.masters,
             etcd_members=record.etcd_members,
             federation=federation,
+            pools=record.pools,
         )
     with located_errors(record.inventory):
         spec = load_cluster(

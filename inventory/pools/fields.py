@@ -1,0 +1,43 @@
+"""The fields of `pools:` in an inventory."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from inventory.field import Field
+from inventory.settings.fields import LABELS_AND_TAINTS
+
+POOL: Final[Mapping[str, Field]] = {
+    "nodes": Field(kind="integer", default=1, minimum=0, maximum=1000, meaning="Number of nodes."),
+    "instance_type": Field(
+        kind="string",
+        pattern=r"[A-Za-z0-9][-A-Za-z0-9.]{0,61}[A-Za-z0-9](,[A-Za-z0-9][-A-Za-z0-9.]{0,61}[A-Za-z0-9])*",
+        words="instance types separated by commas, such as m7i.large,m6i.large",
+        meaning="Instance type, optionally followed by comma-separated fallbacks. Defaults to the cluster's.",
+    ),
+    "architecture": Field(
+        kind="string", choices=("amd64", "arm64"), meaning="CPU architecture. Defaults to that of the instance type."
+    ),
+    "image": Field(
+        kind="string",
+        pattern=r"[A-Za-z0-9][-A-Za-z0-9._]*",
+        words="an image name or ID, such as debian-13",
+        meaning="Name or ID of the operating system image. Defaults to the provider's default image.",
+    ),
+    "zones": Field(
+        kind="words",
+        pattern=r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?",
+        words="a zone name, such as eu-west-1a",
+        meaning="Zones to spread the nodes over. Defaults to the cluster's zones.",
+    ),
+    "spot": Field(kind="boolean", default=False, meaning="Whether to use spot instances. AWS only."),
+    "disk_gib": Field(kind="integer", minimum=20, maximum=16384, meaning="Size of the root disk in GiB. AWS only."),
+    **LABELS_AND_TAINTS,
+}
+
+POOLS: Final = Field(
+    kind="map",
+    section=POOL,
+    pattern=r"[a-z]([-a-z0-9]{0,18}[a-z0-9])?",
+    words="up to 20 lower-case letters, digits and hyphens, starting with a letter",
+    meaning="Node pools by name, for local or cloud machines. An inventory with `pools` has no other key than `name`.",
+)
