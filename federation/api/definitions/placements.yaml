@@ -285,4 +285,13 @@ spec:
                     observed: {type: integer}
                     step: {type: integer, description: The step of the rollout that the copy was written from.}
                     message: {type: string, maxLength: 4096}
+                    dropped:
+                      type: object
+                      description: Fields of a workload that the cluster does not support. It gets no replicas of it.
+                      required: [fields]
+                      properties:
+                        fields: {type: array, maxItems: 32, items: {type: string, maxLength: 512}}
+                        generation: {type: integer, description: The template generation that was checked.}
+                        overridesHash: {type: string, maxLength: 253}
+                        kubernetesVersion: {type: string, maxLength: 253}
                     status: {type: object, x-kubernetes-preserve-unknown-fields: true}
