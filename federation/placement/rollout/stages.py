@@ -55,6 +55,8 @@ def stages_of(given: Object | None) -> Stages:
     stages = tuple(_stage(one) for one in given.get("stages") or ())
     if any(one.name == REMAINING for one in stages):
         raise ValueError(f"the stage name {REMAINING} is reserved for the clusters that no stage selects")
+    if len({one.name for one in stages}) < len(stages):
+        raise ValueError("stage names must be unique")
     deadline = given.get("progressDeadlineSeconds") or DEFAULT_DEADLINE
     return Stages(stages, deadline, given.get("onFailure") == "Rollback")
 
