@@ -1,0 +1,68 @@
+"""Upstream's values for the flags whose default differs in Hanse. The apiserver that envtest starts uses them."""
+
+import argparse
+import ipaddress
+from collections.abc import Sequence
+from pathlib import Path
+
+SERVICE_CIDR = "10.0.0.0/24"
+_OWN_PLUGIN = "NetworkPoliciesUnenforced"
+
+
+def with_upstream_defaults(arguments: Sequence[str]) -> list[str]:
+    """Return the arguments with upstream's defaults added. Flags that are specified keep their values."""
+    given = _peek(arguments)
+    # Upstream disables anonymous requests if they would have full access.
+    modes = (given.authorization_mode or "AlwaysAllow").split(",")
+    authorizes = given.authorization_config or "AlwaysAllow" not in modes
+    anonymous = authorizes and not _configures_anonymous(given.authentication_config)
+    disabled = given.disable_admission_plugins.split(",")
+    if _OWN_PLUGIN not in given.enable_admission_plugins.split(","):
+        disabled.append(_OWN_PLUGIN)
+    return [
+        *(["--anonymous-auth=true"] if anonymous else []),
+        f"--service-cluster-ip-range={SERVICE_CIDR}",
+        *arguments,
+        f"--disable-admission-plugins={','.join(filter(None, disabled))}",
+        f"--enable-admission-plugins={given.enable_admission_plugins}",
+        *([f"--authorization-mode={given.authorization_mode}"] if given.authorization_mode else []),
+    ]
+
+
+def is_from_envtest(arguments: Sequence[str]) -> bool:
+    """Return whether this is envtest's command line: a loopback address, and a certificate as ServiceAccount key."""
+    given = _peek(arguments)
+    try:
+        if not ipaddress.ip_address(given.bind_address).is_loopback:
+            return False
+        key = Path(given.service_account_key_file).read_bytes()
+    except (OSError, ValueError):
+        return False  # the apiserver reports the invalid flag
+    return b"-----BEGIN CERTIFICATE-----" in key and b"KEY-----" not in key
+
+
+def _peek(arguments: Sequence[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser("kube-apiserver", add_help=False, allow_abbrev=False)
+    for name in ("authentication-config", "authorization-config", "bind-address", "service-account-key-file"):
+        parser.add_argument(f"--{name}", default="")
+    lists = ("authorization-mode", "enable-admission-plugins", "disable-admission-plugins")
+    for name in lists:
+        parser.add_argument(f"--{name}", action="append", default=[])
+    given = parser.parse_known_args(arguments)[0]
+    for name in lists:  # upstream joins the values of a repeated flag, and envtest relies on it
+        attribute = name.replace("-", "_")
+        setattr(given, attribute, ",".join(getattr(given, attribute)))
+    return given
+
+
+def _configures_anonymous(path: str) -> bool:
+    """Return whether an AuthenticationConfiguration has the field that excludes --anonymous-auth."""
+    if not path:
+        return False
+    import yaml
+
+    try:
+        found = yaml.safe_load(Path(path).read_bytes())
+    except (OSError, yaml.YAMLError):
+        return False  # the apiserver reports the invalid file
+    return isinstance(found, dict) and found.get("anonymous") is not None
