@@ -11,6 +11,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
 from federation.controllers.assignments import cluster_assignment
+from federation.placement.rollout.revisions import snapshot_name
 
 
 class PlacedSecrets(Informer):
@@ -19,8 +20,9 @@ class PlacedSecrets(Informer):
     def __init__(self, client: ApiClient, placements: Informer, cluster: str) -> None:
         super().__init__(client, resources.SECRETS)
         self._placements, self._cluster = placements, cluster
-        self._wanted: dict[Key, set[Key]] = {}
-        """The Placements that assign each Secret."""
+        self._wanted: set[Key] = set()
+        self._names: dict[Key, set[Key]] = {}
+        """The Secrets that each Placement needs."""
         self._watches: dict[Key, asyncio.Task[None]] = {}
         self._changed = asyncio.Event()
         placements.add_handler(
@@ -65,17 +67,18 @@ class PlacedSecrets(Informer):
         if part.assignment is None and not part.evicting:
             self._on_placement_delete(placement)
             return
-        key = Key(placement["metadata"].get("namespace") or "", template["name"])
-        self._wanted.setdefault(key, set()).add(key_of(placement))
-        self._changed.set()
+        names = {template["name"], *([snapshot_name(part.release.revision)] if part.release.revision else ())}
+        self._want(key_of(placement), names)
 
     def _on_placement_delete(self, placement: Object) -> None:
-        template = placement["spec"]["template"]
-        key = Key(placement["metadata"].get("namespace") or "", template["name"])
-        homes = self._wanted.get(key)
-        if homes is None:
-            return
-        homes.discard(key_of(placement))
-        if not homes:
-            del self._wanted[key]
+        self._want(key_of(placement), set())
+
+    def _want(self, home: Key, names: set[str]) -> None:
+        """Record the Secrets that one Placement needs: its template, and the snapshot of the released revision."""
+        before, after = self._names.pop(home, set()), {Key(home.namespace, name) for name in names}
+        if after:
+            self._names[home] = after
+        if before != after:
+            self._wanted -= before
+            self._wanted |= after
             self._changed.set()

@@ -29,6 +29,7 @@ from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.waiting import ForKind, ForObject
 from federation.controllers.member_sync.writes import AdoptionConflict
 from federation.placement.dependencies import dependencies_of
+from federation.placement.rollout.release import released_template
 
 CONFLICT_RECHECK_SECONDS = (
     60.0  # seconds between rechecks of conflicting objects, which are unmanaged and so not watched
@@ -61,7 +62,8 @@ class Applier:
         member = context.member()
         if member is None:
             return
-        rendered = render_for_member(template, part, member, context.sources.overrides_for(template))
+        released = released_template(template, part.release, lambda name: context.sources.snapshot(ref, name))
+        rendered = render_for_member(released, part, member, context.sources.overrides_for(template))
         memory = context.memory.get(ref)
         known = context.known(ref)
         action: Action = Fetch()
@@ -184,7 +186,7 @@ class Applier:
     def _record_synced(self, ref: Ref, part: ClusterAssignment, rendered: Rendered, copy: Copy) -> None:
         copy.body = None
         settled = SyncedState(copy.uid, rendered.hash, copy.fingerprint)
-        memory = self._context.memory[ref] = LastSync(settled, part.home, part.uid, part.generation)
+        memory = self._context.memory[ref] = LastSync(settled, part.home, part.uid, part.generation, part.release.step)
         if not part.tombstones:
             self._context.report_applied(memory, copy)
         self._context.mark_attempted(ref)

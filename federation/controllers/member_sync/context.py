@@ -23,6 +23,8 @@ class SourceReader(Protocol):
 
     def template(self, ref: Ref) -> Object | None: ...
 
+    def snapshot(self, ref: Ref, name: str) -> Object | None: ...
+
     def is_recently_edited(self, ref: Ref) -> bool: ...
 
     def resource(self, ref: Ref) -> Resource | None: ...
@@ -43,6 +45,8 @@ class LastSync:
     uid: str
     """UID of the resource template."""
     observed: int | None
+    step: int = 0
+    """The step of the rollout that the copy was written from."""
 
 
 class SyncContext:
@@ -112,7 +116,9 @@ class SyncContext:
 
     def report_applied(self, memory: LastSync, copy: Copy) -> None:
         hash_, status = memory.settled.hash, copy.status_object()
-        found = MemberStatus(APPLIED, memory.uid, hash_, copy.generation, memory.observed, status=status)
+        found = MemberStatus(
+            APPLIED, memory.uid, hash_, copy.generation, memory.observed, status=status, step=memory.step
+        )
         self._reporter.report(memory.home, self.name, found)
 
     def report(self, ref: Ref, part: ClusterAssignment, state: str, message: str) -> None:

@@ -1,6 +1,7 @@
 """Renders a resource template into the object for one member, and builds the request bodies. Pure."""
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from cluster.machinery.objects import Object
 from federation.controllers.assignments import ClusterAssignment
@@ -11,6 +12,7 @@ from federation.placement.members import Member
 from federation.placement.policies import OverridePolicy
 from federation.placement.rendering.overrides import override
 from federation.placement.rendering.render import APPLIED, MANAGED, TEMPLATE_UID, render, replicas_path, with_hash
+from federation.placement.rollout.release import released_copy
 
 OWN_ANNOTATIONS = (APPLIED, TEMPLATE_UID, TEMPLATE_GENERATION, ADOPTED, "federation.hanse.io/last-applied")
 OWN_LABELS = (MANAGED,)
@@ -25,6 +27,7 @@ def render_for_member(
     result = override(render(template, part.assignment, part.paths), member, policies)
     if result.fault:
         return Rendered({}, "", result.fault)
+    result = replace(result, obj=released_copy(result.obj, part.release))
     path = replicas_path(template, part.paths)
     if part.assignment.replicas is not None or value_at(result.obj, path) is not None:
         path = ()

@@ -22,10 +22,12 @@ class MemberStatus:
     """Generation of the template that the member's object was written from."""
     message: str = ""
     status: Object | None = None
+    step: int = 0
+    """The step of the rollout that the member's object was written from."""
 
     def entry(self, cluster: str) -> Object:
         found: Object = {"name": cluster, "state": self.state}
-        for field in ("uid", "hash", "generation", "observed", "status"):
+        for field in ("uid", "hash", "generation", "observed", "status", "step"):
             if value := getattr(self, field):
                 found[field] = value
         if self.message:

@@ -93,6 +93,10 @@ class Sources:
     def template(self, ref: Ref) -> Object | None:
         return self.templates.get(ref)
 
+    def snapshot(self, ref: Ref, name: str) -> Object | None:
+        """Return the snapshot of an earlier revision of a ConfigMap or Secret."""
+        return self.templates.stored(ref._replace(name=name))
+
     def is_recently_edited(self, ref: Ref) -> bool:
         """Return whether a user changed the object within the last few seconds."""
         return time.monotonic() - self._edited.get(ref, -math.inf) <= PRIORITY_SECONDS
