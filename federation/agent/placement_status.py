@@ -10,7 +10,6 @@ import logging
 
 from cluster.client.controller import run_workers
 from cluster.client.rest import ApiClient
-from cluster.client.workqueue import WorkQueue
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import VERSION
@@ -19,6 +18,7 @@ from federation.controllers.assignments import APPLIED, GONE
 from federation.controllers.member_sync.deletion_brake import CONFIRM
 from federation.controllers.member_sync.reports import MemberStatus
 from federation.controllers.member_sync.sources import Sources
+from federation.controllers.priority_queue import PriorityQueue
 
 log = logging.getLogger(__name__)
 
@@ -35,7 +35,7 @@ class AgentReporter:
         self._found: dict[Key, MemberStatus | None] = {}
         self._confirmed = asyncio.Event()
         """Set when the confirmed deletions are complete."""
-        self._queue: WorkQueue[Key] = WorkQueue(base_backoff=0.2, max_backoff=15.0)
+        self._queue: PriorityQueue[Key] = PriorityQueue(base_backoff=0.2, max_backoff=15.0)
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -70,9 +70,9 @@ class AgentReporter:
             self._found.pop(home, None)
             return
         found = self._found.pop(home)
-        wanted = [found.entry(self._cluster)] if found is not None else []
-        status = placement.get("status") or {}
-        if wanted == [one for one in status.get("clusters") or () if one["name"] == self._cluster]:
+        stored = [one for one in (placement.get("status") or {}).get("clusters") or () if one["name"] == self._cluster]
+        wanted = [found.entry(self._cluster, next(iter(stored), None))] if found is not None else []
+        if wanted == stored:
             return
         try:
             await self._apply(home, placement, wanted)

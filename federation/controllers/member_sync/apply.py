@@ -25,11 +25,14 @@ from federation.controllers.member_sync.decide import (
     Wait,
     decide,
 )
+from federation.controllers.member_sync.field_support import FieldSupport
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.waiting import ForKind, ForObject
 from federation.controllers.member_sync.writes import AdoptionConflict
 from federation.placement.dependencies import dependencies_of
+from federation.placement.dropped_fields import allows_dropped_fields, describe_drop, dropped_fields
 from federation.placement.rollout.release import released_template
+from federation.placement.workloads import pod_template
 
 CONFLICT_RECHECK_SECONDS = (
     60.0  # seconds between rechecks of conflicting objects, which are unmanaged and so not watched
@@ -43,8 +46,8 @@ CONFLICTS = Counter("hanse_federation_conflicts_total", "Conflicts with unmanage
 class Applier:
     """Applies objects for one member sync."""
 
-    def __init__(self, context: SyncContext) -> None:
-        self._context = context
+    def __init__(self, context: SyncContext, fields: FieldSupport) -> None:
+        self._context, self._fields = context, fields
         self._drifts: dict[Ref, drift_backoff.DriftBackoff] = {}
 
     def forget(self, ref: Ref) -> None:
@@ -85,9 +88,35 @@ class Applier:
                 context.report(ref, part, FAILED, why)
                 context.mark_attempted(ref)
             case _ if rendered is not None and not rendered.fault:
-                await self._execute(ref, part, resource, rendered, known, action)
+                if not await self._refuses_fields(ref, part, template, resource, rendered, action):
+                    await self._execute(ref, part, resource, rendered, known, action)
             case _:
                 pass  # leave the copy unchanged
+
+    async def _refuses_fields(
+        self,
+        ref: Ref,
+        part: ClusterAssignment,
+        template: Object,
+        resource: Resource,
+        rendered: Rendered,
+        action: Action,
+    ) -> bool:
+        """Report and return True if the write would start Pods without fields that the member does not support."""
+        writes = isinstance(action, Create) or action == Apply()
+        if not writes or pod_template(rendered.obj) is None or allows_dropped_fields(template):
+            return False
+        context, version = self._context, self._context.version()
+        fields = await self._fields.unsupported(resource, rendered.obj, version)
+        if not fields:
+            return False
+        overrides = next((one["spec"].get("overridesHash") for one in context.sources.placements_of(ref)[-1:]), None)
+        about = {"generation": part.generation, "overridesHash": overrides, "kubernetesVersion": version}
+        dropped = {"fields": fields, **{name: value for name, value in about.items() if value}}
+        context.memory.pop(ref, None)  # otherwise the next status of the old copy would be reported as Applied
+        context.report(ref, part, FAILED, describe_drop(fields, version), dropped)
+        context.mark_attempted(ref)
+        return True
 
     def _resource_for(self, ref: Ref, part: ClusterAssignment, template: Object) -> Resource | None:
         """Return the member's resource once its informer has synced. Otherwise make the object wait."""
@@ -184,9 +213,16 @@ class Applier:
         return True
 
     def _record_synced(self, ref: Ref, part: ClusterAssignment, rendered: Rendered, copy: Copy) -> None:
+        context, live, before = self._context, copy.full_object(), self._context.memory.get(ref)
+        message = before.message if before is not None else ""
+        if live is not None:
+            fields = dropped_fields(rendered.obj, live)
+            message = describe_drop(fields, context.version()) if fields else ""
         copy.body = None
         settled = SyncedState(copy.uid, rendered.hash, copy.fingerprint)
-        memory = self._context.memory[ref] = LastSync(settled, part.home, part.uid, part.generation, part.release.step)
+        memory = self._context.memory[ref] = LastSync(
+            settled, part.home, part.uid, part.generation, message, part.release.step
+        )
         if not part.tombstones:
             self._context.report_applied(memory, copy)
         self._context.mark_attempted(ref)

@@ -45,6 +45,8 @@ class LastSync:
     uid: str
     """UID of the resource template."""
     observed: int | None
+    message: str = ""
+    """Names the fields that the member dropped, if the object was applied without them."""
     step: int = 0
     """The step of the rollout that the copy was written from."""
 
@@ -90,6 +92,10 @@ class SyncContext:
             self._member = (cluster, member_of(cluster))
         return self._member[1]
 
+    def version(self) -> str:
+        """Return the member's Kubernetes version, or an empty string if it is not known yet."""
+        return str(((self.sources.cluster(self.name) or {}).get("status") or {}).get("kubernetesVersion") or "")
+
     async def fetch(self, ref: Ref, resource: Resource) -> ObservedState:
         """Read the object directly from the member. Raises ApiError."""
         found = await self.writer.look(resource, ref)
@@ -117,21 +123,24 @@ class SyncContext:
     def report_applied(self, memory: LastSync, copy: Copy) -> None:
         hash_, status = memory.settled.hash, copy.status_object()
         found = MemberStatus(
-            APPLIED, memory.uid, hash_, copy.generation, memory.observed, status=status, step=memory.step
+            APPLIED, memory.uid, hash_, copy.generation, memory.observed, memory.message, status, step=memory.step
         )
         self._reporter.report(memory.home, self.name, found)
 
-    def report(self, ref: Ref, part: ClusterAssignment, state: str, message: str) -> None:
+    def report(
+        self, ref: Ref, part: ClusterAssignment, state: str, message: str, dropped: Object | None = None
+    ) -> None:
         """Report the state of an assigned object, together with what is known about its copy."""
         if part.tombstones:
             return  # while tombstones exist, only their progress is reported
         copy = self.served.copy(ref)
         if not isinstance(copy, Copy) or not copy.managed:
-            self._reporter.report(part.home, self.name, MemberStatus(state, part.uid, message=message))
+            found = MemberStatus(state, part.uid, message=message, dropped=dropped)
+            self._reporter.report(part.home, self.name, found)
             return
         observed = copy.template_generation or None
         status = copy.status_object()
-        found = MemberStatus(state, part.uid, copy.hash, copy.generation, observed, message, status)
+        found = MemberStatus(state, part.uid, copy.hash, copy.generation, observed, message, status, dropped)
         self._reporter.report(part.home, self.name, found)
 
     def report_tombstone(self, part: ClusterAssignment, state: str, uid: str, message: str = "") -> None:

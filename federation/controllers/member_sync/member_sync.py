@@ -29,6 +29,7 @@ from federation.controllers.member_sync.deletion_brake import (
     is_confirmed,
 )
 from federation.controllers.member_sync.failures import Failure, failure_of
+from federation.controllers.member_sync.field_support import FieldSupport
 from federation.controllers.member_sync.member_api import MemberApi
 from federation.controllers.member_sync.prune import Pruner
 from federation.controllers.member_sync.reachability import Reachability
@@ -68,7 +69,7 @@ class MemberSync:
         self._queue: PriorityQueue[Ref] = PriorityQueue(base_backoff=BASE_BACKOFF, max_backoff=MAX_BACKOFF)
         self._context = SyncContext(name, sources, reporter, self._queue, self._served, Writer(self._api))
         self._brake = DeletionGuard(name, time.monotonic)
-        self._applier = Applier(self._context)
+        self._applier = Applier(self._context, FieldSupport(self._api))
         self._pruner = Pruner(self._context, self._brake, lambda: self._quarantine)
         self._quarantine = NOT_SURVEYED
         """The reason why all deletions are blocked, or an empty string."""
@@ -80,7 +81,7 @@ class MemberSync:
         """Objects that failed because the member was unreachable."""
         self._resync_requested, self._kinds = asyncio.Event(), asyncio.Event()
         self._apis: object = None
-        self._phase = ""
+        self._phase = self._version = ""
         self._recovered_at = -RECOVERY_GRACE
 
     async def run(self) -> None:
@@ -128,6 +129,9 @@ class MemberSync:
         if apis != self._apis:
             self._apis = apis
             self._served.refresh()
+        if self._version != (version := self._context.version()):
+            self._version = version
+            self._resync_requested.set()  # another version may support other fields
         before, self._phase = self._phase, ((cluster or {}).get("status") or {}).get("phase") or ""
         if before == LEAVING != self._phase:
             self._resync_requested.set()

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from cluster.machinery.objects import Key, Object
+from federation.controllers.assignments import DELETING, GONE
 
 MESSAGE_LIMIT = 4096
 
@@ -22,14 +23,19 @@ class MemberStatus:
     """Generation of the template that the member's object was written from."""
     message: str = ""
     status: Object | None = None
+    dropped: Object | None = None
+    """The fields of a workload that the member does not support; see federation.placement.dropped_fields."""
     step: int = 0
     """The step of the rollout that the member's object was written from."""
 
-    def entry(self, cluster: str) -> Object:
+    def entry(self, cluster: str, before: Object | None = None) -> Object:
+        """Build the entry. Dropped fields in the previous entry outlast the removal of the copy that they cause."""
         found: Object = {"name": cluster, "state": self.state}
-        for field in ("uid", "hash", "generation", "observed", "status", "step"):
+        for field in ("uid", "hash", "generation", "observed", "status", "dropped", "step"):
             if value := getattr(self, field):
                 found[field] = value
+        if before and "dropped" in before and self.state in (DELETING, GONE) and before.get("uid") == self.uid:
+            found["dropped"] = before["dropped"]
         if self.message:
             found["message"] = self.message[:MESSAGE_LIMIT]
         return found

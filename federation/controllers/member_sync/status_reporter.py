@@ -15,7 +15,6 @@ from collections.abc import Mapping
 from cluster.client.controller import run_workers
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.client.workqueue import WorkQueue
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
@@ -23,6 +22,8 @@ from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTERS, PLACEMENTS
 from federation.controllers.assignments import APPLIED, GONE, clusters_of
 from federation.controllers.member_sync.deletion_brake import CONFIRM
 from federation.controllers.member_sync.reports import MemberStatus
+from federation.controllers.priority_queue import PriorityQueue
+from federation.placement.dropped_fields import is_drop_current
 from federation.placement.status.scheduled import SCHEDULED, is_scheduled, scheduled_condition
 from federation.wording import pluralize
 
@@ -49,7 +50,7 @@ class StatusReporter:
         """Time of the last write of each recently written Placement."""
         self._newest: dict[Key, Object] = {}
         """Response to the last write, kept until the informer catches up."""
-        self._queue: WorkQueue[Key] = WorkQueue(base_backoff=0.2, max_backoff=30.0)
+        self._queue: PriorityQueue[Key] = PriorityQueue(base_backoff=0.2, max_backoff=30.0)
         self._used: asyncio.Queue[str] = asyncio.Queue()
         """Clusters whose deletion confirmation has been consumed."""
 
@@ -211,8 +212,11 @@ def status_with(placement: Object, found: Mapping[str, MemberStatus | None], now
         if one is None:
             entries.pop(cluster, None)
         else:
-            entries[cluster] = one.entry(cluster)
-    clusters = [entries[name] for name in sorted(entries) if name in named]
+            entries[cluster] = one.entry(cluster, entries.get(cluster))
+    # The planner needs a report of dropped fields for as long as it keeps the workload out of that cluster.
+    clusters = [
+        one for name, one in sorted(entries.items()) if name in named or is_drop_current(one, placement["spec"])
+    ]
     conditions = {one["type"]: one for one in before.get("conditions") or ()}
     applied = _applied_condition(placement["spec"], clusters, conditions.pop("Applied", None), now)
     scheduled = scheduled_condition(placement["spec"], conditions.pop(SCHEDULED, None), now)

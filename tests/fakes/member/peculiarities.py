@@ -43,6 +43,8 @@ class Peculiarities:
 
     sidecar: Object | None = None
     """A container that a simulated webhook injects into every Pod template."""
+    dropped_pod_fields: Collection[str] = ()
+    """Fields of a Pod template's spec that are silently dropped, as when their feature gate is off."""
     clock_skew: float = 0.0
     token: str = ""
     """The only accepted bearer token, apart from those issued by TokenRequest. Empty disables authentication."""

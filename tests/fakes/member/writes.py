@@ -264,9 +264,11 @@ class Writes:
         sidecar = self._behaves.sidecar
         spec = obj.get("spec") or {}
         pod = spec if obj["kind"] == "Pod" else ((spec.get("template") or {}).get("spec") if spec else None)
-        if sidecar is None or not isinstance(pod, dict) or "containers" not in pod:
+        if not isinstance(pod, dict) or "containers" not in pod:
             return
-        if all(container["name"] != sidecar["name"] for container in pod["containers"]):
+        for name in self._behaves.dropped_pod_fields:
+            pod.pop(name, None)
+        if sidecar is not None and all(container["name"] != sidecar["name"] for container in pod["containers"]):
             pod["containers"].append(copy_object(sidecar))
             rules.apply_defaults(resource, obj)
 

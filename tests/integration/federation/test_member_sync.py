@@ -525,6 +525,29 @@ async def test_member_rejection_is_reported_with_its_message(endpoint: Endpoint,
         await links.reported(template, east.name, "Failed", message="no settings here")
 
 
+async def test_workload_is_not_written_to_a_member_that_drops_its_fields(endpoint: Endpoint, east: FakeMember) -> None:
+    east.behaves.dropped_pod_fields = ("hostnameOverride",)
+    field = "spec.template.spec.hostnameOverride"
+    async with linked(endpoint, east) as links:
+        name = fresh_name("db")
+
+        async def change(patch: dict[str, Any]) -> dict[str, Any]:
+            changed = await links.federation.patch(DEPLOYMENTS, name, patch, namespace="default")
+            await links.place(changed, {"name": east.name, "replicas": 2})
+            return changed
+
+        await links.federation.create(DEPLOYMENTS, deployment(name))
+        await links.reported(await change({}), east.name, "Applied")
+        before = east.writes.copy()
+        template = await change({"spec": {"template": {"spec": {"hostnameOverride": "db.example.com"}}}})
+        entry = await links.reported(template, east.name, "Failed", message=f"does not support {field}")
+        assert entry["dropped"] == {"fields": [field], "generation": template["metadata"]["generation"]}
+        assert east.writes == before
+
+        template = await change({"metadata": {"annotations": {"federation.hanse.io/allow-dropped-fields": "true"}}})
+        assert "dropped" not in await links.reported(template, east.name, "Applied", message=field)
+
+
 async def test_member_that_never_responds_is_reported(
     endpoint: Endpoint, east: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -32,6 +32,21 @@ async def test_user_changes_have_priority_over_resyncs() -> None:
     assert await lanes.get() == "a"
 
 
+async def test_a_burst_in_one_namespace_does_not_delay_another() -> None:
+    lanes: PriorityQueue[Ref] = PriorityQueue(base_backoff=0.1, max_backoff=1.0)
+    burst = [Ref("", "ConfigMap", "busy", f"n{number}") for number in range(5000)]
+    urgent, slow = Ref("", "Secret", "quiet", "password"), Ref("", "Secret", "other", "password")
+    for ref in burst[:2500]:
+        lanes.add(ref)
+    for ref in burst[2500:]:
+        lanes.add_slow(ref)
+    lanes.add(urgent)
+    lanes.add_slow(slow)
+    order = [await lanes.get() for _ in range(len(lanes))]
+    assert (order.index(urgent), order.index(slow)) == (1, 3)
+    assert [ref for ref in order if ref.namespace == "busy"] == burst
+
+
 async def test_a_resync_waits_while_the_queue_is_long() -> None:
     lanes: PriorityQueue[int] = PriorityQueue(base_backoff=0.1, max_backoff=1.0)
     for key in range(3):

@@ -1,0 +1,34 @@
+"""Checks with a dry run that a member supports every field of a workload, before any Pod runs without one."""
+
+from cluster.api.resources import Resource
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import ApiError
+from federation.controllers.member_sync.member_api import MemberApi
+from federation.placement.dropped_fields import dropped_fields, field_paths, undeclared_fields
+
+MAX_REMEMBERED = 1000
+
+
+class FieldSupport:
+    """Remembers the sets of fields that one member supports, so that scaling or a new image needs no dry run."""
+
+    def __init__(self, api: MemberApi) -> None:
+        self._api = api
+        self._supported: set[int] = set()
+
+    async def unsupported(self, resource: Resource, obj: Object, version: str) -> list[str]:
+        """Return the fields that the member, which runs Kubernetes `version`, would drop. Raises ApiError."""
+        key = hash((resource.qualified, version, frozenset(field_paths(obj))))
+        if key in self._supported or not self._api.applies:
+            return []
+        try:
+            found = dropped_fields(obj, await self._api.apply(resource, obj, dry_run=True))
+        except ApiError as error:
+            found = undeclared_fields(error.message)
+            if not found:
+                raise
+        if not found:
+            if len(self._supported) >= MAX_REMEMBERED:
+                self._supported.clear()
+            self._supported.add(key)
+        return found
