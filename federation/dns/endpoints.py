@@ -40,6 +40,8 @@ class MemberFacts:
     """Number of ready endpoints, or None if unknown."""
     resolved: tuple[str, ...] = ()
     """The current addresses of the hostnames."""
+    drained: bool = False
+    """A rollout keeps it out of the answers, unless no other cluster serves."""
 
     @property
     def serves(self) -> bool:
@@ -141,6 +143,7 @@ def decide(
     losses = _track_lost_members(memory, placed, healthy, now)
     if not serving:
         return _without_serving_members(placed, policy, memory, losses, now)
+    serving = [member for member in serving if not member.drained] or serving
     due: list[float] = []
     steady = _steady(serving, policy, memory, healthy, losses, now, due)
     chosen = _choose(serving, policy, memory, healthy, now, due) if policy.strategy == FAILOVER else ""
