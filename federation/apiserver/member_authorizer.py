@@ -16,6 +16,8 @@ from federation.api.kinds import CLUSTER_VERSION, GROUP, SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS, PLACEMENTS, placement_name
 from federation.apiserver.views.serving import VIEWS
 from federation.membership import agents
+from federation.placement.rollout.release import is_released_snapshot
+from federation.placement.rollout.revisions import snapshot_source
 
 _READ = frozenset({"get", "list", "watch"})
 _WRITE_STATUS = frozenset({"get", "update", "patch"})
@@ -102,6 +104,10 @@ class MemberAuthorizer:
             return _deny("an agent may only read Secrets by name")
         placement = self._reader.get(PLACEMENTS, a.namespace, placement_name("", "Secret", name))
         secret = self._reader.get(resources.SECRETS, a.namespace, name)
+        if secret is not None and (source := snapshot_source(secret)):
+            staged = self._reader.get(PLACEMENTS, a.namespace, placement_name("", "Secret", source))
+            if staged is not None and is_released_snapshot(staged["spec"], cluster, name):
+                return Decision(True)
         if placement is None or secret is None or not _is_placed_on_cluster(placement, secret, name, cluster):
             return _deny(f"no Placement sends this Secret to cluster {cluster}")
         return Decision(True)
