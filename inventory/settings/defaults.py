@@ -13,5 +13,8 @@ AUDIT_LOG: Final = 1
 HARDENING: Final = 1
 """From this version on, the hardening profile is `standard`."""
 
-CURRENT: Final = 1
+ADDON_SUBFOLDERS: Final = 2
+"""From this version on, an addon directory includes its subdirectories."""
+
+CURRENT: Final = 2
 """The version for new clusters. Clusters that were created before versions were recorded have version 0."""
