@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object
 from federation.placement.affinity import EVERYWHERE, Affinity, affinity_of
+from federation.placement.rollout.stages import NO_STAGES, Stages, stages_of
 
 DUPLICATED, DIVIDED = "Duplicated", "Divided"
 WEIGHTED, CAPACITY, AGGREGATED = "Weighted", "Capacity", "Aggregated"
@@ -124,6 +125,7 @@ class PropagationPolicy:
     suspended_in: tuple[str, ...] = ()
     """Clusters to which propagation is suspended."""
     failover: Failover = Failover()
+    rollout: Stages = NO_STAGES
     fault: str = ""
     """Why the policy is invalid, if it is."""
 
@@ -165,12 +167,13 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
     fault = ""
     selectors: tuple[ObjectSelector, ...] = ()
     affinities: tuple[Affinity, ...] = (EVERYWHERE,)
-    division = Division()
+    division, rollout = Division(), NO_STAGES
     try:
         selectors = _selectors(spec, metadata.get("namespace") or "")
         groups = placement.get("clusterAffinities") or [placement.get("clusterAffinity")]
         affinities = tuple(affinity_of(group) for group in groups)
         division = _division(placement.get("replicaScheduling") or {})
+        rollout = stages_of(spec.get("rollout"))
     except (ValueError, KeyError, TypeError) as error:
         fault = f"{_title(policy)} cannot be used: {error}"
     return PropagationPolicy(
@@ -189,6 +192,7 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
         apart_by=_group_label(placement, "antiAffinity"),
         spread=tuple(_spread(one) for one in placement.get("spreadConstraints") or ()),
         division=division,
+        rollout=rollout,
         propagate_dependencies=spec.get("propagateDependencies", True),
         overwrite=spec.get("conflictResolution") == "Overwrite",
         delete_with_policy=spec.get("deletionPolicy") == "Delete",

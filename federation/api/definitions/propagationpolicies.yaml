@@ -353,6 +353,112 @@ spec:
                 maxItems: 256
                 items: {type: string, maxLength: 253}
                 description: Suspends propagation to these members.
+              rollout:
+                type: object
+                description: Updates clusters in stages. ConfigMaps and Secrets follow the stages of the workloads that use them.
+                required: [stages]
+                properties:
+                  progressDeadlineSeconds:
+                    type: integer
+                    minimum: 1
+                    default: 600
+                    description: Seconds after which a stage that has not become ready fails.
+                  onFailure:
+                    type: string
+                    enum: [Halt, Rollback]
+                    default: Halt
+                    description: With Rollback, updated clusters return to the revision of the last complete rollout.
+                  stages:
+                    type: array
+                    minItems: 1
+                    maxItems: 64
+                    x-kubernetes-validations:
+                    - {rule: 'self.all(a, self.exists_one(b, a.name == b.name))', message: stage names must be unique}
+                    description: A cluster belongs to the first stage that selects it. All other clusters are updated last.
+                    items:
+                      type: object
+                      required: [name]
+                      properties:
+                        name:
+                          type: string
+                          maxLength: 63
+                          pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'
+                          x-kubernetes-validations:
+                          - {rule: "self != 'remaining'", message: the name remaining is reserved for the clusters that no stage selects}
+                        soakSeconds: {type: integer, minimum: 0, description: Seconds that the stage must stay ready before the next starts.}
+                        approval:
+                          type: string
+                          enum: [Automatic, Manual]
+                          description: With Manual, the stage starts only after a user approves it.
+                        traffic:
+                          type: object
+                          description: Limits the DNS answers that name the stage's clusters.
+                          properties:
+                            drain: {type: boolean, description: Removes a cluster from DNS answers while it updates.}
+                            drainSeconds: {type: integer, minimum: 0, default: 30, description: Seconds from the removal to the update.}
+                            percent:
+                              type: integer
+                              minimum: 1
+                              maximum: 90
+                              description: The share of DNS answers for each updated cluster until the stage has passed.
+                        clusters:
+                          type: object
+                          description: The clusters of the stage. The default is all that no earlier stage selects.
+                          properties:
+                            clusterNames:
+                              type: array
+                              maxItems: 256
+                              items: {type: string, maxLength: 253}
+                              description: Cluster names, in any order. Without names or selectors, all clusters match.
+                            exclude:
+                              type: array
+                              maxItems: 256
+                              items: {type: string, maxLength: 253}
+                              description: Clusters to exclude.
+                            labelSelector:
+                              type: object
+                              description: Selects clusters by label.
+                              properties:
+                                matchLabels:
+                                  type: object
+                                  maxProperties: 128
+                                  additionalProperties: {type: string, maxLength: 4096}
+                                matchExpressions:
+                                  type: array
+                                  maxItems: 64
+                                  items:
+                                    type: object
+                                    required: [key, operator]
+                                    properties:
+                                      key: {type: string, maxLength: 253}
+                                      operator:
+                                        type: string
+                                        maxLength: 253
+                                        enum: [In, NotIn, Exists, DoesNotExist]
+                                      values:
+                                        type: array
+                                        maxItems: 256
+                                        items: {type: string, maxLength: 253}
+                            fieldSelector:
+                              type: array
+                              maxItems: 16
+                              items:
+                                type: object
+                                required: [key, operator, values]
+                                properties:
+                                  key:
+                                    type: string
+                                    maxLength: 253
+                                    enum: [provider, region, zone]
+                                  operator:
+                                    type: string
+                                    maxLength: 253
+                                    enum: [In, NotIn]
+                                  values:
+                                    type: array
+                                    maxItems: 256
+                                    items: {type: string, maxLength: 253}
+                              description: Selects clusters by provider, region and zone.
               failover:
                 type: object
                 description: Failover behavior when a member is lost.
