@@ -7,6 +7,7 @@ event loop serves all members, so each page is counted and discarded before the 
 
 import asyncio
 import datetime as dt
+from collections import Counter
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, field
 from typing import Any
@@ -19,25 +20,12 @@ from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
+from federation.api.node_groups import NodeSummary, is_counted, node_groups
 from federation.membership.unschedulable import Shortages
 
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
 PAGE = 500
 _RUNNING = "status.phase!=Succeeded,status.phase!=Failed"
-
-
-@dataclass(slots=True)
-class Amounts:
-    """Millicores, bytes, and Pods."""
-
-    cpu: int = 0
-    memory: int = 0
-    pods: int = 0
-
-    def add(self, cpu: int, memory: int, pods: int) -> None:
-        self.cpu += cpu
-        self.memory += memory
-        self.pods += pods
 
 
 @dataclass(slots=True)
@@ -48,9 +36,8 @@ class Nodes:
     ready: int = 0
     zones: set[str] = field(default_factory=set)
     regions: set[str] = field(default_factory=set)
-    schedulable: set[str] = field(default_factory=set)
-    """Names of the Ready, schedulable nodes."""
-    allocatable: Amounts = field(default_factory=Amounts)
+    schedulable: dict[str, NodeSummary] = field(default_factory=dict)
+    """The Ready, schedulable nodes by name, without their requests."""
 
     def count(self, nodes: Iterable[Object]) -> None:
         for node in nodes:
@@ -62,39 +49,27 @@ class Nodes:
                 continue
             self.ready += 1
             if not (node.get("spec") or {}).get("unschedulable"):
-                self.schedulable.add(node["metadata"]["name"])
-                allocatable = (node.get("status") or {}).get("allocatable") or {}
-                self.allocatable.add(
-                    _milli(allocatable.get("cpu")),
-                    _integer(allocatable.get("memory")),
-                    _integer(allocatable.get("pods")),
-                )
+                allocatable = _amounts((node.get("status") or {}).get("allocatable") or {})
+                taints = (node.get("spec") or {}).get("taints") or ()
+                self.schedulable[node["metadata"]["name"]] = NodeSummary(labels, taints, allocatable, {})
 
 
 @dataclass(slots=True)
 class Pods:
     """Running totals of Pod requests, kept per node because the schedulable nodes may not be known yet."""
 
-    by_node: dict[str, Amounts] = field(default_factory=dict)
+    by_node: dict[str, Counter[str]] = field(default_factory=dict)
 
     def count(self, pods: Iterable[Object]) -> None:
         for pod in pods:
             spec = pod.get("spec") or {}
             if not spec.get("nodeName"):
                 continue
-            known = self.by_node.setdefault(spec["nodeName"], Amounts())
-            known.pods += 1
+            known = self.by_node.setdefault(spec["nodeName"], Counter())
+            known["pods"] += 1
             # Init containers are ignored, on the assumption that they request no more.
             for container in spec.get("containers") or ():
-                requests = (container.get("resources") or {}).get("requests") or {}
-                known.add(_milli(requests.get("cpu")), _integer(requests.get("memory")), 0)
-
-    def on(self, nodes: Iterable[str]) -> Amounts:
-        found = Amounts()
-        for name in nodes:
-            if (one := self.by_node.get(name)) is not None:
-                found.add(one.cpu, one.memory, one.pods)
-        return found
+                known.update(_amounts((container.get("resources") or {}).get("requests") or {}))
 
 
 async def collect(client: ApiClient) -> Object:
@@ -132,17 +107,22 @@ def facts_of(version: str, served: Iterable[Resource], nodes: Nodes, pods: Pods)
     kinds: dict[str, set[str]] = {}
     for resource in served:
         kinds.setdefault(resource.api_version, set()).add(resource.kind)
-    requested = pods.on(nodes.schedulable)
+    summaries = [one._replace(requested=pods.by_node.get(name, {})) for name, one in nodes.schedulable.items()]
+    allocatable, requested = Counter[str](), Counter[str]()
+    for one in summaries:
+        allocatable.update(one.allocatable)
+        requested.update(one.requested)
     return {
         "kubernetesVersion": version,
         "zones": sorted(nodes.zones - {""}),
         "region": min(nodes.regions - {""}, default=""),
         "nodes": {"total": nodes.total, "ready": nodes.ready},
         "resources": {
-            "allocatable": _as_quantities(nodes.allocatable),
+            "allocatable": _as_quantities(allocatable),
             "requested": _as_quantities(requested),
-            "pods": max(0, nodes.allocatable.pods - requested.pods),
+            "pods": max(0, allocatable["pods"] - requested["pods"]),
         },
+        "nodeGroups": node_groups(summaries),
         "apis": [{"groupVersion": version, "kinds": sorted(kinds[version])} for version in sorted(kinds)],
     }
 
@@ -152,20 +132,19 @@ def _is_ready(node: Object) -> bool:
     return any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
 
 
-def _as_quantities(amounts: Amounts) -> dict[str, str]:
-    """Format the amounts as Kubernetes quantities."""
-    cores, odd = divmod(amounts.cpu, 1000)
-    return {"cpu": f"{amounts.cpu}m" if odd else str(cores), "memory": str(amounts.memory)}
+def _as_quantities(amounts: Counter[str]) -> dict[str, str]:
+    """Format CPU and memory as Kubernetes quantities."""
+    cores, odd = divmod(amounts["cpu"], 1000)
+    return {"cpu": f"{amounts['cpu']}m" if odd else str(cores), "memory": str(amounts["memory"])}
 
 
-def _milli(value: Any) -> int:
-    """Parse millicores. An invalid quantity counts as 0."""
-    return _parse_quantity(value).milli
-
-
-def _integer(value: Any) -> int:
-    """Parse bytes or a Pod count. An invalid quantity counts as 0."""
-    return _parse_quantity(value).value
+def _amounts(quantities: Object) -> dict[str, int]:
+    """Parse CPU as millicores and other resources in their base unit. An invalid quantity counts as 0."""
+    return {
+        name: _parse_quantity(value).milli if name == "cpu" else _parse_quantity(value).value
+        for name, value in quantities.items()
+        if name in ("cpu", "memory", "pods") or is_counted(name)
+    }
 
 
 def _parse_quantity(value: Any) -> Quantity:

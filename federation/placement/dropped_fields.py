@@ -102,6 +102,10 @@ def describe_drop(fields: Sequence[str], version: str) -> str:
     return f"the cluster{f' ({version})' if version else ''} does not support {listed}"
 
 
+def has_dropped_fields(placement: Object) -> bool:
+    return any("dropped" in entry for entry in (placement.get("status") or {}).get("clusters") or ())
+
+
 def is_drop_current(entry: Object, spec: Object) -> bool:
     """Return whether a status entry reports dropped fields for the template that a Placement's spec refers to."""
     dropped, template = entry.get("dropped"), spec["template"]

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
+from federation.placement.node_groups import NodeConstraints, NodeGroup, groups_of, why_no_node_fits
 
 READY, SUSPECT, UNREACHABLE = "Ready", "Suspect", "Unreachable"
 
@@ -15,6 +16,15 @@ class Demand:
 
     cpu: int = 0
     memory: int = 0
+    devices: Mapping[str, int] = field(default_factory=dict)
+    """Extended resources such as GPUs, and huge pages."""
+    nodes: NodeConstraints | None = None
+    """None if the Pod's nodes are not known, so that only the member's totals count."""
+
+    @property
+    def requests(self) -> dict[str, int]:
+        amounts = {**self.devices, "cpu": self.cpu, "memory": self.memory, "pods": 1}
+        return {name: amount for name, amount in amounts.items() if amount > 0}
 
 
 NO_DEMAND = Demand()
@@ -31,10 +41,18 @@ class Capacity:
     """Bytes."""
     nodes: int | None = None
     """Number of ready nodes."""
+    groups: tuple[NodeGroup, ...] = ()
+    """Empty if unknown."""
+
+    def why_no_node_fits(self, demand: Demand) -> str:
+        """Return why no node can ever run such a replica. Empty if one can, or if the nodes are unknown."""
+        return why_no_node_fits(self.groups, demand.nodes, demand.requests) if self.groups and demand.nodes else ""
 
     def free_replicas(self, demand: Demand) -> int | None:
         """Return how many more replicas with this demand fit, or None if there is no limit."""
         limits = [] if self.pods is None else [self.pods]
+        if self.groups and demand.nodes:
+            limits.append(sum(one.free_replicas(demand.nodes, demand.requests) for one in self.groups))
         if demand.cpu and self.cpu is not None:
             limits.append(self.cpu // demand.cpu)
         if demand.memory and self.memory is not None:
@@ -47,7 +65,13 @@ class Capacity:
         def left(free: int | None, each: int) -> int | None:
             return None if free is None else free - replicas * each
 
-        return Capacity(left(self.pods, 1), left(self.cpu, demand.cpu), left(self.memory, demand.memory), self.nodes)
+        groups, unassigned = [], replicas
+        for one in self.groups:
+            taken = min(unassigned, one.free_replicas(demand.nodes, demand.requests)) if demand.nodes else 0
+            groups.append(one.less(taken, demand.requests) if taken else one)
+            unassigned -= taken
+        cpu, memory = left(self.cpu, demand.cpu), left(self.memory, demand.memory)
+        return Capacity(left(self.pods, 1), cpu, memory, self.nodes, tuple(groups))
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +91,8 @@ class Member:
     kinds: Mapping[str, frozenset[str]] | None = None
     """Served kinds by apiVersion (an empty set means all). None if unknown, in which case any kind is tried."""
     capacity: Capacity = Capacity()
+    version: str = ""
+    """Its Kubernetes version."""
 
     @property
     def ready(self) -> bool:
@@ -104,7 +130,8 @@ def member_of(cluster: Object) -> Member:
         phase=phase,
         unschedulable=bool(spec.get("unschedulable")),
         kinds=None if apis is None else {api["groupVersion"]: frozenset(api.get("kinds") or ()) for api in apis},
-        capacity=_capacity(status.get("resources") or {}, status.get("nodes") or {}),
+        capacity=_capacity(status),
+        version=status.get("kubernetesVersion") or "",
     )
 
 
@@ -113,7 +140,8 @@ def _remedial(status: Object) -> Iterable[Object]:
     return (taint for one in status.get("remedies") or () for taint in one.get("taints") or ())
 
 
-def _capacity(resources: Object, nodes: Object) -> Capacity:
+def _capacity(status: Object) -> Capacity:
+    resources, nodes = status.get("resources") or {}, status.get("nodes") or {}
     free: dict[str, int | None] = {"cpu": None, "memory": None}
     allocatable, requested = resources.get("allocatable") or {}, resources.get("requested") or {}
     for name in free:
@@ -130,4 +158,5 @@ def _capacity(resources: Object, nodes: Object) -> Capacity:
         free["cpu"],
         free["memory"],
         ready if isinstance(ready, int) else None,
+        groups_of(status),
     )

@@ -15,7 +15,6 @@ LOCAL = "federation.hanse.io/local"
 _VERBS = frozenset({"list", "watch", "create"})
 _OWN_GROUPS = frozenset({GROUP, group_of(CLUSTER_VERSION)})
 _KINDS = {
-    ("apiregistration.k8s.io", "APIService"): "describes the APIs of one server",
     ("apps", "ControllerRevision"): "created by each member's controllers",
     ("certificates.k8s.io", "CertificateSigningRequest"): "addressed to the CA of one cluster",
     ("coordination.k8s.io", "Lease"): "held by a process of one cluster",
@@ -29,6 +28,8 @@ _KINDS = {
     ("storage.k8s.io", "VolumeAttachment"): "specific to one cluster's nodes",
 }
 _TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 - a Secret type, not a secret
+_HELM_RELEASE = "helm.sh/release.v1"
+"""Helm's record of a release, with all its values. In a member it would let Helm there change the copies."""
 _BOOTSTRAPPED = "kubernetes.io/bootstrapping"
 """Label on an API server's default roles."""
 _AUTO_UPDATED = "apf.kubernetes.io/autoupdate-spec"
@@ -57,11 +58,13 @@ def is_propagated(obj: Object) -> bool:
         case "", "ServiceAccount":
             return bool(name != "default")
         case "", "ConfigMap":
-            return bool(name != "kube-root-ca.crt")
+            return name != "kube-root-ca.crt" and not (labels.get("owner") == "helm" and name.startswith("sh.helm."))
         case "", "Secret":
-            return bool(obj.get("type") != _TOKEN)
+            return obj.get("type") not in (_TOKEN, _HELM_RELEASE)
         case "", "Service":
             return (namespace, name) != ("default", "kubernetes")
+        case "apiregistration.k8s.io", "APIService":
+            return bool((obj.get("spec") or {}).get("service"))
         case "scheduling.k8s.io", "PriorityClass":
             return not name.startswith("system-")
         case "rbac.authorization.k8s.io", _:

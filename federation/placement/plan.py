@@ -17,6 +17,7 @@ from federation.placement.members import NO_DEMAND, Demand, Member
 from federation.placement.plans import EMPTY_INPUT, Assignment, Displaced, Eviction, Plan, PlanInput
 from federation.placement.policies import DEFAULT_POLICY, DIVIDED, WEIGHTED, PropagationPolicy
 from federation.placement.rendering import limits
+from federation.placement.roles.role import Runs, runs_of, with_runs
 from federation.placement.select import (
     LOST,
     NOT_SELECTED,
@@ -24,7 +25,6 @@ from federation.placement.select import (
     SelectionRequest,
     groups_in_order,
     select,
-    with_nodes,
 )
 from federation.placement.v1_preferences import with_annotations
 
@@ -61,19 +61,27 @@ def _best(template: Object, members: Iterable[Member], policy: PropagationPolicy
     policy = with_annotations(policy, template)
     if policy.fault:
         return _keep_current_plan(plan_input, policy, policy.fault)
+    runs = runs_of(template, policy, plan_input.role)
+    policy, plan_input = with_runs(policy, runs), replace(plan_input, role=replace(plan_input.role, runs=runs))
     if plan_input.fresh:
         moving = replace(policy.division, rebalance=True)
         policy = replace(policy, division=moving, failover=replace(policy.failover, failback=True))
     known = sorted(members, key=lambda member: member.name)
     divided = workloads.is_divided(template) and policy.division.mode == DIVIDED and not plan_input.autoscaled
     divided = divided or shares.is_already_divided(template, plan_input)
-    demand = workloads.demand_of(template) if divided else NO_DEMAND
+    demand = _demand_of(template, plan_input) if divided else NO_DEMAND
     request = _selection_request(template, known, policy, plan_input, demand if divided else None)
     if divided and policy.overflow and len(policy.affinities) > 1 and workloads.group_kind(template) != workloads.JOB:
         return _plan_with_overflow(template, known, policy, plan_input, request, demand)
     best: Plan | None = None
+    reasons: dict[str, str] = {}
     for group in groups_in_order(policy, known, request.held):
         selection = select(request, known, policy, group)
+        # A cluster's reason comes from the first group that selects it.
+        own = {one.name for one in known if group.matches(one)} - {one.name for one in selection.members}
+        reasons = {name: why for name, why in selection.passed_over.items() if name in own} | reasons
+        earlier = {name: why for name, why in reasons.items() if name in selection.passed_over}
+        selection = replace(selection, passed_over={**selection.passed_over, **earlier})
         if not selection.members and best is not None:
             continue
         candidate = _build_plan(
@@ -86,6 +94,11 @@ def _best(template: Object, members: Iterable[Member], policy: PropagationPolicy
     return best or _keep_current_plan(plan_input, policy, "the policy has no group of clusters")
 
 
+def _demand_of(template: Object, plan_input: PlanInput) -> Demand:
+    demand = workloads.demand_of(template)
+    return Demand(demand.cpu, demand.memory) if plan_input.nodes_overridden else demand
+
+
 def _selection_request(
     template: Object,
     members: Sequence[Member],
@@ -95,6 +108,12 @@ def _selection_request(
 ) -> SelectionRequest:
     metadata = template.get("metadata") or {}
     key = f"{template.get('kind')}/{metadata.get('namespace') or ''}/{metadata.get('name')}"
+    role = plan_input.role
+    if role.group:
+        key = role.group
+    elsewhere = {one.name: role.why for one in members if role.within is not None and one.name not in role.within}
+    scales = plan_input.autoscaled or workloads.group_kind(template) == workloads.AUTOSCALER
+    needs_nodes = demand is not None or role.runs is not None or (scales and policy.division.mode == DIVIDED)
     lost, unready = plan_input.lost, plan_input.unready
     if demand is None and len(policy.affinities) == 1 and not any(one.maximum is not None for one in policy.spread):
         # No other cluster would get this copy instead. Evicting it from a lost member gains nothing, and a Service
@@ -119,7 +138,8 @@ def _selection_request(
         plan_input.together,
         plan_input.apart,
         plan_input.fresh,
-        {**plan_input.unable, **plan_input.barred},
+        {**elsewhere, **plan_input.unable, **plan_input.barred},
+        _demand_of(template, plan_input) if needs_nodes else None,
     )
 
 
@@ -136,9 +156,8 @@ def _build_plan(
 ) -> Plan:
     if selection.fault:
         return replace(_keep_current_plan(plan_input, policy, selection.fault), passed_over=selection.passed_over)
-    scales = plan_input.autoscaled or workloads.group_kind(template) == workloads.AUTOSCALER
-    if divided or (scales and policy.division.mode == DIVIDED):
-        selection = with_nodes(selection, {one.cluster for one in plan_input.held})
+    if divided and plan_input.role.runs is Runs.AT_LEAST_ONE_EACH and workloads.replicas_of(template):
+        template = _with_replicas(template, max(workloads.replicas_of(template), len(selection.members)), 0)
     if limits.are_divided(template, policy):
         assigned = limits.divide(template, selection, policy, plan_input, key)
     elif divided:
@@ -273,6 +292,9 @@ def _with_group_prefix(found: Plan, group: Affinity) -> Plan:
     return replace(found, assignments=assignments)
 
 
-def uses_capacity(policy: PropagationPolicy) -> bool:
-    """Return whether the policy schedules by capacity, so that reservations (`Member.less`) must carry across plans."""
-    return policy.division.mode == DIVIDED and policy.division.preference != WEIGHTED
+def uses_capacity(template: Object, policy: PropagationPolicy) -> bool:
+    """Return whether the object is scheduled by capacity, so that reservations must carry across plans."""
+    division = with_annotations(policy, template).division
+    if not workloads.is_divided(template) or division.mode != DIVIDED:
+        return False
+    return division.preference != WEIGHTED or bool(workloads.demand_of(template).devices)

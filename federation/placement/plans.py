@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from federation.placement.members import NO_DEMAND, Demand
+from federation.placement.roles.role import NO_ROLE, Role
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +101,9 @@ class PlanInput:
     """For a Job: copies of reassigned parts that still exist."""
     autoscaled: bool = False
     """A HorizontalPodAutoscaler template targets the object, so members set their own replica counts."""
+    role: Role = NO_ROLE
+    nodes_overridden: bool = False
+    """Overrides change the Pod's node selection or requests, so the template does not show which nodes fit."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -117,6 +117,10 @@ class PropagationPolicy:
     apart_by: str = ""
     """Label key. Workloads in the namespace with the same value never share a cluster."""
     division: Division = Division()
+    schedules_replicas: bool = False
+    """Whether the policy has `replicaScheduling`, which overrides the role of an object."""
+    cron_jobs: str = ""
+    """Once or InEachCluster. If empty, the CronJob's concurrency policy decides."""
     propagate_dependencies: bool = True
     overwrite: bool = False
     """Whether conflicting unmanaged objects in members are overwritten."""
@@ -142,7 +146,9 @@ DEFAULT_POLICY = PropagationPolicy()
 class OverrideRule:
     clusters: Affinity
     overriders: Object = field(default_factory=dict)
-    """As in the OverridePolicy: image, command, args, labels, annotations, field, plaintext."""
+    """As in the OverridePolicy: image, command, args, env, labels, annotations, field, plaintext."""
+    variables: bool = False
+    """Whether values may contain variables such as ${cluster.name}."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,6 +199,8 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
         spread=tuple(_spread(one) for one in placement.get("spreadConstraints") or ()),
         division=division,
         rollout=rollout,
+        schedules_replicas="replicaScheduling" in placement,
+        cron_jobs=placement.get("cronJobs") or "",
         propagate_dependencies=spec.get("propagateDependencies", True),
         overwrite=spec.get("conflictResolution") == "Overwrite",
         delete_with_policy=spec.get("deletionPolicy") == "Delete",
@@ -218,7 +226,9 @@ def override_policy_of(policy: Object) -> OverridePolicy:
     try:
         selectors = _selectors(spec, metadata.get("namespace") or "")
         rules = tuple(
-            OverrideRule(affinity_of(rule.get("targetCluster")), rule.get("overriders") or {})
+            OverrideRule(
+                affinity_of(rule.get("targetCluster")), rule.get("overriders") or {}, bool(rule.get("variables"))
+            )
             for rule in spec.get("overrideRules") or ()
         )
     except (ValueError, KeyError, TypeError) as error:

@@ -6,12 +6,12 @@ objects but removes none.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from cluster.machinery.objects import Object
 from cluster.machinery.tolerations import first_untolerated
 from federation.placement.affinity import Affinity
-from federation.placement.members import READY, Member
+from federation.placement.members import NO_DEMAND, READY, Demand, Member
 from federation.placement.policies import PropagationPolicy
 from federation.placement.split_replicas import tie_breaker
 from federation.placement.spread import choose
@@ -40,6 +40,8 @@ class SelectionRequest:
     fresh: bool = False
     """Whether to ignore the current placement when ranking clusters."""
     barred: Mapping[str, str] = field(default_factory=dict)
+    demand: Demand | None = None
+    """If set, only clusters with a node for such a Pod get something new."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +82,9 @@ def select(
         if why:
             (no_more if member.phase == READY else frozen).add(member.name)
         fitting.append(member)
+    if request.demand is not None:
+        passed_over |= without_fitting_nodes(fitting, request.demand, request.held)
+        fitting = [member for member in fitting if member.name not in passed_over]
     # Without spread constraints all eligible clusters are used, so no ranking is needed.
     chosen = choose(_rank_clusters(request, fitting, policy) if policy.spread else fitting, policy.spread)
     if not chosen.fault:
@@ -94,18 +99,21 @@ def select(
     )
 
 
-def with_nodes(selection: Selection, held: Collection[str]) -> Selection:
+def without_fitting_nodes(members: Sequence[Member], demand: Demand, held: Collection[str]) -> dict[str, str]:
     """
-    Remove clusters without ready nodes, except those that have a copy, since their nodes may return soon.
+    Return the clusters that have no node for the Pod, with the reason. Those with a copy keep it, because their nodes
+    may return soon.
 
-    If no cluster is known to have a node, all are kept. The Pods then wait in the eligible clusters, and a cluster that
-    has not reported is not preferred.
+    The result is empty if no cluster is known to have such a node. The Pods then wait in the eligible clusters, and a
+    cluster that has not reported is not preferred.
     """
-    idle = {one.name for one in selection.members if one.capacity.nodes == 0 and one.name not in held}
-    if not idle or not any(one.capacity.nodes for one in selection.members):
-        return selection
-    members = tuple(one for one in selection.members if one.name not in idle)
-    return replace(selection, members=members, passed_over={**selection.passed_over, **dict.fromkeys(idle, NO_NODES)})
+    capacities = {one.name: one.capacity for one in members}
+    reasons = {name: NO_NODES if one.nodes == 0 else one.why_no_node_fits(demand) for name, one in capacities.items()}
+    if not any(one.nodes and not reasons[name] for name, one in capacities.items()):
+        if demand.nodes is None:
+            return {}
+        return without_fitting_nodes(members, NO_DEMAND, held)
+    return {name: why for name, why in reasons.items() if why and name not in held}
 
 
 def groups_in_order(

@@ -84,6 +84,7 @@ def divide(
     full = {member.name for member in selection.members if member.capacity.free_replicas(demand) == 0}
     unfit = {name: _COULD_NOT_RUN for name, count in plan_input.limits.items() if not count}
     unfit |= {member.name: NO_NODES for member in selection.members if member.capacity.nodes == 0}
+    unfit |= {one.name: why for one in selection.members if (why := one.capacity.why_no_node_fits(demand))}
     assignments = []
     for name in sorted(counts):
         if not counts[name] and name not in held and total:
@@ -135,7 +136,7 @@ def _claims(
                 del without[member.name]
             continue
         limit, free_replicas = plan_input.limits.get(member.name), member.capacity.free_replicas(demand)
-        if division.preference != WEIGHTED or (free_replicas == 0 and any_capacity):
+        if division.preference != WEIGHTED or demand.devices or (free_replicas == 0 and any_capacity):
             limit = (
                 limit
                 if free_replicas is None

@@ -5,9 +5,12 @@ from typing import Any
 
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
+from federation.api.node_groups import is_counted
 from federation.placement.members import NO_DEMAND, Demand
+from federation.placement.node_groups import constraints_of
 
 JOB, STATEFUL_SET = ("batch", "Job"), ("apps", "StatefulSet")
+CRON_JOB = ("batch", "CronJob")
 AUTOSCALER, QUOTA = ("autoscaling", "HorizontalPodAutoscaler"), ("", "ResourceQuota")
 DIVIDED_KINDS = frozenset(
     [("apps", "Deployment"), ("apps", "ReplicaSet"), ("", "ReplicationController"), STATEFUL_SET, JOB]
@@ -68,11 +71,13 @@ def demand_of(template: Object) -> Demand:
     inits = spec.get("initContainers") or ()
     sidecars = [one for one in inits if one.get("restartPolicy") == "Always"]
     amounts = {}
-    for name in ("cpu", "memory"):
+    given = [one.get("resources") or {} for one in (*inits, *(spec.get("containers") or ()))]
+    named = {name for one in given for field in ("requests", "limits") for name in one.get(field) or ()}
+    for name in ("cpu", "memory", *sorted(filter(is_counted, named))):
         together = _sum(name, [*(spec.get("containers") or ()), *sidecars])
         first = max((_request(name, one) for one in inits), default=0)
         amounts[name] = max(together, first) + _amount(name, (spec.get("overhead") or {}).get(name))
-    return Demand(amounts["cpu"], amounts["memory"])
+    return Demand(amounts.pop("cpu"), amounts.pop("memory"), amounts, constraints_of(spec))
 
 
 def _sum(name: str, containers: Iterable[Object]) -> int:

@@ -111,6 +111,27 @@ spec:
                   allocatable: {type: object, additionalProperties: {x-kubernetes-int-or-string: true}}
                   requested: {type: object, additionalProperties: {x-kubernetes-int-or-string: true}}
                   pods: {type: integer, description: Number of additional Pods that fit.}
+              nodeGroups:
+                type: object
+                description: The schedulable nodes, grouped by labels and taints. CPU is in millicores.
+                properties:
+                  ignoredLabels: {type: array, items: {type: string}, description: Labels that are not reported.}
+                  groups:
+                    type: array
+                    maxItems: 64
+                    items:
+                      type: object
+                      properties:
+                        labels: {type: object, additionalProperties: {type: string}}
+                        taints:
+                          type: array
+                          items:
+                            type: object
+                            required: [key, effect]
+                            properties: {key: {type: string}, value: {type: string}, effect: {type: string}}
+                        nodes: {type: integer}
+                        largest: {type: object, additionalProperties: {type: integer}, description: The most that one node can allocate.}
+                        free: {type: object, additionalProperties: {type: integer}, description: The total that Pods have not requested.}
               shortages:
                 type: array
                 maxItems: 500

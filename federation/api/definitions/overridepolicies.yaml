@@ -128,6 +128,10 @@ spec:
                                 maxItems: 256
                                 items: {type: string, maxLength: 253}
                           description: Selects clusters by provider, region and zone.
+                    variables:
+                      type: boolean
+                      description: Replaces ${cluster.name}, ${cluster.region}, ${cluster.provider} and
+                        ${cluster.labels.KEY} in the values of this rule.
                     overriders:
                       type: object
                       properties:
@@ -180,6 +184,21 @@ spec:
                                 type: array
                                 maxItems: 256
                                 items: {type: string, maxLength: 4096}
+                        env:
+                          type: array
+                          maxItems: 64
+                          description: Environment variables. `add` always sets one, and `replace` only an existing one.
+                          items:
+                            type: object
+                            required: [name, operator]
+                            properties:
+                              name: {type: string, minLength: 1, maxLength: 253}
+                              operator:
+                                type: string
+                                maxLength: 253
+                                enum: [add, replace, remove]
+                              value: {type: string, maxLength: 4096}
+                              container: {type: string, maxLength: 253, description: Limits the override to this container.}
                         labels:
                           type: array
                           maxItems: 64

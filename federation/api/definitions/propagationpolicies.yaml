@@ -241,6 +241,11 @@ spec:
                         spreadByLabel: {type: string, maxLength: 253}
                         minGroups: {type: integer, minimum: 0}
                         maxGroups: {type: integer, minimum: 0}
+                  cronJobs:
+                    type: string
+                    enum: [Once, InEachCluster]
+                    description: Whether a CronJob runs in one of the selected clusters or in each. By default it runs
+                      once if its concurrencyPolicy is Forbid or Replace.
                   replicaScheduling:
                     type: object
                     description: How replicas are divided.

@@ -81,6 +81,7 @@ class MemberSync:
         """Objects that failed because the member was unreachable."""
         self._resync_requested, self._kinds = asyncio.Event(), asyncio.Event()
         self._apis: object = None
+        self._described: object = None
         self._phase = self._version = ""
         self._recovered_at = -RECOVERY_GRACE
 
@@ -132,6 +133,10 @@ class MemberSync:
         if self._version != (version := self._context.version()):
             self._version = version
             self._resync_requested.set()  # another version may support other fields
+        described = cluster and (cluster["metadata"].get("labels"), cluster.get("spec"))
+        if self._described not in (None, described):
+            self._resync_requested.set()  # overrides select clusters by these, and use them as variables
+        self._described = described
         before, self._phase = self._phase, ((cluster or {}).get("status") or {}).get("phase") or ""
         if before == LEAVING != self._phase:
             self._resync_requested.set()

@@ -35,6 +35,7 @@ from federation.controllers.placement.related_objects import RelatedObjects
 from federation.controllers.placement.replica_ownership import autoscaler_decisions, replicas_to_keep
 from federation.controllers.placement.reports import NO_REPORT, is_ready, reports_of
 from federation.controllers.placement.reservations import Reservations
+from federation.controllers.placement.roles.finder import RoleFinder
 from federation.controllers.placement.store import STALE_REPORT_SECONDS, PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.placement.tombstones import Tombstones
@@ -47,7 +48,6 @@ from federation.placement.members import UNREACHABLE
 from federation.placement.plan import uses_capacity
 from federation.placement.policies import PropagationPolicy
 from federation.placement.record import KeptReplicas, Record, needs_write, record_of
-from federation.placement.v1_preferences import with_annotations
 from federation.placement.workloads import demand_of, replicas_of
 
 log = logging.getLogger(__name__)
@@ -104,7 +104,9 @@ class PlacementController:
         self.unready_pods = UnreadyPods(self.fleet, now)
         self.related = RelatedObjects(sources.templates, sources.rules)
         self.colocation = Colocation(sources.templates, self.store)
+        self.roles = RoleFinder(sources.templates, self.store, self.dependencies, clock)
         self._planning = Planning(
+            roles=self.roles,
             fleet=self.fleet,
             index=self.index,
             policies=self.policies,
@@ -149,6 +151,7 @@ class PlacementController:
         await self._sources.rules.wait_synced()
         self._restore_state()
         self.triggers.start(self.fleet, self.index)
+        self.roles.start(self.queue.add)
         self._sources.rules.listen(self.triggers.kind_changed)
         self.fleet.on_limits(self.queue.add_slow)
         self._started = True
@@ -167,7 +170,7 @@ class PlacementController:
             policy = self.policies.of(ref, template, record) if template is not None else None
             self.dependencies.put(ref, self.related.needed(ref, template, policy), record.holders())
             rule = self._sources.rules.of(ref.group, ref.kind)
-            if template is None or policy is None or not uses_capacity(with_annotations(policy, template)):
+            if template is None or policy is None or not uses_capacity(read_as(template, rule), policy):
                 continue
             reports = reports_of(placement)
             lacking = [

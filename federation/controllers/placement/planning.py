@@ -24,14 +24,18 @@ from federation.controllers.placement.replica_ownership import (
 )
 from federation.controllers.placement.reports import is_complete, reports_of
 from federation.controllers.placement.reservations import Reservations
+from federation.controllers.placement.roles.finder import RoleFinder
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.placement.unready_pods import UnreadyPods
+from federation.placement.dropped_fields import has_dropped_fields, members_dropping_fields
 from federation.placement.members import Member
 from federation.placement.plan import plan, uses_capacity
 from federation.placement.plans import Plan, PlanInput
+from federation.placement.rendering.overrides import change_nodes
+from federation.placement.roles.role import DEFAULTS_VERSION, NO_ROLE
 from federation.placement.v1_preferences import with_annotations
-from federation.placement.workloads import AUTOSCALER, JOB, group_kind, is_divided
+from federation.placement.workloads import AUTOSCALER, JOB, group_kind, is_divided, pod_template
 
 UNPLACED_RETRY_SECONDS = 60.0
 """Seconds between retries for unplaced replicas, since reserved capacity may have been released."""
@@ -46,6 +50,7 @@ class Planning:
     policies: EffectivePolicies
     related: RelatedObjects
     colocation: Colocation
+    roles: RoleFinder
     dependencies: Dependencies
     reservations: Reservations
     unready_pods: UnreadyPods
@@ -55,7 +60,9 @@ class Planning:
     clock: Callable[[], float]
 
     def waits(self, info: TemplateInfo) -> float | None:
-        """Return the seconds to postpone planning a new workload until its members have reported capacity."""
+        """Return the seconds to postpone planning a new object until its role and its members' capacity are known."""
+        if (seconds := self.roles.waits(info)) is not None:
+            return seconds
         if info.before is not None and info.before.clusters:
             return None
         if not is_divided(info.template) and group_kind(info.template) != AUTOSCALER:
@@ -87,7 +94,9 @@ class Planning:
         decision = decide(info.ref, info.template, stored, found, policy, inputs)
         moves = bool(decision.record.evicting) or any(one.surge for one in decision.record.clusters)
         unplaced_retry = UNPLACED_RETRY_SECONDS if found.unplaced else None
-        return replace(decision, again=_earliest(again, decision.again, until if moves else None, unplaced_retry))
+        record = replace(decision.record, defaults_version=_defaults_version(info))
+        again = _earliest(again, decision.again, until if moves else None, unplaced_retry)
+        return replace(decision, record=record, again=again)
 
     def _plan(self, info: TemplateInfo) -> tuple[Plan, float | None]:
         ref, template, policy, before = info.ref, info.template, info.policy, info.before
@@ -118,10 +127,21 @@ class Planning:
             finished=frozenset(name for name, one in info.reports.items() if is_complete(template, one)),
             old_copies=old_copies_of(before, self.fleet.members, info.reports) if before is not None else (),
             autoscaled=autoscaled,
+            unable=self._dropping_fields(info),
+            role=self.roles.of(info) if _defaults_version(info) else NO_ROLE,
+            nodes_overridden=change_nodes(self.index.overrides_for(template)),
         )
         found = self._run_planner(info, plan_input)
         self.colocation.decided(ref, frozenset(one.cluster for one in found.assignments))
         return found, _earliest(again, soon, later)
+
+    def _dropping_fields(self, info: TemplateInfo) -> dict[str, str]:
+        """Return the members that cannot run a workload because they do not support some of its fields."""
+        stored = self.store.get(info.ref)
+        if stored is None or not has_dropped_fields(stored) or pod_template(info.template) is None:
+            return {}
+        versions = {name: one.version for name, one in self.fleet.members.items()}
+        return members_dropping_fields(stored, info.template, self.index.overrides_hash(info.template), versions)
 
     def _autoscaler_decisions(self, ref: Ref) -> dict[str, int]:
         """Return the latest autoscaler decision for a workload in each cluster that has one."""
@@ -136,7 +156,7 @@ class Planning:
     def _run_planner(self, info: TemplateInfo, plan_input: PlanInput) -> Plan:
         """Run the planner on the members' capacity minus existing reservations."""
         members = self._members(info)
-        if not (is_divided(info.template) and uses_capacity(with_annotations(info.policy, info.template))):
+        if not uses_capacity(info.template, info.policy):
             return plan(info.template, members, info.policy, plan_input)
         found = plan(info.template, self.reservations.less(members, self.clock()), info.policy, plan_input)
         self.reservations.reserve(info.ref, plan_input.held, found.assignments, found.demand, plan_input.running)
@@ -168,6 +188,13 @@ class Planning:
             return False
         dependents = (self.template(one) for one in self.dependencies.dependents(ref))
         return self.policies.strongest_overwrites(one for one in dependents if one is not None)
+
+
+def _defaults_version(info: TemplateInfo) -> int:
+    """Return the version of the default rules to place by. An object keeps its version until it is rebalanced."""
+    if info.before is None or rebalance_request(info.template) not in ("", info.before.rebalanced):
+        return DEFAULTS_VERSION
+    return info.before.defaults_version
 
 
 def _earliest(*waits: float | None) -> float | None:

@@ -109,9 +109,12 @@ class PolicyIndex:
         namespace, _, name = key.rpartition("/")
         return self._propagation.by_namespace.get(namespace, {}).get(name)
 
+    def overrides_for(self, template: Object) -> tuple[OverridePolicy, ...]:
+        return overrides_for(template, self._overrides.for_namespace(template["metadata"].get("namespace") or ""))
+
     def overrides_hash(self, template: Object) -> str:
         """Return a hash of the override policies that apply to the object, or an empty string if none do."""
-        found = overrides_for(template, self._overrides.for_namespace(template["metadata"].get("namespace") or ""))
+        found = self.overrides_for(template)
         if not found:
             return ""
         digests = [[one.namespace, one.name, self._overrides.digests[one.namespace, one.name]] for one in found]

@@ -12,6 +12,7 @@ from federation.controllers.placement.policy_index import Policy, PolicyIndex
 from federation.controllers.placement.related_objects import DEFINITION, NAMESPACE, RelatedObjects
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.templates import Change, Templates
+from federation.placement.dropped_fields import has_dropped_fields
 from federation.placement.members import READY, UNREACHABLE, Capacity, Member
 
 
@@ -103,7 +104,7 @@ class Triggers:
     def placement_changed(self, old: Object, new: Object) -> None:
         """Replan on member reports while copies are being removed, and revert spec changes by other clients."""
         ref, spec = ref_of_template(new), new["spec"]
-        if _is_moving(spec) or spec.get("tombstones") or self._depends_on_status(new):
+        if _is_moving(spec) or spec.get("tombstones") or has_dropped_fields(new) or self._depends_on_status(new):
             self._enqueue(ref)
         if old["spec"] != spec:
             if not self._store.is_echo(new):

@@ -21,6 +21,7 @@ from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.templates import Change, Templates
 from federation.membership.health import UNREACHABLE
 from federation.placement.status.aggregate import SUMMED, Reported, aggregate
+from federation.placement.status.extra_replicas import without_extra_replicas
 
 log = logging.getLogger(__name__)
 
@@ -115,7 +116,7 @@ class StatusController:
         status = aggregate(template, reports_of(placement, template, self._lost), self._rules.of(ref.group, ref.kind))
         if status is None:
             return
-        patch = changes(template.get("status") or {}, status)
+        patch = changes(template.get("status") or {}, without_extra_replicas(template, placement, status))
         if not patch:
             return
         body = {"metadata": {"uid": template["metadata"]["uid"]}, "status": patch}

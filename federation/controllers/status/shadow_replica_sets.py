@@ -24,13 +24,12 @@ from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.refs import Ref
 from federation.controllers.status.controller import changes
 from federation.placement.not_propagated import LOCAL
+from federation.placement.roles.releases import RELEASE
 
 log = logging.getLogger(__name__)
 
 SHADOW = "federation.hanse.io/shadow"
 """Label, set to "true" on shadow ReplicaSets."""
-RELEASE = "meta.helm.sh/release-name"
-"""Annotation that Helm sets on the objects it installs."""
 HASH = "pod-template-hash"
 WORKERS = 2
 FIRST_BACKOFF = 0.1  # seconds

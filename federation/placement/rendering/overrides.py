@@ -1,9 +1,11 @@
 """
 Applies override policies to a rendered object for one cluster. Pure.
 
-Rules apply in order. Within a rule the order is images, commands, arguments, labels, annotations, embedded documents,
-then JSON patches. Missing containers, labels and values are not errors, because one rule applies to many objects. A
-patch that does not apply is an error, and the object must then not be written.
+Rules apply in order. Within a rule the order is images, commands, arguments, environment variables, labels,
+annotations, embedded documents, then JSON patches.
+
+Missing containers, labels and values are not errors, because one rule applies to many objects. A patch that does not
+apply is an error, and the object must then not be written.
 """
 
 from collections.abc import Iterable
@@ -15,10 +17,11 @@ from cluster.machinery.patches import json_patch
 from cluster.machinery.status_errors import ApiError
 from federation.placement.members import Member
 from federation.placement.policies import OverridePolicy
-from federation.placement.rendering import embedded, images
+from federation.placement.rendering import embedded, images, variables
 from federation.placement.workloads import pod_template
 
 OWN_PREFIX = "federation.hanse.io/"
+_NODE_FIELDS = frozenset(["nodeSelector", "affinity", "tolerations", "resources"])
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +47,8 @@ def override(obj: Object, member: Member, policies: Iterable[OverridePolicy]) ->
             if not rule.clusters.matches(member):
                 continue
             try:
-                result = _apply_overriders(result, rule.overriders)
+                overriders = variables.expand(rule.overriders, member) if rule.variables else rule.overriders
+                result = _apply_overriders(result, overriders)
             except (ValueError, KeyError, TypeError, AttributeError) as error:
                 return Overridden(obj, tuple(applied), f"{title}, rule {number}: {error}")
             if title not in applied:
@@ -59,6 +63,8 @@ def _apply_overriders(obj: Object, overriders: Object) -> Object:
     for field in ("command", "args"):
         for one in overriders.get(field) or ():
             _change_arguments(obj, field, one)
+    for one in overriders.get("env") or ():
+        _change_environment(obj, one)
     for field in ("labels", "annotations"):
         for one in overriders.get(field) or ():
             _change_map(obj, field, one)
@@ -98,6 +104,25 @@ def _change_arguments(obj: Object, field: str, given: Object) -> None:
             container[field] = arguments
         else:
             container.pop(field, None)
+
+
+def _change_environment(obj: Object, given: Object) -> None:
+    """Set or remove a variable. An existing one keeps its position, because later ones may refer to it."""
+    name, operator = given["name"], given["operator"]
+    wanted = [] if operator == "remove" else [{"name": name, "value": given.get("value") or ""}]
+    for container in _containers(obj, given.get("container") or ""):
+        before = container.pop("env", None) or []
+        after = [new for one in before for new in (wanted if one["name"] == name else [one])]
+        if operator == "add" and all(one["name"] != name for one in before):
+            after += wanted
+        if after:
+            container["env"] = copy_object({"env": after})["env"]
+
+
+def change_nodes(policies: Iterable[OverridePolicy]) -> bool:
+    """Return whether the overrides may change which nodes fit the Pod."""
+    patches = (one for policy in policies for rule in policy.rules for one in rule.overriders.get("plaintext") or ())
+    return any(not _NODE_FIELDS.isdisjoint(one["path"].split("/")) for one in patches)
 
 
 def _change_map(obj: Object, field: str, given: Object) -> None:

@@ -166,9 +166,9 @@ def _load_balancer(_template: Object, reports: Sequence[Reported]) -> Object:
 
 
 def _claim(_template: Object, reports: Sequence[Reported]) -> Object:
-    """Aggregate a claim: Bound if bound everywhere, Lost if lost anywhere, with the smallest capacity."""
+    """Aggregate a claim: Lost if lost anywhere, otherwise Bound if bound anywhere, with the smallest capacity."""
     phases = [(report.status or {}).get("phase") or "Pending" for report in reports]
-    bound = bool(phases) and all(phase == "Bound" for phase in phases)
+    bound = "Bound" in phases and all(one.status for one in reports)  # it stays Pending where no Pod uses it
     status: Object = {"phase": "Lost" if "Lost" in phases else "Bound" if bound else "Pending"}
     modes = [mode for report in reports for mode in (report.status or {}).get("accessModes") or ()]
     if modes:

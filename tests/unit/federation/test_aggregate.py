@@ -133,7 +133,7 @@ def test_addresses_of_all_members_are_merged_without_duplicates() -> None:
     assert status == {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}, {"ip": "192.0.2.2"}]}}
 
 
-def test_claim_is_bound_when_bound_in_all_clusters() -> None:
+def test_claim_is_bound_when_all_clusters_have_it_and_one_has_bound_it() -> None:
     eu = Reported("eu", {"phase": "Bound", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "2Gi"}})
     us = Reported("us", {"phase": "Bound", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1500Mi"}})
     claim = template("PersistentVolumeClaim", "v1")
@@ -141,6 +141,7 @@ def test_claim_is_bound_when_bound_in_all_clusters() -> None:
     bound = {"phase": "Bound", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1500Mi"}}
     assert aggregate(claim, [eu, us]) == bound
     assert (aggregate(claim, [eu, Reported("us", None)]) or {})["phase"] == "Pending"
+    assert (aggregate(claim, [eu, Reported("us", {"phase": "Pending"})]) or {})["phase"] == "Bound"
 
 
 def test_unknown_kinds_show_what_members_agree_on() -> None:

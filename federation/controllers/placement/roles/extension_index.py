@@ -1,0 +1,99 @@
+"""Indexes the templates that show which workloads are operators: webhooks, APIServices, CRDs and role bindings."""
+
+from collections.abc import Callable, Iterable, Iterator
+
+from cluster.machinery.objects import Object
+from federation.api.refs import Ref
+from federation.controllers.placement.related_objects import DEFINITION
+from federation.controllers.templates import Change, Templates
+from federation.placement.roles import extensions
+from federation.placement.roles.extensions import BINDINGS, CALLERS, ROLES
+
+
+class _Links:
+    """References from templates to namespaced objects, searchable by the namespace of the target."""
+
+    def __init__(self) -> None:
+        self.targets: dict[Ref, frozenset[Ref]] = {}
+        self._sources: dict[str, dict[Ref, set[Ref]]] = {}
+
+    def put(self, source: Ref, targets: Iterable[Ref]) -> frozenset[Ref]:
+        """Replace the references of a template. Return its old and new targets."""
+        old, new = self.targets.pop(source, frozenset()), frozenset(targets)
+        for one in old - new:
+            known = self._sources[one.namespace]
+            known[one].discard(source)
+            if not known[one]:
+                del known[one]
+            if not known:
+                del self._sources[one.namespace]
+        for one in new:
+            self.targets[source] = new
+            self._sources.setdefault(one.namespace, {}).setdefault(one, set()).add(source)
+        return old | new
+
+    def into(self, namespace: str) -> dict[Ref, set[Ref]]:
+        """Return the templates that refer to each object of a namespace."""
+        return self._sources.get(namespace, {})
+
+
+class ExtensionIndex:
+    def __init__(self, templates: Templates) -> None:
+        self._templates = templates
+        self._calls, self._bindings = _Links(), _Links()
+        self._groups: dict[str, set[Ref]] = {}
+        """The CRDs of each custom API group."""
+        self.on_change: Callable[[Ref], None] = lambda _: None
+        """Called with a Service or ServiceAccount whose workloads may have become or ceased to be operators."""
+        templates.listen(self._on_template_change)
+
+    def callers_into(self, namespace: str) -> Iterator[Ref]:
+        """Yield the webhook configurations and APIServices that call a Service in the namespace."""
+        for callers in self._calls.into(namespace).values():
+            yield from (one for one in callers if (one.group, one.kind) in CALLERS)
+
+    def uses_api(self, workload: Object) -> bool:
+        """Return whether the workload's ServiceAccount is bound to a role."""
+        account = extensions.account_of(workload)
+        return account.name != "default" and account in self._bindings.into(account.namespace)
+
+    def is_operator(self, workload: Object) -> bool:
+        """Return whether an API server calls the workload, or the workload reconciles custom resources or Ingresses."""
+        account = extensions.account_of(workload)
+        if any(extensions.selects(one, workload) for one in self._existing(self._calls.into(account.namespace))):
+            return True
+        bindings = self._existing(self._bindings.into(account.namespace).get(account, ()))
+        roles = self._existing(map(extensions.bound_role, bindings))
+        return any(extensions.is_controller_role(one, self._groups) for one in roles)
+
+    def _existing(self, refs: Iterable[Ref]) -> Iterator[Object]:
+        return filter(None, map(self._templates.get, refs))
+
+    def _on_template_change(self, ref: Ref, _change: Change) -> None:
+        kind, template = (ref.group, ref.kind), self._templates.get(ref)
+        affected: set[Ref] = set()
+        if kind in CALLERS or kind == DEFINITION:
+            affected |= self._calls.put(ref, extensions.called_services(template) if template else ())
+        if kind == DEFINITION and self._index_group(ref, exists=template is not None):
+            affected.update(*self._bindings.targets.values())
+        elif kind in BINDINGS:
+            affected |= self._bindings.put(ref, extensions.bound_accounts(template) if template else ())
+        elif kind in ROLES:
+            for source, accounts in self._bindings.targets.items():
+                binding = self._templates.get(source) if ref.namespace in ("", source.namespace) else None
+                if binding is not None and extensions.bound_role(binding) == ref:
+                    affected |= accounts
+        elif ref in self._calls.into(ref.namespace):
+            affected.add(ref)
+        for one in affected:
+            self.on_change(one)
+
+    def _index_group(self, definition: Ref, *, exists: bool) -> bool:
+        """Return whether the CRD is the first or was the last of its API group."""
+        group = definition.name.partition(".")[2]
+        was_known = group in self._groups
+        known = self._groups.setdefault(group, set())
+        (known.add if exists else known.discard)(definition)
+        if not known:
+            del self._groups[group]
+        return was_known != bool(known)
