@@ -2,7 +2,6 @@
 
 import argparse
 import asyncio
-import contextlib
 import gc
 import logging
 import os
@@ -15,6 +14,15 @@ from cluster import settings
 from cluster.generated_files import REINSTALL_HINT, missing_generated
 from cluster.process.flag_values import address, port
 from cluster.shell_quoting import export_command
+
+
+def _run_seconds(text: str) -> float:
+    from cluster.single_process.hollow.pod_status import run_seconds
+
+    try:
+        return run_seconds(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
 
 
 def parse(argv: Sequence[str]) -> argparse.Namespace:
@@ -31,6 +39,22 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     add("--service-cluster-ip-range", default=settings.SERVICE_CIDR, help="Service CIDR (%(default)s)")
     add("--kubeconfig-out", type=Path, help="path to write the kubeconfig to (default: in the data directory)")
     add("--hollow-nodes", type=int, default=0, help="number of simulated Nodes to schedule Pods on (default: 0)")
+    add(
+        "--hollow-job-seconds",
+        type=_run_seconds,
+        default=1.0,
+        help="seconds that the Pods of Jobs run on simulated Nodes, or 'forever' (default: 1)",
+    )
+    add("--controllers", default="*", help="controllers to run, e.g. '*,-deployment'; empty for none (default: all)")
+    add("--no-scheduler", action="store_true", help="do not schedule Pods")
+    add(
+        "--apiserver-flag",
+        action="append",
+        default=[],
+        metavar="FLAG",
+        help="flag for the API server, as in --apiserver-flag=--anonymous-auth=true; can be repeated",
+    )
+    add("--crds", type=Path, action="append", default=[], help="file or directory of CRDs to install; can be repeated")
     add("--stop-on-eof", action="store_true", help="exit when standard input is closed, e.g. by the parent process")
     add("-v", "--v", dest="verbosity", type=int, default=0, help="log level: 1 for info, 4 or higher for debug")
     return parser.parse_args(argv)
@@ -56,19 +80,16 @@ async def serve(flags: argparse.Namespace) -> None:
         service_cluster_ip_range=flags.service_cluster_ip_range,
         kubeconfig_out=flags.kubeconfig_out,
         hollow_nodes=flags.hollow_nodes,
+        hollow_job_seconds=flags.hollow_job_seconds,
+        controllers=flags.controllers,
+        scheduler=not flags.no_scheduler,
+        apiserver_flags=tuple(flags.apiserver_flag),
+        crds=tuple(flags.crds),
     )
-    async with running(wanted) as plane:
+    async with running(wanted, with_parts=True) as plane:
         sys.stdout.write(f"{plane.url} is ready\n{export_command('KUBECONFIG', plane.kubeconfig)}\n")
         sys.stdout.flush()
-        parts = asyncio.ensure_future(plane.run_parts())
-        waiting = asyncio.ensure_future(stop.wait())
-        await asyncio.wait({parts, waiting}, return_when=asyncio.FIRST_COMPLETED)
-        waiting.cancel()
-        if parts.done():
-            parts.result()  # the components only stop on an error: re-raise it
-        parts.cancel()
-        with contextlib.suppress(asyncio.CancelledError):
-            await parts
+        await stop.wait()
 
 
 def _stop_on_eof(stop: asyncio.Event) -> None:

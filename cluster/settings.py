@@ -65,6 +65,8 @@ SERVICE_CIDR = "10.96.0.0/16"
 POD_CIDR = "10.244.0.0/16"
 NODE_CIDR_MASK_SIZE = 24
 NODE_CIDR_MASK_SIZE_IPV6 = 64
+HOLLOW_RUNTIME = "hollow"
+"""The container runtime that a simulated Node reports."""
 CLUSTER_DOMAIN = "cluster.local"
 API_SERVICE_ADDRESS = "10.96.0.1"
 """First address of the service network: the Service default/kubernetes."""

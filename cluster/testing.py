@@ -7,25 +7,31 @@ A pytest plugin that provides a control plane for your tests. It is enabled when
 `hanse_control_plane` is shared by the test session; `fresh_hanse_control_plane` is an empty one for a single test. Both
 run `python -m cluster` with an in-memory store in a child process that exits with the tests. Set `hanse_nodes = 2` in
 pytest's ini file, or pass `--hanse-nodes=2`, to add simulated Nodes on which Pods are scheduled and reported as
-Running. Without pytest, use `with control_plane() as plane:`.
+Running. Without pytest, use `with control_plane() as plane:`. docs/pytest-plugin.md lists the other settings.
 """
 
 import base64
 import contextlib
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
+if TYPE_CHECKING:
+    from cluster.single_process.users import User
+
 START_SECONDS = 60.0
-"""The startup timeout in seconds. Startup normally takes about one second."""
+"""The startup timeout in seconds. Startup normally takes about two seconds."""
 STOP_SECONDS = 10.0
 
 
@@ -40,6 +46,32 @@ class ControlPlane:
     """PEM of the CA that signed the server's certificate."""
     token: str = field(repr=False)
     """Bearer token of a user in the group system:masters."""
+    _pki: Path | None = field(default=None, repr=False)
+
+    def user(
+        self,
+        name: str,
+        *,
+        groups: Sequence[str] = (),
+        cluster_role: str = "",
+        rules: Sequence[Mapping[str, Any]] = (),
+        namespace: str = "",
+    ) -> "User":
+        """
+        Issue a client certificate and a kubeconfig for a user. Raises ValueError if a permission cannot be granted.
+
+        Args:
+            cluster_role: The name of an existing ClusterRole to grant, such as `view`.
+            rules: RBAC policy rules to grant.
+            namespace: The namespace in which both apply; all namespaces if empty.
+        """
+        from cluster.single_process.users import grant, issue_user
+
+        if self._pki is None:
+            raise ValueError("only a control plane that control_plane() started can issue users")
+        user = issue_user(self._pki, self.url, name, groups, namespace)
+        grant(self.url, self.ca_file, self.token, name, cluster_role, rules, namespace)
+        return user
 
 
 class StartError(Exception):
@@ -51,8 +83,26 @@ class EndedError(Exception):
 
 
 @contextlib.contextmanager
-def control_plane(*, hollow_nodes: int = 0) -> Iterator[ControlPlane]:
-    """Run an empty control plane for the duration of the block. Raises StartError or EndedError."""
+def control_plane(
+    *,
+    hollow_nodes: int = 0,
+    job_seconds: float | str = 1,
+    crds: Sequence[str | os.PathLike[str]] = (),
+    controllers: str = "*",
+    scheduler: bool = True,
+    apiserver_flags: Sequence[str] = (),
+) -> Iterator[ControlPlane]:
+    """
+    Run an empty control plane for the duration of the block. Raises StartError or EndedError.
+
+    Args:
+        job_seconds: How long the Pods of Jobs run on the hollow Nodes, or "forever".
+        crds: Files and directories with CustomResourceDefinitions to install.
+        controllers: As the controller manager's --controllers, e.g. "*,-deployment". Empty for none.
+        apiserver_flags: More flags for the API server, e.g. "--enable-admission-plugins=AlwaysPullImages".
+    """
+    if isinstance(crds, str | os.PathLike) or isinstance(apiserver_flags, str):
+        raise TypeError("crds and apiserver_flags must be lists")
     with tempfile.TemporaryDirectory(prefix="hanse-test-") as folder, contextlib.ExitStack() as stack:
         kubeconfig, log = Path(folder, "kubeconfig"), Path(folder, "log")
         process = subprocess.Popen(
@@ -66,6 +116,11 @@ def control_plane(*, hollow_nodes: int = 0) -> Iterator[ControlPlane]:
                 "--stop-on-eof",
                 f"--kubeconfig-out={kubeconfig}",
                 f"--hollow-nodes={hollow_nodes}",
+                f"--hollow-job-seconds={job_seconds}",
+                f"--controllers={controllers}",
+                *([] if scheduler else ["--no-scheduler"]),
+                *(f"--crds={os.fspath(path)}" for path in crds),
+                *(f"--apiserver-flag={flag}" for flag in apiserver_flags),
             ],
             env={**os.environ, "TMPDIR": folder},  # so that the keys are deleted even if it is killed
             stdin=subprocess.PIPE,
@@ -74,6 +129,8 @@ def control_plane(*, hollow_nodes: int = 0) -> Iterator[ControlPlane]:
         )
         try:
             _wait_ready(process, kubeconfig, log)
+            for flag in re.findall(r"^flag (\S+) has no effect", log.read_text(errors="replace"), re.MULTILINE):
+                warnings.warn(f"the API server ignores the flag {flag}", stacklevel=3)
             yield _from_kubeconfig(kubeconfig)
             if process.poll() is not None:
                 raise EndedError(f"the control plane exited with code {process.returncode}: {_log_tail(log)}")
@@ -82,7 +139,7 @@ def control_plane(*, hollow_nodes: int = 0) -> Iterator[ControlPlane]:
 
 
 def _wait_ready(process: "subprocess.Popen[bytes]", kubeconfig: Path, log: Path) -> None:
-    """Wait for the kubeconfig, which is written atomically once the server is ready."""
+    """Wait for the kubeconfig, which is written atomically once all components are ready."""
     deadline = time.monotonic() + START_SECONDS
     while not kubeconfig.exists():
         ended = process.poll() is not None
@@ -101,7 +158,9 @@ def _from_kubeconfig(kubeconfig: Path) -> ControlPlane:
     server, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
     ca_file = kubeconfig.with_name("ca.crt")
     ca_file.write_bytes(base64.b64decode(server["certificate-authority-data"]))
-    return ControlPlane(kubeconfig, server["server"], ca_file, user["token"])
+    return ControlPlane(
+        kubeconfig, server["server"], ca_file, user["token"], next(kubeconfig.parent.glob("hanse-*/pki"), None)
+    )
 
 
 def _stop(process: "subprocess.Popen[bytes]") -> None:
@@ -119,6 +178,20 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     text = "number of simulated Nodes in the hanse_control_plane and fresh_hanse_control_plane fixtures"
     parser.addini("hanse_nodes", text, default="0")
     parser.getgroup("hanse").addoption("--hanse-nodes", type=int, default=None, help=text)
+    parser.addini("hanse_job_seconds", "seconds that the Pods of Jobs run, or 'forever'", default="1")
+    parser.addini("hanse_crds", "files and directories with CRDs to install", type="paths", default=[])
+    parser.addini("hanse_controllers", "controllers to run, e.g. *,-deployment; empty for none", default="*")
+    parser.addini("hanse_scheduler", "whether to schedule Pods", type="bool", default=True)
+    parser.addini("hanse_apiserver_flags", "more flags for the API server", type="args", default=[])
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "hanse(**settings): arguments of control_plane() for fresh_hanse_control_plane")
+
+
+def _settings(config: pytest.Config) -> dict[str, Any]:
+    names = ("job_seconds", "crds", "controllers", "scheduler", "apiserver_flags")
+    return {"hollow_nodes": _nodes(config), **{name: config.getini(f"hanse_{name}") for name in names}}
 
 
 def _nodes(config: pytest.Config) -> int:
@@ -132,12 +205,15 @@ def _nodes(config: pytest.Config) -> int:
 @pytest.fixture(scope="session")
 def hanse_control_plane(pytestconfig: pytest.Config) -> Iterator[ControlPlane]:
     """A control plane that all tests share."""
-    with control_plane(hollow_nodes=_nodes(pytestconfig)) as plane:
+    with control_plane(**_settings(pytestconfig)) as plane:
         yield plane
 
 
 @pytest.fixture
-def fresh_hanse_control_plane(pytestconfig: pytest.Config) -> Iterator[ControlPlane]:
-    """An empty control plane for this test only. It takes about a second to start."""
-    with control_plane(hollow_nodes=_nodes(pytestconfig)) as plane:
+def fresh_hanse_control_plane(request: pytest.FixtureRequest) -> Iterator[ControlPlane]:
+    """An empty control plane for this test only. The `hanse` marker overrides the ini file's settings."""
+    settings = _settings(request.config)
+    for marker in reversed(list(request.node.iter_markers("hanse"))):
+        settings |= marker.kwargs
+    with control_plane(**settings) as plane:
         yield plane

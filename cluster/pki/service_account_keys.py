@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -38,7 +39,7 @@ class VerificationKey:
 
 def load_verification_keys(pem: bytes) -> list[VerificationKey]:
     """
-    Load all keys of a `--service-account-key-file`. For a private key, its public key is used.
+    Load all keys of a `--service-account-key-file`. For a private key or a certificate, its public key is used.
 
     Raises ValueError if there is none.
     """
@@ -47,6 +48,8 @@ def load_verification_keys(pem: bytes) -> list[VerificationKey]:
         try:
             if b"PUBLIC KEY" in block:
                 public: object = serialization.load_pem_public_key(block)
+            elif block.startswith(b"-----BEGIN CERTIFICATE-----"):
+                public = x509.load_pem_x509_certificate(block).public_key()
             else:
                 public = serialization.load_pem_private_key(block, password=None).public_key()
         except (ValueError, TypeError, UnsupportedAlgorithm) as error:
@@ -82,6 +85,6 @@ def _pem_blocks(pem: bytes) -> list[bytes]:
             current = []
         current.append(line)
         # Skip the EC PARAMETERS block that openssl writes before a key.
-        if line.startswith(b"-----END ") and b"KEY-----" in line:
+        if line.startswith(b"-----END ") and (b"KEY-----" in line or b"CERTIFICATE-----" in line):
             blocks.append(b"\n".join(current) + b"\n")
     return blocks

@@ -25,14 +25,17 @@ from cluster.apiserver.flags import options
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.process.atomic_file import write_atomically
+from cluster.single_process.definitions import install_definitions, read_definitions
 from cluster.single_process.identity import (
     ADMIN,
     CONTROLLER_MANAGER,
     NODES,
     SCHEDULER,
     Identity,
+    ensure_front_proxy,
     ensure_identity,
 )
+from cluster.single_process.readiness import enabled_controllers, until_ready
 
 log = logging.getLogger(__name__)
 
@@ -54,6 +57,15 @@ class Settings:
     """None: `kubeconfig` in the data directory."""
     hollow_nodes: int = 0
     """The number of simulated Ready Nodes that Pods can be scheduled on."""
+    hollow_job_seconds: float = 1.0
+    """How long the Pods of Jobs run on simulated Nodes."""
+    controllers: str = "*"
+    """As the controller manager's --controllers."""
+    scheduler: bool = True
+    apiserver_flags: tuple[str, ...] = ()
+    """More flags, which override the built-in ones."""
+    crds: tuple[Path, ...] = ()
+    """Files and directories with CustomResourceDefinitions to install."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,14 +79,19 @@ class ControlPlane:
 
 
 @contextlib.asynccontextmanager
-async def running(wanted: Settings) -> AsyncIterator[ControlPlane]:
+async def running(wanted: Settings, *, with_parts: bool = False) -> AsyncIterator[ControlPlane]:
     """
     Run the API server for the duration of the block.
+
+    Args:
+        with_parts: Also run the other components, and write the kubeconfig only when they are ready.
 
     Raises:
         OSError: The port is in use, or the data directory is not writable.
         ValueError: A setting or a file in the data directory is invalid.
     """
+    enabled = enabled_controllers(wanted.controllers)
+    definitions = read_definitions(wanted.crds)
     with contextlib.ExitStack() as stack:
         directory = wanted.data_dir
         if directory is None:
@@ -90,13 +107,18 @@ async def running(wanted: Settings) -> AsyncIterator[ControlPlane]:
         identity = ensure_identity(directory, addresses=(address,), service_address=service_address)
         from cluster.apiserver.app import Apiserver
 
-        server = Apiserver(_flags(wanted, store, directory, identity))
+        server = Apiserver(_flags(wanted, store, directory, identity, enabled))
         try:
-            async with server.run():
+            async with server.run(), contextlib.AsyncExitStack() as started:
                 host = f"[{address}]" if ":" in address else address
                 url = f"https://{host}:{server.port}"
+                admin = await started.enter_async_context(_client(url, identity, ADMIN, "hanse-cluster"))
+                await install_definitions(admin, definitions)
                 if wanted.hollow_nodes:
-                    await _register_nodes(url, identity, wanted.hollow_nodes)
+                    await started.enter_async_context(_registered_nodes(url, identity, wanted.hollow_nodes))
+                if with_parts:
+                    await started.enter_async_context(_running_parts(url, identity, wanted))
+                    await until_ready(admin, enabled)
                 kubeconfig = (wanted.kubeconfig_out or directory / "kubeconfig").absolute()
                 write_atomically(kubeconfig, _kubeconfig(url, identity))
                 yield ControlPlane(url, kubeconfig, lambda: _run_parts(url, identity, wanted))
@@ -110,17 +132,28 @@ def _reachable(bind_address: str) -> str:
     return ("::1" if address.version == 6 else "127.0.0.1") if address.is_unspecified else str(address)
 
 
-def _flags(wanted: Settings, store: str, directory: Path, identity: Identity) -> options.Options:
+def _flags(
+    wanted: Settings, store: str, directory: Path, identity: Identity, controllers: frozenset[str]
+) -> options.Options:
+    given = {flag.partition("=")[0] for flag in wanted.apiserver_flags}
+    implied = ensure_front_proxy(directory)
+    if "--authorization-config" not in given:
+        implied.append("--authorization-mode=Node,RBAC")
+    if "serviceaccount-controller" not in controllers:  # no Pod would be admitted
+        implied.append("--disable-admission-plugins=ServiceAccount")
+    if wanted.hollow_nodes:
+        implied.append("--kubelet-preferred-address-types=InternalDNS,Hostname,InternalIP,ExternalDNS,ExternalIP")
     return options.parse(
         [
             f"--etcd-servers={store}", f"--bind-address={wanted.bind_address}", f"--secure-port={wanted.secure_port}",
             f"--cert-dir={directory / 'pki'}", f"--tls-cert-file={identity.certificate}",
             f"--tls-private-key-file={identity.key}", f"--client-ca-file={identity.ca}",
-            f"--token-auth-file={identity.token_file}", "--authorization-mode=Node,RBAC",
+            f"--token-auth-file={identity.token_file}",
             "--enable-admission-plugins=NodeRestriction", "--enable-bootstrap-token-auth=true",
             f"--service-account-key-file={identity.service_account_public}",
             f"--service-account-signing-key-file={identity.service_account_key}",
             f"--service-account-issuer={ISSUER}", f"--service-cluster-ip-range={wanted.service_cluster_ip_range}",
+            *implied, *wanted.apiserver_flags,
         ]
     )  # fmt: skip
 
@@ -139,48 +172,71 @@ def _kubeconfig(url: str, identity: Identity) -> bytes:
     return orjson.dumps(config, option=orjson.OPT_INDENT_2 | orjson.OPT_APPEND_NEWLINE)
 
 
-async def _register_nodes(url: str, identity: Identity, number: int) -> None:
-    """Register the hollow Nodes before the control plane reports that it is ready."""
+def _client(url: str, identity: Identity, user: str, agent: str) -> ApiClient:
+    return ApiClient(ClientConfig(servers=(url,), ca_file=identity.ca, token=identity.tokens[user]), user_agent=agent)
+
+
+@contextlib.asynccontextmanager
+async def _registered_nodes(url: str, identity: Identity, number: int) -> AsyncIterator[None]:
+    """Register the hollow Nodes, and serve their kubelet API for the duration of the block."""
+    from cluster.single_process.hollow import kubelet_api
     from cluster.single_process.hollow_nodes import HollowNodes
 
-    config = ClientConfig(servers=(url,), ca_file=identity.ca, token=identity.tokens[NODES])
-    async with ApiClient(config, user_agent="hollow-nodes") as client:
-        await HollowNodes(client, number).register()
+    async with kubelet_api.serving(identity.certificate, identity.key) as port:
+        async with _client(url, identity, NODES, "hollow-nodes") as client:
+            await HollowNodes(client, number).register(port)
+        yield
 
 
-async def _run_parts(url: str, identity: Identity, wanted: Settings) -> None:
-    """Import and run the components in the background while the API server is already serving."""
-    async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as tasks:
+@contextlib.asynccontextmanager
+async def _running_parts(url: str, identity: Identity, wanted: Settings) -> AsyncIterator[None]:
+    """Run the components for the duration of the block. They are imported while the API server is already serving."""
+    parts: list[tuple[str, Callable[[], Awaitable[None]]]] = []
+    async with contextlib.AsyncExitStack() as stack:
 
         async def client(user: str, agent: str) -> ApiClient:
-            config = ClientConfig(servers=(url,), ca_file=identity.ca, token=identity.tokens[user])
-            return await stack.enter_async_context(ApiClient(config, user_agent=agent))
+            return await stack.enter_async_context(_client(url, identity, user, agent))
 
-        await asyncio.to_thread(importlib.import_module, "cluster.controller_manager.manager")
-        from cluster.controller_manager.context import ManagerSettings
-        from cluster.controller_manager.manager import run_controllers
+        if wanted.controllers:
+            await asyncio.to_thread(importlib.import_module, "cluster.controller_manager.manager")
+            from cluster.controller_manager.context import ManagerSettings
+            from cluster.controller_manager.manager import run_controllers
 
-        managed = ManagerSettings(
-            allocate_node_cidrs=True,
-            cluster_cidr=settings.POD_CIDR,
-            root_ca_file=identity.ca,
-            service_account_key_file=identity.service_account_key,
-            signing_cert_file=identity.ca,
-            signing_key_file=identity.ca_key,
-        )
-        manager = await client(CONTROLLER_MANAGER, "kube-controller-manager")
-        controllers = functools.partial(run_controllers, manager, managed, wanted="*", own_accounts=True)
-        tasks.create_task(keep_running("controllers", controllers))
-        await asyncio.to_thread(importlib.import_module, "cluster.scheduler.scheduler")
-        from cluster.scheduler.scheduler import Scheduler
+            managed = ManagerSettings(
+                allocate_node_cidrs=True,
+                cluster_cidr=settings.POD_CIDR,
+                root_ca_file=identity.ca,
+                service_account_key_file=identity.service_account_key,
+                signing_cert_file=identity.ca,
+                signing_key_file=identity.ca_key,
+            )
+            manager = await client(CONTROLLER_MANAGER, "kube-controller-manager")
+            run = functools.partial(run_controllers, manager, managed, wanted=wanted.controllers, own_accounts=True)
+            parts.append(("controllers", run))
+        if wanted.scheduler:
+            await asyncio.to_thread(importlib.import_module, "cluster.scheduler.scheduler")
+            from cluster.scheduler.scheduler import Scheduler
 
-        scheduler = await client(SCHEDULER, "kube-scheduler")
-        tasks.create_task(keep_running("scheduler", lambda: Scheduler(scheduler).run()))
+            scheduler = await client(SCHEDULER, "kube-scheduler")
+            parts.append(("scheduler", lambda: Scheduler(scheduler).run()))
         if wanted.hollow_nodes:
             from cluster.single_process.hollow_nodes import HollowNodes
 
             nodes = await client(NODES, "hollow-nodes")
-            tasks.create_task(keep_running("hollow nodes", lambda: HollowNodes(nodes, wanted.hollow_nodes).run()))
+            hollow = functools.partial(HollowNodes, nodes, wanted.hollow_nodes, wanted.hollow_job_seconds)
+            parts.append(("hollow nodes", lambda: hollow().run()))
+        tasks = [asyncio.create_task(keep_running(name, part), name=name) for name, part in parts]
+        try:
+            yield
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def _run_parts(url: str, identity: Identity, wanted: Settings) -> None:
+    async with _running_parts(url, identity, wanted):
+        await asyncio.Event().wait()
 
 
 async def keep_running(name: str, part: Callable[[], Awaitable[None]]) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 from cluster.pki.authority import Authority, load_authority, make_authority
 from cluster.pki.catalogue import CERTIFICATES, ClusterFacts, HostFacts
 from cluster.pki.inspect import needs_renewal
-from cluster.pki.issue import CertificateContent, issue_key_pair
+from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from cluster.pki.service_account_key import make_service_account_key
 from cluster.process.atomic_file import write_atomically
 
@@ -74,8 +74,8 @@ def ensure_identity(
         directory / "tokens.csv",
         _tokens(directory / "tokens.csv", users),
     )
-    authority = _authority(identity)
-    _serving_certificate(identity, authority, _content(addresses, service_address))
+    authority = _authority("kubernetes", identity.ca, identity.ca_key)
+    _certificate(identity.certificate, identity.key, authority, _content(addresses, service_address))
     if not (identity.service_account_key.exists() and identity.service_account_public.exists()):
         private, public = make_service_account_key()
         write_atomically(identity.service_account_public, public)
@@ -83,13 +83,27 @@ def ensure_identity(
     return identity
 
 
-def _authority(identity: Identity) -> Authority:
-    if identity.ca.exists() and identity.ca_key.exists():
-        return load_authority(identity.ca.read_bytes(), identity.ca_key.read_bytes())
-    authority = make_authority("kubernetes", now=dt.datetime.now(dt.UTC))
-    write_atomically(identity.ca_key, authority.key_pem)
+def ensure_front_proxy(directory: Path) -> list[str]:
+    """Create the credentials with which the API server calls aggregated servers, and return its flags for them."""
+    pki, name = directory / "pki", "front-proxy-client"
+    ca, certificate, key = pki / "front-proxy-ca.crt", pki / f"{name}.crt", pki / f"{name}.key"
+    authority = _authority("front-proxy-ca", ca, ca.with_suffix(".key"))
+    _certificate(certificate, key, authority, CertificateContent(name, usages=(Usage.CLIENT,)))
+    return [
+        f"--requestheader-client-ca-file={ca}", f"--requestheader-allowed-names={name}",
+        "--requestheader-username-headers=X-Remote-User", "--requestheader-group-headers=X-Remote-Group",
+        "--requestheader-extra-headers-prefix=X-Remote-Extra-",
+        f"--proxy-client-cert-file={certificate}", f"--proxy-client-key-file={key}",
+    ]  # fmt: skip
+
+
+def _authority(name: str, certificate: Path, key: Path) -> Authority:
+    if certificate.exists() and key.exists():
+        return load_authority(certificate.read_bytes(), key.read_bytes())
+    authority = make_authority(name, now=dt.datetime.now(dt.UTC))
+    write_atomically(key, authority.key_pem)
     # Write the certificate last, so that an incomplete pair is regenerated.
-    write_atomically(identity.ca, authority.certificate_pem)
+    write_atomically(certificate, authority.certificate_pem)
     return authority
 
 
@@ -98,16 +112,16 @@ def _content(addresses: tuple[str, ...], service_address: str) -> CertificateCon
     return entry.content(HostFacts("localhost", addresses), ClusterFacts(service_address=service_address))
 
 
-def _serving_certificate(identity: Identity, authority: Authority, wanted: CertificateContent) -> None:
+def _certificate(certificate: Path, key: Path, authority: Authority, wanted: CertificateContent) -> None:
     now = dt.datetime.now(dt.UTC)
-    if identity.certificate.exists() and identity.key.exists():
-        have = identity.certificate.read_bytes()
+    if certificate.exists() and key.exists():
+        have = certificate.read_bytes()
         if not needs_renewal(have, wanted, authority.certificate_pem, now=now):
             return
     pair = issue_key_pair(authority, wanted, now=now, lifetime=SERVING_LIFETIME)
-    identity.certificate.unlink(missing_ok=True)
-    write_atomically(identity.key, pair.key_pem)
-    write_atomically(identity.certificate, pair.certificate_pem)
+    certificate.unlink(missing_ok=True)
+    write_atomically(key, pair.key_pem)
+    write_atomically(certificate, pair.certificate_pem)
 
 
 def _tokens(path: Path, users: Mapping[str, str]) -> dict[str, str]:

@@ -16,7 +16,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import ServiceUnavailable
-from cluster.settings import LOCAL_VOLUMES_DIR
+from cluster.settings import HOLLOW_RUNTIME, LOCAL_VOLUMES_DIR
 
 FINALIZER = "hanse.io/local"
 """Kept on a volume until its directory is deleted or can no longer be deleted."""
@@ -138,7 +138,10 @@ def host_of_volume(volume: Object) -> str:
 
 def has_kubelet(node: Object) -> bool:
     """Return whether the Node has a kubelet. Hollow Nodes do not, so their volumes have no storage."""
-    endpoints = (node.get("status") or {}).get("daemonEndpoints") or {}
+    status = node.get("status") or {}
+    if (status.get("nodeInfo") or {}).get("containerRuntimeVersion", "").startswith(f"{HOLLOW_RUNTIME}://"):
+        return False
+    endpoints = status.get("daemonEndpoints") or {}
     return bool((endpoints.get("kubeletEndpoint") or {}).get("Port"))
 
 

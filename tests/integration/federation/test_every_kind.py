@@ -86,8 +86,8 @@ class Clients:
 @pytest.fixture(scope="module")
 def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     with (
-        control_plane(hollow_nodes=1) as east,
-        control_plane(hollow_nodes=1) as west,
+        control_plane(hollow_nodes=1, job_seconds="forever") as east,
+        control_plane(hollow_nodes=1, job_seconds="forever") as west,
         federation_apiserver(tmp_path_factory.mktemp("federation")) as endpoint,
         controllers(endpoint),
     ):
