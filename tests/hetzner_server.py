@@ -34,7 +34,7 @@ class RefusalError(Exception):
 def _type(number: int, name: str, price: str) -> dict[str, Any]:
     prices = [{"location": one["name"], "price_monthly": {"net": price, "gross": price}} for one in LOCATIONS]
     places = [{**one, "available": True, "recommended": True, "deprecation": None} for one in LOCATIONS]
-    known = {"cores": 2, "memory": 4.0, "architecture": "x86"}
+    known = {"cores": 2, "memory": 4.0, "disk": 40, "architecture": "x86"}
     return {"id": number, "name": name, **known, "prices": prices, "locations": places}
 
 
@@ -45,7 +45,7 @@ class Project:
         self.things: dict[str, dict[int, dict[str, Any]]] = {
             "server_types": {1: _type(1, "cx-small", "4.00"), 2: _type(2, SCARCE, "5.00")},
             "locations": {one["id"]: one for one in LOCATIONS},
-            "images": {7: {"id": 7, "name": "debian-12", "architecture": "x86", "type": "system"}},
+            "images": {7: {"id": 7, "name": "debian-13", "architecture": "x86", "status": "available", "disk_size": 5}},
         }
         self.lock = threading.Lock()
         self.calls: list[str] = []

@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from cluster.cli_support.cloud_defaults import DEFAULT_AWS_TYPES, DEFAULT_NETWORK
+from cluster.cli_support.cloud_defaults import DEFAULT_AWS_TYPES, DEFAULT_IMAGE, DEFAULT_NETWORK
 
 Command = Callable[..., None]
 Decorator = Callable[[Command], Command]
@@ -43,7 +43,9 @@ CLOUD_OPTIONS = (
         + ").",
     ),
     click.option("--spot-workers", is_flag=True, help="AWS: run workers on Spot Instances, which AWS may reclaim."),
-    click.option("--image", default="", help="Cloud: Debian 12 image (default: the newest)."),
+    click.option(
+        "--image", default="", help=f"Cloud: debian-VERSION, ubuntu-VERSION or an image ID (default: {DEFAULT_IMAGE})."
+    ),
     click.option("--aws-profile", default="", help="AWS: credentials profile."),
     click.option("--network", default="", help=f"Cloud: CIDR of the host network (default: {DEFAULT_NETWORK})."),
     click.option("--subnets", default="", help="AWS: IDs of existing subnets, one per zone."),

@@ -14,6 +14,7 @@ from provisioner.journal import Journal
 from provisioner.machines.aws import choose as aws_choices, cluster_resources as aws_resources
 from provisioner.machines.aws.driver import AwsDriver
 from provisioner.machines.aws.session import Session
+from provisioner.machines.cloud.images import image_name
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.machines.cloud.options import Choices, CloudOptions
 from provisioner.machines.hetzner import choose as hetzner_choices, cluster_resources as hetzner_resources
@@ -104,7 +105,9 @@ def _new_settings(provider: Provider, options: CloudOptions) -> CloudSettings:
         substitutes=tuple(others),
         spot_workers=options.spot_workers,
         etcd_gib=ETCD_GIB if provider is Provider.AWS else 0,
+        architecture=chosen.architecture,
         image=chosen.image,
+        image_name=image_name(options.image),
         user=chosen.user,
         profile=options.profile,
         admin_cidrs=options.admin_cidrs,
@@ -172,13 +175,17 @@ def _role(provider: Provider, options: CloudOptions) -> str:
     return options.control_role or MADE
 
 
+def _is_same_image(have: CloudSettings, options: CloudOptions) -> bool:
+    return not options.image or image_name(options.image) in (have.image, have.image_name)
+
+
 def _reject_immutable_changes(home: ClusterHome, have: CloudSettings, options: CloudOptions) -> None:
     requested = {
         "--region": (options.region, have.region),
         "--zones": (options.zones, have.zones),
         "--instance-type": (options.instance_types, (have.instance_type, *have.substitutes)),
         "--spot-workers": ("yes" if options.spot_workers else "", "yes" if have.spot_workers else "no"),
-        "--image": (options.image, have.image),
+        "--image": ("" if _is_same_image(have, options) else options.image, have.image_name or have.image),
         "--network": (options.network, have.network),
         "--dns-name": (options.dns_name, have.dns_name),
         "--private": (options.private, have.way_out),

@@ -384,7 +384,7 @@ def test_killed_runs_resume_under_eventual_consistency(aws: None, tmp_path: path
     assert account_resources() == before
 
 
-@pytest.mark.parametrize("late_looks", [1, 2], ids=["until the run has begun", "until its call"])
+@pytest.mark.parametrize("late_looks", [2, 3], ids=["until the run has begun", "until its call"])
 def test_machine_is_created_once_while_its_predecessor_is_still_listed(
     aws: None, tmp_path: pathlib.Path, late_looks: int
 ) -> None:

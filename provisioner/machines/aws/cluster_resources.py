@@ -24,6 +24,7 @@ from inventory.sources.cloud import (
     InternetAccess,
     has_load_balancer,
     is_control,
+    machine_of,
     nat_network,
     zone_networks,
 )
@@ -102,14 +103,15 @@ def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) ->
         identity: The private SSH host key.
     """
     etcd_gib = settings.etcd_gib if host.has(Role.ETCD) else 0
+    machine = machine_of(settings, host.name)
     made = {
         "zone": host.labels[ZONE_LABEL],
         "address": host.address,
         "groups": ("members", "control" if is_control(host) else "workers"),
         "type": host.labels[TYPE_LABEL],
         "spot": placement_of(settings, host).is_spot,
-        "image": settings.image,
-        "gib": ROOT_GIB,
+        "image": machine.image,
+        "gib": machine.disk_gib or ROOT_GIB,
         # Needed to reach image registries; security groups block inbound traffic. Private subnets use another route.
         "has_public_address": settings.is_public
         or (settings.given is None and settings.way_out == InternetAccess.ADDRESSES),

@@ -2,10 +2,12 @@
 
 import ipaddress
 from collections.abc import Collection, Mapping, Sequence
+from typing import Any
 
+from cluster.net.aws_subnets import public_subnets
 from inventory.sources.cloud import FIRST_HOST, ExistingNetwork
 from provisioner.errors import InventoryError
-from provisioner.machines.aws.session import Session, translate_errors
+from provisioner.machines.aws.session import Session, every, translate_errors
 
 REQUIRED_FREE_ADDRESSES = 32
 """Consecutive free addresses that a cluster needs, so that it can grow."""
@@ -14,7 +16,7 @@ REQUIRED_FREE_ADDRESSES = 32
 def read_given(session: Session, subnets: Sequence[str]) -> ExistingNetwork:
     """Read the given subnets. Raises InventoryError, CloudError."""
     with translate_errors("describe the subnets"):
-        known = session.ec2.describe_subnets(SubnetIds=list(subnets))["Subnets"]
+        known = every(session.ec2, "describe_subnets", "Subnets", SubnetIds=list(subnets))
         vpcs = sorted({one["VpcId"] for one in known})
         zones = [one["AvailabilityZone"] for one in known]
         if len(vpcs) != 1 or len(set(zones)) != len(zones):
@@ -24,14 +26,7 @@ def read_given(session: Session, subnets: Sequence[str]) -> ExistingNetwork:
                 next_step="Specify subnets of one VPC, one per zone.",
             )
         network = session.ec2.describe_vpcs(VpcIds=vpcs)["Vpcs"][0]["CidrBlock"]
-        requested = [{"Name": "subnet-id", "Values": list(subnets)}]
-        pages = session.ec2.get_paginator("describe_network_interfaces").paginate(Filters=requested)
-        taken = {
-            one["PrivateIpAddress"]
-            for page in pages
-            for interface in page["NetworkInterfaces"]
-            for one in interface["PrivateIpAddresses"]
-        }
+        taken = {address for interface in interfaces_in(session, subnets) for address in addresses_of(interface)}
     networks = {one["AvailabilityZone"]: one["CidrBlock"] for one in known}
     return ExistingNetwork(
         vpc=vpcs[0],
@@ -40,6 +35,28 @@ def read_given(session: Session, subnets: Sequence[str]) -> ExistingNetwork:
         networks=networks,
         first_host=first_free_offset(networks, taken),
     )
+
+
+def interfaces_in(session: Session, subnets: Sequence[str]) -> list[Any]:
+    requested = [{"Name": "subnet-id", "Values": list(subnets)}]
+    return every(session.ec2, "describe_network_interfaces", "NetworkInterfaces", Filters=requested)
+
+
+def addresses_of(interface: Mapping[str, Any]) -> list[str]:
+    return [one["PrivateIpAddress"] for one in interface["PrivateIpAddresses"]]
+
+
+def require_public(session: Session, given: ExistingNetwork) -> None:
+    """Raise InventoryError unless all subnets have a route to an Internet gateway."""
+    with translate_errors("describe the route tables"):
+        requested = [{"Name": "vpc-id", "Values": [given.vpc]}]
+        tables = every(session.ec2, "describe_route_tables", "RouteTables", Filters=requested)
+    if private := sorted({*given.subnets.values()} - public_subnets(given.subnets.values(), tables)):
+        raise InventoryError(
+            f"the masters cannot have public addresses in {', '.join(private)}",
+            why="these subnets have no route to an Internet gateway",
+            next_step="Specify public subnets, or add --ssh-via private if you have a VPN.",
+        )
 
 
 def first_free_offset(networks: Mapping[str, str], taken: Collection[str]) -> int:

@@ -16,7 +16,9 @@ from provisioner.machines.cloud.driver import (
     DeniedError,
     InUseError,
     NotYetError,
+    RejectedError,
     SpentTokenError,
+    UncertainError,
 )
 
 _IN_USE = (
@@ -24,28 +26,67 @@ _IN_USE = (
     "ResourceInUse",
     "InvalidIPAddress.InUse",
     "InvalidGroup.InUse",
-    "OperationNotPermitted",
     "VolumeInUse",
 )
-_CAPACITY = ("InsufficientInstanceCapacity", "InsufficientHostCapacity", "Unsupported", "UnfulfillableCapacity")
-
+_CAPACITY = (
+    "InsufficientFreeAddressesInSubnet",
+    "InsufficientHostCapacity",
+    "InsufficientInstanceCapacity",
+    "MaxSpotInstanceCountExceeded",
+    "UnfulfillableCapacity",
+    "Unsupported",
+)
 _DENIED = ("UnauthorizedOperation", "AccessDenied", "AccessDeniedException")
-_BUSY = ("InternalError", "RequestLimitExceeded", "ServiceUnavailable", "Throttling", "Unavailable")
+_THROTTLED = ("RequestLimitExceeded", "Throttling", "PriorRequestNotComplete", "ConcurrentModification")
 _LATE = (
+    "DeleteConflict",
+    "Gateway.NotAttached",
+    "IncorrectInstanceState",
     "InvalidAllocationID.NotFound",
+    "InvalidElasticIpID.NotFound",
+    "InvalidGatewayID.NotFound",
     "InvalidGroup.NotFound",
+    "InvalidInstanceID",
     "InvalidInstanceID.NotFound",
     "InvalidInternetGatewayID.NotFound",
     "InvalidKeyPair.NotFound",
+    "InvalidNatGatewayID.NotFound",
     "InvalidRouteTableID.NotFound",
+    "InvalidSecurityGroup",
+    "InvalidSubnet",
     "InvalidSubnetID.NotFound",
     "InvalidVolume.NotFound",
     "InvalidVpcID.NotFound",
     "LoadBalancerNotFound",
+    "NatGatewayNotFound",
     "NoSuchEntity",
+    "SubnetNotFound",
     "TargetGroupNotFound",
 )
-"""Errors caused by eventual consistency: a new resource may not be visible everywhere yet."""
+"""Errors caused by eventual consistency: a new resource or state may not be visible everywhere yet."""
+_REPEATED = (
+    "DuplicateListener",
+    "DuplicateLoadBalancerName",
+    "DuplicateTargetGroupName",
+    "EntityAlreadyExists",
+    "InvalidGroup.Duplicate",
+    "InvalidKeyPair.Duplicate",
+    "InvalidPermission.Duplicate",
+    "InvalidSubnet.Conflict",
+    "Resource.AlreadyAssociated",
+    "RouteAlreadyExists",
+)
+"""Errors of a request that was sent again because the response to the first one was lost."""
+_FIXES = {
+    "AuthFailure.ServiceLinkedRoleCreationNotPermitted": "Grant these credentials iam:CreateServiceLinkedRole for "
+    "spot.amazonaws.com, then run again.",
+    "PendingVerification": "AWS is still verifying this account for the region. Run again when it has finished.",
+} | dict.fromkeys(
+    ("AuthFailure", "InvalidClientTokenId", "ExpiredToken", "RequestExpired"),
+    "Renew the credentials (AWS_PROFILE, or AWS_ACCESS_KEY_ID in the environment), then run again.",
+)
+_SERVER_ERROR = 500
+_GLOBAL_REGION = "us-east-1"
 
 
 class Session:
@@ -54,7 +95,6 @@ class Session:
     def __init__(self, region: str, profile: str = "") -> None:
         try:
             import boto3
-            from botocore.config import Config
             from botocore.exceptions import BotoCoreError
         except ImportError as error:
             raise InventoryError(
@@ -63,25 +103,42 @@ class Session:
                 next_step=f"Install it: `{install_command('aws')}`.",
             ) from error
         try:
-            session = boto3.Session(region_name=region or None, profile_name=profile or None)
+            self._session = boto3.Session(region_name=region or None, profile_name=profile or None)
         except BotoCoreError as error:
             raise _no_credentials_error(error) from error
-        if not session.region_name:
+        if not self._session.region_name:
             raise InventoryError(
                 "no AWS region specified",
                 why="neither --region nor the AWS configuration sets one",
                 next_step="Specify one, e.g. --region eu-central-1.",
             )
-        self.region: str = session.region_name
-        # Retry throttled calls with backoff, except RunInstances, which reports insufficient capacity as a 500.
-        retrying = Config(connect_timeout=10, read_timeout=60, retries={"max_attempts": 8, "mode": "standard"})
-        once = Config(connect_timeout=10, read_timeout=60, retries={"total_max_attempts": 1})
-        self.ec2: Any = session.client("ec2", config=retrying)
-        self.ec2_once: Any = session.client("ec2", config=once)
-        self.elb: Any = session.client("elbv2", config=retrying)
-        self.iam: Any = session.client("iam", config=retrying)
-        self.route53: Any = session.client("route53", config=retrying)
-        self.quotas: Any = session.client("service-quotas", config=retrying)
+        self.region: str = self._session.region_name
+        self.ec2 = self._client("ec2")
+        self.ec2_once = self._client("ec2", attempts=1)
+        """For calls that a retry would duplicate, and RunInstances, which reports insufficient capacity as a 500."""
+        self.elb = self._client("elbv2")
+        self.iam = self._client("iam")
+        self.route53 = self._client("route53")
+        self.quotas = self._client("service-quotas")
+        self.sts = self._client("sts")
+        self.free_tier = self._client("freetier", attempts=2, region=_GLOBAL_REGION)
+
+    def _client(self, service: str, *, attempts: int = 9, region: str | None = None) -> Any:
+        from botocore.config import Config
+
+        retries = {"total_max_attempts": attempts, "mode": "standard"}
+        config = Config(connect_timeout=10, read_timeout=60, retries=retries)
+        return self._session.client(service, region_name=region, config=config)
+
+
+def every(client: Any, call: str, where: str, **parameters: Any) -> list[Any]:
+    """Return the items under the key `where` of all result pages."""
+    pages = (
+        client.get_paginator(call).paginate(**parameters)
+        if client.can_paginate(call)
+        else [getattr(client, call)(**parameters)]
+    )
+    return [one for page in pages for one in page.get(where, ())]
 
 
 def code_of(error: Exception) -> str:
@@ -100,31 +157,43 @@ def translate_errors(what: str) -> Iterator[None]:
     except NoCredentialsError as error:
         raise _no_credentials_error(error) from error
     except (BotoCoreError, ClientError) as error:
-        code = code_of(error)
-        next_step = _suggested_fix(code, getattr(error, "operation_name", ""))
-        raise _error_class(code)(f"cannot {what} on AWS", why=str(error), next_step=next_step) from error
+        next_step = _suggested_fix(code_of(error), getattr(error, "operation_name", ""), str(error))
+        raise _error_class(error)(f"cannot {what} on AWS", why=str(error), next_step=next_step) from error
 
 
-def _error_class(code: str) -> type[CloudError]:
-    if code in _IN_USE:
-        return InUseError
-    if code in _CAPACITY:
-        return CapacityError
-    if code in _DENIED:
-        return DeniedError
-    if code == "IdempotentInstanceTerminated":
-        return SpentTokenError
-    return NotYetError if code in (*_LATE, *_BUSY) else CloudError
+def _error_class(error: Exception) -> type[CloudError]:
+    from botocore.exceptions import HTTPClientError
+
+    code = code_of(error)
+    classes = (
+        (_IN_USE, InUseError),
+        (_CAPACITY, CapacityError),
+        (_DENIED, DeniedError),
+        (("IdempotentInstanceTerminated",), SpentTokenError),
+        ((*_LATE, *_THROTTLED), NotYetError),
+        (_REPEATED, UncertainError),
+    )
+    if found := next((kind for codes, kind in classes if code in codes), None):
+        return found
+    status = (getattr(error, "response", None) or {}).get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
+    if status >= _SERVER_ERROR or isinstance(error, HTTPClientError):
+        return UncertainError
+    return RejectedError if status else CloudError
 
 
-def _suggested_fix(code: str, call: str) -> str:
+def _suggested_fix(code: str, call: str, message: str) -> str:
     """Return the suggested fix for an error code from the API operation `call`."""
     if code in _CAPACITY:
         return (
             "Run again later, or create a cluster with other --zones or more types (--instance-type "
             "m6i.large,m5.large)."
         )
-    if "LimitExceeded" in code or code == "VcpuLimitExceeded":
+    if code == "InvalidParameterCombination" and "Free Tier" in message:
+        return (
+            "The account is on the AWS free plan. Run again with --instance-type c7i-flex.large,m7i-flex.large, or "
+            "upgrade to a paid plan."
+        )
+    if ("LimitExceeded" in code and code not in _THROTTLED) or code.startswith("TooMany"):
         return "Request a higher quota in Service Quotas, or delete unneeded resources, then run again."
     if code in _DENIED:
         if "Role" in call or "InstanceProfile" in call:
@@ -134,9 +203,7 @@ def _suggested_fix(code: str, call: str) -> str:
                 "--control-role none."
             )
         return "Grant these credentials the permissions listed in docs/aws.md, then run again."
-    if code in ("AuthFailure", "InvalidClientTokenId", "ExpiredToken", "RequestExpired"):
-        return "Renew the credentials (AWS_PROFILE, or AWS_ACCESS_KEY_ID in the environment), then run again."
-    return "Correct the cause, then run the same command to resume."
+    return _FIXES.get(code, "Correct the cause, then run the same command to resume.")
 
 
 def _no_credentials_error(error: Exception) -> InventoryError:

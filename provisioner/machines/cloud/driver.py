@@ -20,8 +20,16 @@ class InUseError(CloudError):
     """Another resource still depends on this one. Retrying later may succeed."""
 
 
-class DeniedError(CloudError):
-    """The credentials lack permission. Nothing was changed."""
+class RejectedError(CloudError):
+    """The cloud rejected the request as such. Nothing was changed, and repeating it does not help."""
+
+
+class DeniedError(RejectedError):
+    """The credentials lack permission."""
+
+
+class UncertainError(CloudError):
+    """The request, or an earlier attempt at it, may have taken effect. Look for the resource before repeating it."""
 
 
 class NotYetError(CloudError):

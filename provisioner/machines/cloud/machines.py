@@ -29,6 +29,7 @@ from provisioner.machines.cloud.driver import (
     InUseError,
     NotYetError,
     SpentTokenError,
+    UncertainError,
     Volume,
 )
 from provisioner.machines.programs import require_ssh
@@ -146,7 +147,15 @@ class CloudMachines:
 
     async def create(self, hosts: Sequence[HostSpec], report: Report) -> None:
         require_ssh()
-        machines = [resource for host in hosts for resource in self._machine(host, self._identity(host))]
+        states = await asyncio.to_thread(self.observe, hosts)
+        machines = [
+            resource
+            for host in hosts
+            for resource in self._machine(
+                host, self._identity(host) if states[host.name] is MachineState.ABSENT else ""
+            )
+            if resource.kind != MACHINE or states[host.name] is MachineState.ABSENT
+        ]
         await self._make([*self._network, *machines], report)
         await self._wait_running([host.name for host in hosts])
 
@@ -256,7 +265,11 @@ class CloudMachines:
             self._reach(f"make {resource.name}")
             try:
                 made = self._driver.make(resource, existing, token)
-            except (NotYetError, InUseError):  # a dependency is not visible yet, or the address is not free yet
+            except (
+                NotYetError,
+                InUseError,
+                UncertainError,
+            ):  # a dependency is not visible yet, or the address is not free yet
                 if time.monotonic() > deadline:
                     raise
                 time.sleep(self._poll_interval)

@@ -13,6 +13,8 @@ class CloudOptions:
     zones: tuple[str, ...] = ()
     instance_types: tuple[str, ...] = ()
     """The preferred type, followed by fallbacks."""
+    architecture: str = ""
+    """amd64 or arm64. By default, that of the instance types or the image."""
     spot_workers: bool = False
     image: str = ""
     profile: str = ""
@@ -39,7 +41,9 @@ class Choices:
     region: str
     zones: tuple[str, ...]
     instance_types: tuple[str, ...]
+    architecture: str
     image: str
+    """The image's ID."""
     user: str
     """The SSH user."""
     given: ExistingNetwork | None = None

@@ -1,49 +1,115 @@
-"""Choose defaults on Hetzner: locations, server type and image. Read-only."""
+"""Choose and check the locations, server types and image on Hetzner. Read-only."""
 
+import ipaddress
 from collections.abc import Sequence
 from typing import Any
 
 from provisioner.errors import InventoryError
+from provisioner.machines.cloud.images import AMD64, ARM64, common_architecture, image_name
 from provisioner.machines.cloud.options import Choices, CloudOptions
-from provisioner.machines.hetzner.session import open_client, translate_errors
+from provisioner.machines.hetzner.session import code_of, open_client, translate_errors
 
 REGION = "eu-central"
-IMAGE = "debian-12"
 MAX_ZONES = 3
 CORES, GIB = 2, 4
 """The minimum size of a master."""
+_ARCHITECTURES = {"x86": AMD64, "arm": ARM64}
+_PRIVATE_RANGES = tuple(map(ipaddress.IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
+_LONGEST_PREFIX = 24
 
 
 def choose(options: CloudOptions) -> Choices:
-    """Fill in the options that were not given. Raises InventoryError, CloudError."""
-    client, region = open_client(), options.region or REGION
-    with translate_errors("list server types, locations and images"):
+    """Fill in the options that were not given, and check the others. Raises InventoryError, CloudError."""
+    _require_private(options.network)
+    client, region, name = open_client(), options.region or REGION, image_name(options.image)
+    with translate_errors("list server types and locations"):
         types, locations = client.server_types.get_all(), client.locations.get_all()
-        image = client.images.get_by_name_and_architecture(options.image or IMAGE, "x86")
-    region_zones = sorted(one.name for one in locations if one.network_zone == region)
-    if not region_zones:
+    zones = _candidate_zones(locations, region, options.zones)
+    known = {one.name: one for one in types}
+    if unknown := [kind for kind in options.instance_types if kind not in known]:
+        raise InventoryError(
+            f"Hetzner has no server type {', '.join(unknown)}",
+            why=f"it has {', '.join(sorted(known))}",
+            next_step="Specify one of these with --instance-type.",
+        )
+    image = _image(client, name, "") if name.isdecimal() else None
+    sources = {kind: known[kind] for kind in options.instance_types} | ({f"image {name}": image} if image else {})
+    architecture = common_architecture(
+        {"the requested architecture": options.architecture}
+        | {source: _ARCHITECTURES.get(one.architecture, one.architecture) for source, one in sources.items()}
+    )
+    built_for = next(theirs for theirs, ours in _ARCHITECTURES.items() if ours == architecture)
+    image = image or _image(client, name, built_for)
+    fitting = [one for one in types if one.architecture == built_for and one.disk >= image.disk_size]
+    names = options.instance_types or _cheapest(fitting, zones)
+    if small := [kind for kind in names if known[kind].disk < image.disk_size]:
+        raise InventoryError(
+            f"the image {name} does not fit on {', '.join(small)}",
+            why=f"it needs a disk of {image.disk_size:g} GB",
+            next_step="Specify a larger --instance-type.",
+        )
+    offered = [zone for zone in zones if _offers(types, names[0], zone)]
+    if not offered or (options.zones and len(offered) < len(options.zones)):
+        raise InventoryError(
+            f"{names[0]} is not available in {', '.join(zone for zone in zones if zone not in offered)}",
+            why="the type is sold out, deprecated, or offered only in other locations",
+            next_step="Specify another --instance-type or other --zones.",
+        )
+    return Choices(
+        region=region,
+        zones=options.zones or tuple(offered[:MAX_ZONES]),
+        instance_types=names,
+        architecture=architecture,
+        image=str(image.id),
+        user="root",
+    )
+
+
+def _require_private(text: str) -> None:
+    network = ipaddress.IPv4Network(text) if text else None
+    if network and (network.prefixlen > _LONGEST_PREFIX or not any(map(network.subnet_of, _PRIVATE_RANGES))):
+        raise InventoryError(
+            f"{text} cannot be used on Hetzner",
+            why=f"the network must be a /{_LONGEST_PREFIX} or larger within {', '.join(map(str, _PRIVATE_RANGES))}",
+            next_step="Specify another --network, e.g. 10.90.0.0/16.",
+        )
+
+
+def _candidate_zones(locations: Sequence[Any], region: str, requested: Sequence[str]) -> Sequence[str]:
+    """Return the requested locations, or all of the region. Raises InventoryError."""
+    zones = sorted(one.name for one in locations if one.network_zone == region)
+    if not zones:
         raise InventoryError(
             f"Hetzner has no region {region}",
             why=f"it has {', '.join(sorted({one.network_zone for one in locations}))}",
             next_step="Specify one of these with --region.",
         )
-    if image is None:
+    if outside := [zone for zone in requested if zone not in zones]:
         raise InventoryError(
-            f"Hetzner has no image {options.image or IMAGE}",
-            why="no public or private x86 image has that name",
-            next_step="Specify another with --image.",
+            f"the region {region} has no location {', '.join(outside)}",
+            why=f"a private network spans only one region, and this one has {', '.join(zones)}",
+            next_step="Specify other --zones, or their --region.",
         )
-    names = options.instance_types or _cheapest(types, region_zones)
-    offered = [zone for zone in options.zones or region_zones if _offers(types, names[0], zone)]
-    if not offered or (options.zones and len(offered) < len(options.zones)):
+    return requested or zones
+
+
+def _image(client: Any, name: str, architecture: str) -> Any:
+    """Return the image with this ID, or with this name and architecture. Raises InventoryError, CloudError."""
+    with translate_errors("list images"):
+        try:
+            images = client.images
+            found = images.get_by_name_and_architecture(name, architecture) if architecture else images.get_by_id(name)
+        except Exception as error:
+            if code_of(error) != "not_found":
+                raise
+            found = None
+    if found is None or found.status != "available":
         raise InventoryError(
-            f"{names[0]} is not available in {', '.join(options.zones or region_zones)}",
-            why="the type is offered only in other locations, or does not exist",
-            next_step="Specify another --instance-type or other --zones.",
+            f"Hetzner has no image {name}",
+            why="no available image has that name or ID; snapshots have no name",
+            next_step="Specify --image debian-13, debian-12, ubuntu-24.04, or the numeric ID of a snapshot.",
         )
-    return Choices(
-        region=region, zones=tuple(offered[:MAX_ZONES]), instance_types=names, image=str(image.id), user="root"
-    )
+    return found
 
 
 def _offers(types: Sequence[Any], name: str, zone: str) -> bool:
@@ -61,7 +127,7 @@ def _cheapest(types: Sequence[Any], zones: Sequence[str]) -> tuple[str, ...]:
     fit = [
         one
         for one in types
-        if one.architecture == "x86" and one.cores >= CORES and one.memory >= GIB
+        if one.cores >= CORES and one.memory >= GIB
         if any(_offers(types, one.name, zone) for zone in zones)
     ]
     if not fit:

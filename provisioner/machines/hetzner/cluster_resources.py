@@ -5,7 +5,7 @@ Hetzner firewalls do not apply to private networks, so the firewall covers only 
 """
 
 from inventory.model import ClusterSpec, HostSpec
-from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL, CloudSettings, has_load_balancer, zone_networks
+from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL, CloudSettings, has_load_balancer, machine_of, zone_networks
 from provisioner.machines.cloud.driver import CloudResource
 from provisioner.machines.cloud.first_boot import user_data
 
@@ -45,7 +45,7 @@ def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) ->
     made = {
         "zone": host.labels[ZONE_LABEL],
         "type": host.labels[TYPE_LABEL],
-        "image": settings.image,
+        "image": machine_of(settings, host.name).image,
         "serves_api": host.serves_api,
         "user_data": user_data(host.name, identity),
     }
