@@ -7,8 +7,11 @@ from cluster.apiserver.registry.strategy import Undo
 from cluster.apiserver.registry.workload_strategies import Generational, JobStrategy
 from cluster.machinery.objects import Object
 from federation.api.kinds import SYSTEM_NAMESPACE, definitions
+from federation.apiserver.admission.annotations import FederationAnnotations
+from federation.apiserver.admission.propagation_warnings import PropagationWarnings
 from federation.apiserver.board.serving import board_pages
 from federation.apiserver.deletion_protection import DeletionProtection
+from federation.apiserver.extensions import FederationExtensions
 from federation.apiserver.member_authorizer import MemberAuthorizer
 from federation.apiserver.member_restriction import MemberRestriction
 from federation.apiserver.returning_members import ReturningMembers
@@ -70,7 +73,8 @@ def profile(federation: str = "") -> Profile:
         namespaces=(SYSTEM_NAMESPACE,),
         only_stores=True,
         plugins_off=PLUGINS_OFF,
-        plugins=(MemberRestriction, DeletionProtection),
+        plugins=(MemberRestriction, DeletionProtection, FederationAnnotations, PropagationWarnings),
+        extensions=FederationExtensions,
         authorizer=MemberAuthorizer,
         token_sources=(ReturningMembers,),
         views=MemberViews,

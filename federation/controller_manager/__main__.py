@@ -73,6 +73,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
     async def lead(client: ApiClient) -> None:
         # Imported late because only the leader needs these modules.
+        from federation.controller_manager.collect_dependents import DependentCollector
         from federation.controllers.admit_agents import AgentCertificateController, Signer
         from federation.controllers.dns.controller import DnsOptions, run_dns_controller
         from federation.controllers.import_services import ServiceImportController
@@ -83,7 +84,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         members = ClusterStatusController(client)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(members.run(), name="members")
-            tasks.create_task(run_propagation(client, members), name="propagation")
+            tasks.create_task(
+                run_propagation(client, members, lambda read: DependentCollector(client, read.templates).run()),
+                name="propagation",
+            )
             remedies = ClusterRemedyController(client, members.clusters, isolated=lambda: members.isolated)
             tasks.create_task(remedies.run(), name="remedies")
             if options.multicluster_services:

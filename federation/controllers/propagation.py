@@ -1,6 +1,7 @@
 """Assembles and runs all propagation controllers on shared informers, for the federation controller manager."""
 
 import asyncio
+from collections.abc import Callable, Coroutine
 
 from cluster.api import resources
 from cluster.client.informer import Informer
@@ -21,9 +22,11 @@ from federation.controllers.status.shadow_replica_sets import ShadowReplicaSets
 from federation.controllers.templates import MAX_BACKOFF, Templates
 from federation.controllers.watch_members import ClusterStatusController
 
+TemplateController = Callable[[Sources], Coroutine[None, None, None]]
 
-async def run_propagation(client: ApiClient, members: ClusterStatusController) -> None:
-    """Run until cancelled. The caller runs `members`."""
+
+async def run_propagation(client: ApiClient, members: ClusterStatusController, *more: TemplateController) -> None:
+    """Run until cancelled, with `more` controllers on the same template cache. The caller runs `members`."""
     # One watch per kind would exhaust the shared connection pool, so use a separate client.
     async with ApiClient(client.config, user_agent="hanse-federation-propagation", connections=0) as reading:
         templates = Templates(reading)
@@ -70,3 +73,5 @@ async def run_propagation(client: ApiClient, members: ClusterStatusController) -
             tasks.create_task(shadows.run(), name="ReplicaSets for Helm")
             tasks.create_task(expiring.run(), name="finished jobs")
             tasks.create_task(propagate.run(), name="propagate")
+            for run in more:
+                tasks.create_task(run(sources))

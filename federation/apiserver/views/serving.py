@@ -47,6 +47,7 @@ from federation.apiserver.tunnels import Tunnels
 from federation.apiserver.views import cluster_label, versions
 from federation.apiserver.views.lists import ListRequest, listed
 from federation.apiserver.views.member_request import UnansweredError, accept, get_from_member
+from federation.apiserver.views.pod_writes import PodWrites, is_pod_write
 from federation.apiserver.views.streams import forward_stream
 from federation.apiserver.views.view_request import CLUSTER_LABEL, CLUSTER_PARAMETER, ViewRequest, parse_view_request
 from federation.apiserver.views.watches import MergedWatch
@@ -74,9 +75,7 @@ _STREAMS = frozenset({"log", "exec", "attach", "portforward", "proxy"})
 class MemberViews:
     """Implements `cluster.apiserver.profile.Views`."""
 
-    def __init__(
-        self, registry: Registry, authorizer: Authorizer, kubelets: Kubelets | None = None, verbs: Verbs | None = None
-    ) -> None:
+    def __init__(self, registry: Registry, authorizer: Authorizer, kubelets: Kubelets, verbs: Verbs) -> None:
         """`kubelets` is unused, because a federation has none."""
         self._budgets = WatchBudgets()
         self._registry = registry
@@ -84,6 +83,7 @@ class MemberViews:
         self._clients = MemberClients("federation-apiserver")
         self._tunnels = Tunnels(self._cluster, self._on_clusters)
         self._stopped = asyncio.Event()
+        self._pod_writes = PodWrites(registry, verbs, self._members)
         self.pages = MemberPrometheus(lambda warnings: self._members(self._names(), warnings), self._is_lost)
 
     async def serve(self, call: Call) -> web.StreamResponse:
@@ -95,6 +95,10 @@ class MemberViews:
             request = parse_view_request(route, names)
             member, _ = await self._find(call, request)
             return await forward_stream(call, member, request.name)
+        if is_pod_write(call):
+            request = parse_view_request(route, names)
+            reachable = tuple(name for name in request.clusters if not self._is_lost(name))
+            return await self._pod_writes.serve(call, replace(request, clusters=reachable))
         if route.verb not in call.kind.resource.verbs & READS or (route.subresource and route.subresource != "status"):
             raise _read_only(call)
         request = parse_view_request(route, names)

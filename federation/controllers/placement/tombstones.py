@@ -2,7 +2,7 @@
 Handles deleted templates: turns their copies into tombstones, and deletes the Placement with the last one.
 
 A template counts as deleted only if both the cache and a live GET miss it. The `orphan` and `foregroundDeletion`
-finalizers are processed here, because no garbage collector runs on templates.
+finalizers are processed here, because they also apply to the copies in the members.
 """
 
 import datetime as dt
@@ -17,7 +17,8 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from cluster.machinery.timestamps import parse_time
-from federation.api.refs import Ref, outliving_key, placement_key
+from federation.api.owners import owners_of
+from federation.api.refs import Ref, outliving_key, placement_key, ref_of
 from federation.controllers.placement.decide import TransitionInput, merge_tombstones, pending_tombstones, tombstone_all
 from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.store import PlacementStore
@@ -158,6 +159,7 @@ class Tombstones:
         stored = self._store.get(ref)
         if ORPHAN_FINALIZER in finalizers:
             record = await self._finalize_deletion(ref, stored, ORPHAN)
+            await self._release_dependents(ref, template["metadata"]["uid"])
             await self._remove_finalizer(ref, template, ORPHAN_FINALIZER)
             return record, None
         if FOREGROUND_FINALIZER in finalizers:
@@ -166,6 +168,17 @@ class Tombstones:
                 await self._remove_finalizer(ref, template, FOREGROUND_FINALIZER)
             return record, None
         return (record_of(stored) if stored is not None else None), None
+
+    async def _release_dependents(self, owner: Ref, uid: str) -> None:
+        """Remove an owner from the ownerReferences of its dependents, so that they are not garbage collected."""
+        for dependent in list(self._templates.list(owner.namespace)):
+            kept = [one for one in owners_of(dependent) if one["uid"] != uid]
+            if len(kept) == len(owners_of(dependent)):
+                continue
+            ref = ref_of(dependent)
+            if (resource := self._templates.resource_of(ref)) is not None:
+                change = {"ownerReferences": kept, "resourceVersion": dependent["metadata"]["resourceVersion"]}
+                await self._client.patch(resource, ref.name, {"metadata": change}, namespace=ref.namespace)
 
     async def _finalize_deletion(self, ref: Ref, stored: Object | None, propagation: str) -> Record | None:
         if stored is None:

@@ -242,7 +242,11 @@ def test_pagination_covers_every_member_and_terminates(federated: Federated) -> 
 
 
 def test_views_are_read_only(federated: Federated) -> None:
-    for arguments in (("delete", "pod", "only-east"), ("label", "pod", "only-east", "a=b"), ("run", "x", "--image=y")):
+    for arguments in (
+        ("delete", "pod", "only-east"),
+        ("label", "pod", "only-east", "a=b"),
+        ("delete", "node", "--all"),
+    ):
         rejected = federated.api.kubectl(*arguments)
         assert "a view of its member clusters" in rejected.stderr, arguments
     verbs = federated.api.did("api-resources", "-o", "wide")
