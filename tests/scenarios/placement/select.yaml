@@ -76,7 +76,7 @@
   expect: {A: null, C: null}
   passed_over:
     B: 2 better clusters are enough for the spread constraint
-    D: its region asia is one too many for the spread constraint
+    D: its region asia exceeds maxGroups for the spread constraint
 - name: three regions are required but only two exist
   kind: ConfigMap
   held: {A: null}

@@ -201,3 +201,37 @@ def test_cluster_wide_overrides_come_first_and_specific_ones_last() -> None:
     policies = [override_policy_of(one) for one in (named, policy({}, name="all"), everywhere)]
 
     assert [one.name for one in overrides_for(workload(), policies)] == ["everywhere", "all", "named"]
+
+
+def with_variables(value: str, member: Member, *, enabled: bool = True) -> Any:
+    given = policy({"env": [{"name": "SITE", "operator": "add", "value": value}]})
+    given["spec"]["overrideRules"][0]["variables"] = enabled
+    result = override(workload(), member, [override_policy_of(given)])
+    return result.fault or result.obj["spec"]["template"]["spec"]["containers"][0]["env"][0]["value"]
+
+
+def test_variables_have_the_values_of_the_member() -> None:
+    member = Member("east", {"example.org/tier": "${cluster.name}"}, region="eu")
+
+    assert with_variables("${cluster.name}.${cluster.region}", member) == "east.eu"
+    assert with_variables("${cluster.labels.example.org/tier}", member) == "${cluster.name}"
+    assert with_variables("$${cluster.name} ${HOME} $(POD)", member) == "${cluster.name} ${HOME} $(POD)"
+    assert with_variables("${cluster.name}", member, enabled=False) == "${cluster.name}"
+    assert "cluster east has no label zone" in with_variables("${cluster.labels.zone}", member)
+    assert "has no value in cluster east" in with_variables("${cluster.provider}", member)
+    assert "unknown variable ${cluster.nmae}" in with_variables("${cluster.nmae}", member)
+
+
+def test_environment_variables_keep_their_order() -> None:
+    before = workload()
+    secret = {"valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}}
+    before["spec"]["template"]["spec"]["containers"][0]["env"] = [{"name": name, **secret} for name in "ABC"]
+    changes = [("A", "replace"), ("B", "remove"), ("D", "replace"), ("E", "add")]
+
+    after = overridden({"env": [{"name": name, "operator": how, "value": "1"} for name, how in changes]}, before)
+
+    assert after["spec"]["template"]["spec"]["containers"][0]["env"] == [
+        {"name": "A", "value": "1"},
+        {"name": "C", **secret},
+        {"name": "E", "value": "1"},
+    ]
