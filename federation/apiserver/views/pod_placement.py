@@ -30,11 +30,12 @@ def candidates(reader: ObjectReader, pod: Object) -> list[Member]:
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
     stored = (*reader.list(own.PROPAGATION_POLICIES, namespace), *reader.list(own.CLUSTER_PROPAGATION_POLICIES))
     policy = policy_for(pod, map(propagation_policy_of, stored))
-    policy = restricted(policy, reader.get(resources.NAMESPACES, "", namespace))
+    known = {one.name: one for one in map(member_of, reader.list(own.CLUSTERS))}
+    policy = restricted(policy, reader.get(resources.NAMESPACES, "", namespace), known)
     if policy.fault:
         raise forbidden("", "pods", name, policy.fault)
     wanted = (pod["metadata"].get("labels") or {}).get(CLUSTER_LABEL)
-    members = [one for one in map(member_of, reader.list(own.CLUSTERS)) if wanted in (None, one.name)]
+    members = [one for one in known.values() if wanted in (None, one.name)]
     request = SelectionRequest("v1", "Pod", f"Pod/{namespace}/{name}", demand=demand_of(pod))
     reasons: dict[str, str] = {}
     for group in policy.affinities:

@@ -25,7 +25,7 @@ from cluster.apiserver.negotiation import TABLE, WATCHED, View, not_acceptable
 from cluster.apiserver.reads import list_options
 from cluster.apiserver.reads.watch import MAX_SECONDS, MIN_SECONDS
 from cluster.apiserver.registry.registry import Registry
-from cluster.apiserver.requests import Authorizer
+from cluster.apiserver.requests import Attributes, Authorizer
 from cluster.apiserver.verbs import Verbs
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import (
@@ -53,6 +53,8 @@ from federation.apiserver.views.view_request import CLUSTER_LABEL, CLUSTER_PARAM
 from federation.apiserver.views.watches import MergedWatch
 from federation.membership.agents import is_pull
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
+from federation.placement.members import member_of
+from federation.placement.tenancy.allowed_clusters import allowed_clusters
 
 VIEWS = frozenset(
     {
@@ -90,24 +92,46 @@ class MemberViews:
         route = call.route
         if (route.group, route.resource) == CONNECTED:
             return await self._connect(call)
-        names = self._names()
         if route.subresource in _STREAMS and route.name:
-            request = parse_view_request(route, names)
+            request = await self._view_request(call)
             member, _ = await self._find(call, request)
             return await forward_stream(call, member, request.name)
         if is_pod_write(call):
-            request = parse_view_request(route, names)
+            request = await self._view_request(call)
             reachable = tuple(name for name in request.clusters if not self._is_lost(name))
             return await self._pod_writes.serve(call, replace(request, clusters=reachable))
         if route.verb not in call.kind.resource.verbs & READS or (route.subresource and route.subresource != "status"):
             raise _read_only(call)
-        request = parse_view_request(route, names)
+        request = await self._view_request(call)
         if route.verb == "get":
             return await self._get(call, request)
         if route.verb == "list":
             return await self._list(call, request)
         with self._budgets.watching(call.user):
             return await self._watch(call, request)
+
+    async def _view_request(self, call: Call) -> ViewRequest:
+        """
+        Parse the request, and leave out the clusters that its namespace does not allow.
+
+        A namespace of the same name there may belong to someone else, so only users with the permission in all
+        namespaces see it.
+        """
+        route = call.route
+        request = parse_view_request(route, self._names())
+        namespace = self._registry.get(resources.NAMESPACES, "", route.namespace) if route.namespace else None
+        try:
+            allowed = allowed_clusters(namespace)
+        except ValueError as error:
+            raise ServiceUnavailable(f"namespace {route.namespace}: {error}") from None
+        if allowed is None:
+            return request
+        verb = "create" if route.subresource in _STREAMS - {"log", "proxy"} else route.verb
+        everywhere = Attributes(call.user, verb, route.group, route.version, route.resource, route.subresource)
+        if (await self._authorizer.authorize(everywhere)).allowed:
+            return request
+        inside = {one.name for one in map(member_of, self._clusters()) if allowed.matches(one)}
+        return replace(request, clusters=tuple(name for name in request.clusters if name in inside))
 
     async def run(self) -> None:
         """Do nothing. Members are queried on demand."""

@@ -101,4 +101,5 @@ def _status(stored: Object, reason: str, message: str, well: str) -> Object:
     }
     now = format_time(dt.datetime.now(dt.UTC))
     since = present.get("lastTransitionTime", now) if present.get("status") == value else now
-    return {**before, "conditions": [{**wanted, "lastTransitionTime": since}]}
+    others = [one for one in before.get("conditions") or () if one["type"] != PUBLISHED]
+    return {**before, "conditions": [{**wanted, "lastTransitionTime": since}, *others]}

@@ -5,13 +5,15 @@ A policy with `preemption: Never` does not take over objects from another policy
 applies only when the object changes. Until then the policy recorded in the Placement applies.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
 from federation.controllers.placement.policy_index import PolicyIndex
+from federation.placement.members import Member
 from federation.placement.policies import DEFAULT_POLICY, PropagationPolicy, propagation_policy_of
 from federation.placement.record import Record
+from federation.placement.tenancy.allowed_clusters import restricted
 
 REBALANCE = "federation.hanse.io/rebalance"
 """Template annotation. Each new value reschedules the template once, as if it were new."""
@@ -19,8 +21,13 @@ _MAX_REQUEST_LENGTH = 1024
 
 
 class EffectivePolicies:
-    def __init__(self, index: PolicyIndex) -> None:
-        self._index = index
+    def __init__(
+        self,
+        index: PolicyIndex,
+        namespace: Callable[[str], Object | None] = lambda _: None,
+        members: Callable[[], Mapping[str, Member]] = dict,
+    ) -> None:
+        self._index, self._namespace, self._members = index, namespace, members
         self._changed: set[Ref] = set()
         """Templates that changed since they were last placed."""
 
@@ -31,7 +38,12 @@ class EffectivePolicies:
         self._changed.discard(ref)
 
     def of(self, ref: Ref, template: Object, before: Record | None) -> PropagationPolicy:
-        """Return the effective policy. `before` is the stored Placement."""
+        """Return the effective policy, within the clusters that the namespace allows. `before` is the Placement."""
+        namespace = self._namespace(ref.name if (ref.group, ref.kind) == ("", "Namespace") else ref.namespace)
+        holders = before.holders() if before is not None else ()
+        return restricted(self._selected(ref, template, before), namespace, self._members(), holders)
+
+    def _selected(self, ref: Ref, template: Object, before: Record | None) -> PropagationPolicy:
         metadata = template["metadata"]
         if before is None or before.uid != metadata.get("uid"):
             return self._index.policy_for(template)

@@ -17,6 +17,7 @@ from federation.placement.policies import (
     policy_for,
     propagation_policy_of,
 )
+from federation.placement.tenancy.author_rights import rights_of
 
 Policy = PropagationPolicy | OverridePolicy
 P = TypeVar("P", PropagationPolicy, OverridePolicy)
@@ -63,7 +64,8 @@ class _PolicyStore(Generic[P]):
         self._on_change(parsed)
 
     def _replace(self, old: Object, new: Object) -> None:
-        if old.get("spec") == new.get("spec") and old["metadata"]["uid"] == new["metadata"]["uid"]:
+        same = old.get("spec") == new.get("spec") and rights_of(old) == rights_of(new)
+        if same and old["metadata"]["uid"] == new["metadata"]["uid"]:
             return
         before = self._parse(old)
         self._put(new)

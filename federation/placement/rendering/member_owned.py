@@ -58,6 +58,7 @@ _JOB_LIFE = MemberOwnedField(
     ("spec", "ttlSecondsAfterFinished"),
     "enforced by the federation: a Job deleted by a member would be recreated and rerun",
 )
+_AGGREGATED = MemberOwnedField(("rules",), "aggregated by each member from its own ClusterRoles")
 _BOUND = "pv.kubernetes.io/bind-completed"
 _CLAIM = (
     MemberOwnedField(("spec", "volumeName"), "bound by each member", unless_set=True),
@@ -116,6 +117,8 @@ def strip(obj: Object) -> None:
     lines = KINDS.get((group, kind), ())
     if (group, kind) == ("batch", "Job") and (obj.get("spec") or {}).get("manualSelector"):
         lines = (_JOB_LIFE,)
+    if (group, kind) == ("rbac.authorization.k8s.io", "ClusterRole") and obj.get("aggregationRule"):
+        lines = (_AGGREGATED,)
     for claim in _claims(obj):
         if _BOUND in ((claim.get("metadata") or {}).get("annotations") or {}):
             # The claim was exported from a cluster, so its volumeName was not set deliberately.

@@ -2,26 +2,38 @@
 
 import functools
 import re
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest
 from federation.placement.affinity import Affinity
-from federation.placement.policies import PropagationPolicy
+from federation.placement.members import Member
+from federation.placement.plans import Eviction, Plan
+from federation.placement.policies import GRACEFULLY, NEVER, PropagationPolicy
+from federation.placement.select import NOT_SELECTED
 
 NAMES = "federation.hanse.io/allowed-clusters"
 """Namespace annotation: a comma-separated list of cluster names."""
 SELECTOR = "federation.hanse.io/allowed-cluster-selector"
 """Namespace annotation: a label selector for Clusters, as for `kubectl get -l`."""
+UNRESTRICTED = (None, None)
+GRACE_SECONDS = 600
+"""The longest time that a copy in a disallowed cluster waits for its replacement."""
 _NAME = re.compile(r"[a-z0-9]([a-z0-9.-]*[a-z0-9])?")
+
+
+def restriction_of(namespace: Object | None) -> tuple[str | None, str | None]:
+    """Return the values of both annotations."""
+    annotations = ((namespace or {}).get("metadata") or {}).get("annotations") or {}
+    return annotations.get(NAMES), annotations.get(SELECTOR)
 
 
 def allowed_clusters(namespace: Object | None) -> Affinity | None:
     """Return the allowed clusters, or None if the namespace is unrestricted. Raises ValueError."""
-    annotations = ((namespace or {}).get("metadata") or {}).get("annotations") or {}
-    names, selector = annotations.get(NAMES), annotations.get(SELECTOR)
-    return None if names is None and selector is None else _parse(names, selector)
+    restriction = restriction_of(namespace)
+    return None if restriction == UNRESTRICTED else _parse(*restriction)
 
 
 @functools.lru_cache(1024)
@@ -37,12 +49,48 @@ def _parse(names: str | None, selector: str | None) -> Affinity:
         raise ValueError(f"annotation {SELECTOR} is not a label selector: {error.message}") from None
 
 
-def restricted(policy: PropagationPolicy, namespace: Object | None) -> PropagationPolicy:
-    """Return the policy narrowed to the namespace's allowed clusters. An invalid annotation sets `fault`."""
+def restricted(
+    policy: PropagationPolicy, namespace: Object | None, members: Mapping[str, Member], holders: Iterable[str] = ()
+) -> PropagationPolicy:
+    """
+    Return the policy narrowed to the namespace's allowed clusters. `holders` are the clusters that have a copy.
+
+    A restriction that is invalid or allows no member sets `fault`, so that a typing error removes nothing.
+    """
     try:
         allowed = allowed_clusters(namespace)
     except ValueError as error:
         return replace(policy, fault=f"the namespace's {error}")
     if allowed is None:
         return policy
-    return replace(policy, affinities=tuple(replace(group, allowed=allowed) for group in policy.affinities))
+    inside = {name for name, member in members.items() if allowed.matches(member)}
+    if not inside:
+        return replace(policy, fault="the annotations of the namespace allow none of the member clusters")
+    policy = replace(policy, affinities=tuple(replace(group, allowed=allowed) for group in policy.affinities))
+    if all(name in inside or name not in members for name in holders):
+        return policy
+    # A policy cannot keep a copy in a disallowed cluster by suspending propagation or by having no replacement.
+    grace = policy.failover.grace_period_seconds
+    return replace(
+        policy,
+        suspended=False,
+        suspended_in=tuple(sorted(inside if policy.suspended else inside.intersection(policy.suspended_in))),
+        failover=replace(
+            policy.failover,
+            grace_period_seconds=GRACE_SECONDS if grace is None else min(grace, GRACE_SECONDS),
+            purge=GRACEFULLY if policy.failover.purge == NEVER else policy.failover.purge,
+        ),
+    )
+
+
+def without_disallowed(plan: Plan, policy: PropagationPolicy, members: Mapping[str, Member]) -> Plan:
+    """Evict from disallowed clusters even if the plan, because of a fault, keeps the current assignments."""
+    allowed = policy.affinities[0].allowed if policy.affinities else None
+    if allowed is None:
+        return plan
+    outside = [one for one in plan.assignments if one.cluster in members and not allowed.matches(members[one.cluster])]
+    return replace(
+        plan,
+        assignments=tuple(one for one in plan.assignments if one not in outside),
+        evictions=(*plan.evictions, *(Eviction(one.cluster, one.replicas, NOT_SELECTED) for one in outside)),
+    )

@@ -1,0 +1,77 @@
+"""Keeps the records of each Service, Ingress and HTTPRoute to the DNS names that its namespace owns."""
+
+import datetime as dt
+from collections.abc import Callable, Iterable
+
+from cluster.client.informer import Informer
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.timestamps import format_time
+from federation.api.resources import DNS_RECORD_SETS
+from federation.dns.host_claims import HostClaims
+from federation.dns.policies import DEFAULT, policy_for
+from federation.dns.recordsets import RecordSet
+from federation.dns.routes import route_of
+
+OWNED = "NamesOwned"
+"""DNSRecordSet condition, present and False while some requested names belong to others."""
+MAX_MESSAGE = 4000
+
+
+class NameOwners:
+    """Follows the claims of DNS policies and Ingresses. `changed` is called when a name changes owners."""
+
+    def __init__(
+        self, client: ApiClient, claims: HostClaims, claimants: Iterable[Informer], changed: Callable[[], None]
+    ) -> None:
+        self._client, self._claims, self._changed = client, claims, changed
+        self._routes: set[Key] = set()
+        self._refused: dict[Key, str] = {}
+        for informer in claimants:
+            self._follow(informer)
+
+    def _follow(self, informer: Informer) -> None:
+        def note(obj: Object) -> None:
+            if self._claims.put(informer.resource.kind, *key_of(obj), informer.get(key_of(obj))):
+                self._changed()
+
+        informer.add_handler(note, lambda _, new: note(new), note)
+
+    def routes_changed(self, routes: Iterable[Object]) -> None:
+        """Replace the claims of all HTTPRoutes."""
+        current = {key_of(one): one for one in routes}
+        for key in self._routes | current.keys():
+            self.route_changed(key, current.get(key))
+
+    def route_changed(self, key: Key, route: Object | None) -> None:
+        (self._routes.discard if route is None else self._routes.add)(key)
+        if self._claims.put("HTTPRoute", *key, route):
+            self._changed()
+
+    def permitted(
+        self, key: Key, obj: Object, policies: Iterable[Object], records: tuple[RecordSet, ...]
+    ) -> tuple[RecordSet, ...]:
+        """Return the records that the object may publish. `policies` are the DNSPolicies of its namespace."""
+        cluster_scoped = route_of(key) is None and policy_for(obj, policies, ()) is DEFAULT
+        names = dict.fromkeys(one.name for one in records)
+        refused = self._claims.refused(names, key.namespace, by_administrator=cluster_scoped)
+        self._refused.pop(key, None)
+        if refused:
+            self._refused[key] = "; ".join(refused.values())[:MAX_MESSAGE]
+        return tuple(one for one in records if one.name not in refused)
+
+    async def report(self, key: Key, stored: Object | None) -> None:
+        """Record the result of `permitted` in the DNSRecordSet. Raises Conflict if `stored` is outdated."""
+        message = self._refused.pop(key, "")
+        if stored is None:
+            return
+        conditions = (stored.get("status") or {}).get("conditions") or []
+        if next((one.get("message") for one in conditions if one["type"] == OWNED), "") == message:
+            return
+        conditions = [one for one in conditions if one["type"] != OWNED]
+        if message:
+            failed = {"type": OWNED, "status": "False", "reason": "OwnedByAnother", "message": message}
+            conditions.append({**failed, "lastTransitionTime": format_time(dt.datetime.now(dt.UTC))})
+        version = {"resourceVersion": stored["metadata"]["resourceVersion"]}
+        change = {"metadata": version, "status": {"conditions": conditions}}
+        await self._client.patch(DNS_RECORD_SETS, key.name, change, namespace=key.namespace, subresource="status")

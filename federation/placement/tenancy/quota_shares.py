@@ -1,0 +1,200 @@
+"""
+Divides one ResourceQuota among the members by demand, so that it limits their total. Pure.
+
+Members enforce their shares. The shares never add up to more than the quota: an amount moves to a member only after
+the member that had it reports its lower limit. Counts of objects that are templates, such as ConfigMaps, are not
+divided, because the federation's API server enforces them.
+"""
+
+import itertools
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from cluster.api import quota
+from cluster.machinery.objects import Object
+from cluster.machinery.quantity import Quantity, QuantityError
+
+SCOPE = "federation.hanse.io/quota-scope"
+"""ResourceQuota annotation: Federation or Cluster. Quotas from releases without it apply to each cluster."""
+FEDERATION, CLUSTER = "Federation", "Cluster"
+SHARES = "federation.hanse.io/quota-shares"
+"""ResourceQuota annotation that the controller manager writes: each member's share as JSON."""
+_MADE_IN_MEMBERS = frozenset({"pods", "persistentvolumeclaims", "resourceclaims.resource.k8s.io"})
+
+Amounts = dict[str, int]
+"""Thousandths by resource name."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberQuota:
+    """The state of the quota in one member."""
+
+    share: Amounts
+    """The limits that the federation has assigned."""
+    enforced: Amounts
+    """The limits that the member last reported."""
+    used: Amounts
+    waiting: Sequence[Amounts] = ()
+    """The usage of each Pod or claim that the member should have and does not."""
+    expected: Sequence[Amounts] = ()
+    """The usage of each Pod that the member may need later, such as for the next run of a CronJob."""
+
+    @property
+    def is_confirmed(self) -> bool:
+        return all(self.enforced.get(name) == amount and name in self.used for name, amount in self.share.items())
+
+
+def is_federation_wide(template: Object) -> bool:
+    return bool(_annotations(template).get(SCOPE) == FEDERATION)
+
+
+def is_shared(resource: str) -> bool:
+    """Return whether a resource is consumed in the members, as opposed to being a count of templates."""
+    if resource.startswith("count/"):
+        return resource.removeprefix("count/") in _MADE_IN_MEMBERS
+    if resource in quota.BARE_COUNTS:
+        return resource in _MADE_IN_MEMBERS
+    return not resource.startswith("services.")
+
+
+def amounts_of(given: Mapping[str, object] | None) -> Amounts:
+    """Parse the shared resources. Invalid quantities, which only a faulty member reports, are omitted."""
+    found = {}
+    for name, text in (given or {}).items():
+        try:
+            if is_shared(name):
+                found[name] = Quantity.parse(str(text)).milli
+        except QuantityError:
+            continue
+    return found
+
+
+def shares_of(template: Object) -> dict[str, Amounts]:
+    """Return the recorded shares. An unreadable annotation counts as absent, and is then rewritten."""
+    try:
+        return {name: amounts_of(one) for name, one in json.loads(_annotations(template).get(SHARES) or "{}").items()}
+    except (ValueError, AttributeError, RecursionError):
+        return {}
+
+
+def shares_text(shares: Mapping[str, Amounts]) -> str:
+    found = {cluster: {name: _text(amount) for name, amount in one.items()} for cluster, one in shares.items()}
+    return json.dumps(found, separators=(",", ":"), sort_keys=True)
+
+
+def member_limits(template: Object, clusters: Iterable[str]) -> dict[str, dict[str, str]]:
+    """Return `spec.hard` for each member. A member without a recorded share gets none of the shared resources."""
+    hard, shares = _hard(template), shares_of(template)
+    return {
+        cluster: {
+            name: _text(shares.get(cluster, {}).get(name, 0)) if is_shared(name) else str(amount)
+            for name, amount in hard.items()
+        }
+        for cluster in clusters
+    }
+
+
+def federation_status(template: Object, statuses: Iterable[Object]) -> Object | None:
+    """Return the quota's status as one cluster would report it, or None if the quota is not divided by demand."""
+    if not is_federation_wide(template) or SHARES not in _annotations(template):
+        return None
+    hard = _hard(template)
+    used = dict.fromkeys(hard, quota.ZERO)
+    for status in statuses:
+        for name in hard.keys() & (status.get("used") or {}).keys():
+            try:
+                amount = Quantity.parse(status["used"][name])
+            except QuantityError:
+                continue  # an invalid quantity from a member; the Placement still has it
+            used[name] = used[name] + amount if is_shared(name) else max(used[name], amount)
+    return {"hard": dict(hard), "used": {name: str(amount) for name, amount in sorted(used.items())}}
+
+
+def next_shares(total: Amounts, members: Mapping[str, MemberQuota]) -> dict[str, Amounts]:
+    """
+    Return the next safe step toward the best division. Each `share` must have all resources of `total`.
+
+    A share changes only after its member has confirmed the previous one, so that no stale report is mistaken for a
+    confirmation.
+    """
+    needed = _needed(total, members)
+    shares = {cluster: dict(one.share) for cluster, one in members.items()}
+    confirmed = sorted(cluster for cluster, one in members.items() if one.is_confirmed)
+    for name, limit in total.items():
+        target = _target(name, limit, needed, members)
+        held = {
+            cluster: max(one.share[name], one.enforced.get(name, 0), one.used.get(name, 0))
+            for cluster, one in members.items()
+        }
+        free = max(0, limit - sum(held.values()))
+        # A member that has not reported may already use any amount.
+        known = all(name in one.used for one in members.values())
+        for cluster in sorted(confirmed, key=lambda one: not members[one].waiting):
+            more = min(free, max(0, target[cluster] - held[cluster])) if known else 0
+            shares[cluster][name] = min(target[cluster], held[cluster]) + more
+            free -= more
+    return shares
+
+
+def _needed(total: Amounts, members: Mapping[str, MemberQuota]) -> dict[str, Amounts]:
+    """Return each member's usage plus whole Pods, which are dealt to the members in turn while they fit."""
+    needed = {cluster: {name: one.used.get(name, 0) for name in total} for cluster, one in members.items()}
+    free = {name: limit - sum(one[name] for one in needed.values()) for name, limit in total.items()}
+    clusters = sorted(members)
+    for queues in ([members[one].waiting for one in clusters], [members[one].expected for one in clusters]):
+        for turn in itertools.zip_longest(*queues):
+            for cluster, usage in zip(clusters, turn, strict=True):
+                wanted = {name: amount for name, amount in (usage or {}).items() if name in total and amount}
+                if all(amount <= free[name] for name, amount in wanted.items()):
+                    for name, amount in wanted.items():
+                        needed[cluster][name] += amount
+                        free[name] -= amount
+    return needed
+
+
+def _target(name: str, limit: int, needed: Mapping[str, Amounts], members: Mapping[str, MemberQuota]) -> dict[str, int]:
+    """Return the best division of one resource: what each member needs, and an equal part of the rest."""
+    target = {cluster: one[name] for cluster, one in needed.items()}
+    rest = limit - sum(target.values())
+    if rest < 0:
+        # Usage exceeds the quota. Shrink the shares so that members do not replace all Pods that end.
+        total = sum(target.values())
+        return {cluster: _whole(name, amount * limit // total) for cluster, amount in target.items()}
+    # A Pod can need more than its template says, for example by the defaults of a LimitRange.
+    unknown = [cluster for cluster, one in members.items() if any(name not in usage for usage in one.waiting)]
+    takers = sorted(unknown or members)
+    current = {cluster: one.share[name] for cluster, one in members.items()}
+    fair = _whole(name, rest // len(takers)) if takers else 0
+    enough = all(
+        current[cluster] >= amount + (_whole(name, fair // 2) if cluster in takers else 0)
+        for cluster, amount in target.items()
+    )
+    if enough and not unknown and sum(current.values()) == limit:
+        return current  # avoid rewriting every share for each Pod
+    step = _step(name)
+    left = rest - fair * len(takers)
+    for cluster in takers:
+        target[cluster] += fair + min(step, left)
+        left -= min(step, left)
+    return target
+
+
+def _step(name: str) -> int:
+    return 1 if name.rpartition(".")[2] == "cpu" else 1000
+
+
+def _whole(name: str, amount: int) -> int:
+    return amount - amount % _step(name)
+
+
+def _text(amount: int) -> str:
+    return f"{amount}m" if amount % 1000 else str(amount // 1000)
+
+
+def _hard(template: Object) -> Object:
+    return (template.get("spec") or {}).get("hard") or {}
+
+
+def _annotations(template: Object) -> Object:
+    return (template.get("metadata") or {}).get("annotations") or {}
