@@ -205,6 +205,7 @@ class SimulatedTemplates:
 
     def __init__(self, api: SimulatedApi) -> None:
         self._kinds = {kind: api.of(resource) for kind, resource in TEMPLATES.items()}
+        self._namespaces = api.of(resources.NAMESPACES)
 
     async def wait_synced(self) -> None:
         return
@@ -215,6 +216,9 @@ class SimulatedTemplates:
     def get(self, ref: Ref) -> Object | None:
         found = self._kinds.get((ref.group, ref.kind))
         return found.get(Key(ref.namespace, ref.name)) if found is not None else None
+
+    def namespace(self, name: str) -> Object | None:
+        return self._namespaces.get(Key("", name))
 
     def list(self, namespace: str = "") -> Iterator[Object]:
         for kind in self._kinds.values():
