@@ -121,6 +121,11 @@ class Templates:
         kind = self._kinds.get(GroupKind(ref.group, ref.kind))
         return kind.informer.get(Key(ref.namespace, ref.name)) if kind is not None else None
 
+    def namespace(self, name: str) -> Object | None:
+        """Return a Namespace, even if it is not propagated."""
+        kind = self._kinds.get(GroupKind("", "Namespace"))
+        return kind.informer.get(Key("", name)) if kind is not None else None
+
     def list(self, namespace: str = "") -> Iterator[Object]:
         """Yield all templates, or those in one namespace."""
         for kind in list(self._kinds.values()):
@@ -262,6 +267,8 @@ class Templates:
             self._notify(ref_of(changed)._replace(name=source), Change.LISTED)
         was, stays = old is not None and is_propagated(old), new is not None and is_propagated(new)
         listed = kind.informer.catching_up
+        if name == ("", "Namespace") and new is not None and new["metadata"]["name"] == "default":
+            self._notify(ref_of(new), Change.LISTED)  # not a template, but its annotations affect its templates
         if new is None and old is not None and was:
             self._notify(ref_of(old), Change.MISSING if listed else Change.DELETED)
         elif new is not None and (stays or was) and not (was and stays and _same_but_status(old, new)):

@@ -22,10 +22,12 @@ from cluster.client.served_kinds import ServedKinds
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.timestamps import parse_time
 from federation.api.resources import DNS_RECORD_SETS
+from federation.controllers.dns.name_owners import NameOwners
 from federation.controllers.dns.record_sets import RecordSets
 from federation.controllers.dns.zone_publisher import ZonePublisher
 from federation.dns.addresses import ServiceFacts
 from federation.dns.endpoints import READY, SUSPECT, DnsState, FederatedService, MemberFacts, decide, state_from_records
+from federation.dns.host_claims import HostClaims
 from federation.dns.plan import BRAKE_ABOVE
 from federation.dns.policies import DnsPolicy, policy_for
 from federation.dns.providers.provider import Provider
@@ -139,6 +141,8 @@ class RecordSetPublisher:
         self._brake = (float("-inf"), False)
         """The cached result of the mass-deletion check, as (expiry, result)."""
         self._controller = Controller("publish-dns", self.reconcile, workers=2)
+        claimants = (sources.policies, sources.cluster_policies, sources.ingresses)
+        self._owners = NameOwners(client, HostClaims(settings.federation, settings.domain), claimants, self.enqueue_all)
         self._add_handlers()
 
     async def run(self) -> None:
@@ -146,6 +150,7 @@ class RecordSetPublisher:
         for informer in self._sources.informers:
             await informer.wait_synced()
         await self._sources.routes.wait_known()
+        self._owners.routes_changed(self._sources.routes.list(HTTP_ROUTES))
         await self._controller.run()
 
     def enqueue_all(self) -> None:
@@ -196,9 +201,11 @@ class RecordSetPublisher:
     def route_changed(self, route: Object | None) -> None:
         """Handle a change to an HTTPRoute. None means that the whole kind was added or removed."""
         if route is None:
+            self._owners.routes_changed(self._sources.routes.list(HTTP_ROUTES))
             self.enqueue_all()
             return
         key = record_key(route["kind"], key_of(route))
+        self._owners.route_changed(key_of(route), self._sources.template(key))
         if self._sources.template(key) is None:
             self._seen_deleted.add(key)
         self._controller.queue.add(key)
@@ -238,7 +245,9 @@ class RecordSetPublisher:
             default_ttl=self._settings.default_ttl,
         )
         self._memory[key] = decided
-        later = await self._publish(key, old, decided.records, stored)
+        records = self._owners.permitted(key, service, s.policies.list(key.namespace), decided.records)
+        later = await self._publish(key, old, records, stored)
+        await self._owners.report(key, s.record_sets.get(key) if records else None)
         times = [later.after] if later else []
         if decided.again is not None:
             times.append(max(decided.again - self._clock(), MIN_REQUEUE))

@@ -1,8 +1,8 @@
 """
 Divides federation-wide limits across clusters: an autoscaler's replica bounds and a quota's amounts. Pure.
 
-Autoscalers are divided by default, as in Federation v1. A quota is divided only if a policy selects it; otherwise every
-cluster gets the full quota.
+Autoscalers are divided by default, as in Federation v1. A federation-wide quota is divided by demand, unless a policy
+gives weights. Any other quota is divided only if a policy selects it; otherwise every cluster gets the full quota.
 """
 
 from collections.abc import Mapping
@@ -15,6 +15,7 @@ from federation.placement.policies import DIVIDED, PropagationPolicy
 from federation.placement.select import Selection
 from federation.placement.shares import Assigned, weights_of
 from federation.placement.split_replicas import divide_proportionally
+from federation.placement.tenancy.quota_shares import is_federation_wide, member_limits
 from federation.wording import are, pluralize
 
 
@@ -23,7 +24,9 @@ def are_divided(template: Object, policy: PropagationPolicy) -> bool:
     if policy.division.mode != DIVIDED:
         return False
     kind = workloads.group_kind(template)
-    return kind == workloads.AUTOSCALER or (kind == workloads.QUOTA and bool(policy.name))
+    return kind == workloads.AUTOSCALER or (
+        kind == workloads.QUOTA and bool(policy.name or is_federation_wide(template))
+    )
 
 
 def divide(
@@ -40,6 +43,10 @@ def divide(
     able = {name: weight for name, weight in weights.items() if name not in plan_input.lost}
     if workloads.group_kind(template) == workloads.AUTOSCALER:
         assignments, more = _autoscaler(template, able, key)
+    elif is_federation_wide(template) and not policy.division.weights:
+        shares = member_limits(template, able).items()
+        why = "its share of the quota follows demand"
+        assignments, more = [Assignment(name, why=why, hard=tuple(sorted(one.items()))) for name, one in shares], {}
     else:
         assignments, more = _quota(template, able, key), {}
     return Assigned(tuple(sorted([*assignments, *kept], key=lambda one: one.cluster)), {**without, **more})

@@ -15,6 +15,7 @@ from cluster.machinery.quantity import Quantity, QuantityError
 from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, evaluate_status
 from federation.placement.status.conditions import MESSAGE_LIMIT, merge_conditions, number
 from federation.placement.status.job_status import aggregate_job
+from federation.placement.tenancy.quota_shares import federation_status
 from federation.placement.workloads import STATEFUL_SET, group_kind
 
 
@@ -189,8 +190,10 @@ def _cron_job(_template: Object, reports: Sequence[Reported]) -> Object:
     return status
 
 
-def _quota(_template: Object, reports: Sequence[Reported]) -> Object:
+def _quota(template: Object, reports: Sequence[Reported]) -> Object:
     """Sum the hard limits and usage of all members."""
+    if (whole := federation_status(template, (report.status or {} for report in reports))) is not None:
+        return whole
     status: Object = {}
     for field in ("hard", "used"):
         total: dict[str, Quantity] = {}
