@@ -9,6 +9,7 @@ from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import failures_in, for_each
 from provisioner.facts.ownership import require_own_host
+from provisioner.first_boot_keys import replace_first_boot_keys
 from provisioner.run import Run
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.reconnecting import ReconnectingTransport
@@ -99,7 +100,11 @@ class HostLocks:
             await self._held.pop(name).aclose()
 
     async def take(self, hosts: Sequence[HostSpec]) -> None:
-        """Lock these hosts. Raises LockedError; locks that were already acquired are kept until the block exits."""
+        """
+        Lock these hosts. Raises LockedError; locks that were already acquired are kept until the block exits.
+
+        Every command locks a host before it sends secrets, so this is where keys from user data are replaced.
+        """
         for host in hosts:
             held = contextlib.AsyncExitStack()
             await held.enter_async_context(self._run.transport(host).hold_lock(LOCK_PATH))
@@ -107,6 +112,7 @@ class HostLocks:
         # Another operator may have installed a cluster on these hosts since they were connected.
         run = self._run
         await asyncio.gather(*(require_own_host(run.transport(host), run.home, run.skipped_checks) for host in hosts))
+        await replace_first_boot_keys(run, hosts)
 
     async def let_go(self, host: HostSpec) -> None:
         await self._held.pop(host.name).aclose()

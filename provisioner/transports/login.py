@@ -25,7 +25,7 @@ from cluster.process.atomic_file import write_atomically
 from cluster.shell_quoting import shell_command
 from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError, InventoryError
-from provisioner.transports.host_keys import with_pin
+from provisioner.transports.host_keys import is_pinned, with_pin
 from provisioner.transports.host_python import RuntimeArchives
 from provisioner.transports.key_file import KeyFileError, is_encrypted, public_key, require_usable
 
@@ -151,10 +151,17 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
     except HostKeyError as error:
         raise HostKeyError(error.what, why=error.why, next_step=error.next_step, host=spec.name) from error
     except paramiko.BadHostKeyException as error:
-        shown = error.key.fingerprint
+        shown, name = error.key.fingerprint, _pinned_as(connection)
+        # A host has two pins while its key is being replaced, but paramiko keeps only one of each type.
+        if is_pinned(access.known_hosts.read_text(), name, error.key.get_base64()):
+            connection.client.close()
+            connection.client.get_host_keys().clear()
+            connection.client.get_host_keys().add(name, error.key.get_name(), error.key)
+            _open(connection, spec, access)
+            return
         if access.accepted_fingerprint and access.accepted_fingerprint == shown:
             connection.client.close()
-            _pin(access, _pinned_as(connection), error.key)
+            _pin(access, name, error.key)
             _load_pinned(connection, access)
             _open(connection, spec, dataclasses.replace(access, accepted_fingerprint=""))
             return

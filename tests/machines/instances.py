@@ -220,8 +220,8 @@ class Instances:
         subprocess.run([*ssh, LET_IN], input=packed.stdout, check=True, timeout=120, capture_output=True)
 
     def _ssh(self, host: HostSpec, *options: str) -> list[str]:
-        known = f"UserKnownHostsFile={self._home.known_hosts}"
-        return ["ssh", "-i", str(self._home.ssh_key), "-o", known, "-o", "ConnectTimeout=5", *options,
+        unchecked = ["-oUserKnownHostsFile=/dev/null", "-oStrictHostKeyChecking=no"]  # `provision` replaces the key
+        return ["ssh", "-i", str(self._home.ssh_key), *unchecked, "-o", "ConnectTimeout=5", *options,
                 f"root@{host.address}"]  # fmt: skip
 
 
