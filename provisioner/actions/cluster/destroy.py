@@ -11,6 +11,7 @@ from provisioner.actions.certs.schedule import unschedule
 from provisioner.actions.cluster.claim_volumes import clean_up_volumes, find_claimed
 from provisioner.actions.describe import describe_record
 from provisioner.actions.pending_change import read_pending
+from provisioner.cloud_disks.prepare import delete_driver_user
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.machines.cloud.machines import CloudMachines
@@ -44,6 +45,8 @@ async def destroy_cluster(
     with run.progress.phase("Remove the machines"):
         known = await find_claimed(run) if isinstance(run.provider, CloudMachines) else {}
         await run.provider.destroy(run.progress.line)
+        if record and record.cloud:
+            await delete_driver_user(run.home, record.cloud, run.progress.line)
         if isinstance(run.provider, CloudMachines):
             await clean_up_volumes(run, run.provider, known, delete=delete_volumes)
     user_kubeconfigs.remove_login(run.home, run.progress)
