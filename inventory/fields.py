@@ -9,7 +9,7 @@ from typing import Final
 
 from inventory.field import Field as Field
 from inventory.hardening.fields import HARDENING
-from inventory.pools.fields import POOLS
+from inventory.pool_fields import POOLS
 from inventory.settings import fields as settings
 from inventory.snapshot_times import LONGEST
 

@@ -61,6 +61,8 @@ def is_ansible_inventory(text: str) -> bool:
     document = parse(text).value
     if not isinstance(document, dict):
         return any(_SECTION.fullmatch(line) for line in text.splitlines())
+    if document.keys() <= {"name", "pools"}:  # a pool may be named `hosts`
+        return False
     # Hanse's own `hosts` is a list, and none of its sections has these keys.
     return not any(key.lower() == "hosts" for key in document) and any(
         isinstance(group, dict) and _GROUP_KEYS & {key.lower() for key in group} for group in document.values()

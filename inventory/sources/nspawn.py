@@ -29,8 +29,8 @@ FIRST_HOST = 11
 MAX_MACHINES = 200
 """Fits in a /24 together with the gateway and the virtual IP, with a margin."""
 
-POOL_SLOTS = MAX_MACHINES // 2
-"""Pool members get the upper half of the addresses."""
+LAST_POOL_HOST, POOL_SLOTS = 199, 100
+"""Pool members get .199 down to .100. The manual suggests the addresses from .200 for Services."""
 
 INTERFACE = "host0"
 """The name that systemd-nspawn gives a machine's interface."""
@@ -81,7 +81,7 @@ def local_cluster(
     def pool_host(member: PoolMember) -> HostSpec:
         own = {ZONE_LABEL: member.zone, TYPE_LABEL: next(iter(member.machine.instance_types), "")}
         merged = {**(labels or {}), **{label: value for label, value in own.items() if value}}
-        return _machine(member.name, FIRST_HOST + MAX_MACHINES - 1 - member.slot, subnets, key, merged)
+        return _machine(member.name, LAST_POOL_HOST - member.slot, subnets, key, merged)
 
     spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
     return _validated_spec(with_pool_hosts(spec, pools, pool_host))

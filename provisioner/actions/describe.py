@@ -12,6 +12,7 @@ from cluster.settings import REGION_LABEL, ZONE_LABEL
 from inventory import topology
 from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster, section_faults
+from inventory.load_pools import declares_pools, load_pools
 from inventory.model import (
     ClusterSpec,
     FederationSettings,
@@ -22,6 +23,7 @@ from inventory.model import (
     Provider,
     ZoneSettings,
 )
+from inventory.pools.model import NO_POOLS, NodePool
 from inventory.settings import defaults
 from inventory.sources.cloud import cloud_cluster
 from inventory.sources.nspawn import ipv6_subnet, local_cluster, local_federation
@@ -32,11 +34,13 @@ from provisioner.actions.inventory_file import InventoryFile, located_errors, sh
 from provisioner.actions.pending_change import require_no_pending_change
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.machines.base import MachineProvider
+from provisioner.machines.base_image import NAMED_IMAGES
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.existing import ExistingMachines
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.programs import require_programs
 from provisioner.machines.subnets import choose_subnet
+from provisioner.pools.declare import with_declared_pools
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
 
 
@@ -57,6 +61,8 @@ class ClusterOptions:
     """The Service and Pod CIDRs of a cluster on local machines, single-stack or dual-stack."""
     cloud: CloudOptions = NO_CLOUD
     """The location and type of cloud machines."""
+    cloud_disks: bool | None = None
+    """Whether to prepare the cluster for the cloud's CSI driver."""
     ingress: bool | None = None
     """Whether nodes serve Ingresses."""
     hosts: tuple[str, ...] = ()
@@ -100,6 +106,7 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
             next_step="Run the same `provision adopt` command again.",
         )
     require_no_pending_change(home)
+    options, pools = _split_pools(home, known, options)
     if options.cloud and not Provider(options.provider or (known.provider if known else "local")).is_cloud:
         raise InventoryError(
             "these options require a cloud provider",
@@ -137,7 +144,11 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
         addons=addons,
         monitoring=_monitoring(known, options),
         defaults_version=known.defaults_version if known else defaults.CURRENT,
+        pools=known.pools if known else NO_POOLS,
+        cloud_disks=_cloud_disks(Provider(provider), known, options),
     )
+    if pools is not None:
+        record = with_declared_pools(home.name, record, pools)
     with located_errors(record.inventory, options.inventory.original if options.inventory else ""):
         network = describe_record(home, record).network
     record = dataclasses.replace(record, ingress=_ingress(network, known, options))
@@ -146,6 +157,23 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
         reject_immutable_changes(home, describe_record(home, known), spec)
     require_numbers(home, spec, options.masters, options.etcd_members)
     return DescribedCluster(spec, record)
+
+
+def _split_pools(
+    home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions
+) -> tuple[ClusterOptions, Sequence[NodePool] | None]:
+    """Return the options without an inventory that declares pools, and those pools. Raises InvalidInventoryError."""
+    file, provider = options.inventory, options.provider or (known.provider if known else "")
+    if file is None or not declares_pools(file.text):
+        return options, None
+    if home.kind == FEDERATION or provider == Provider.STATIC:
+        raise InventoryError(
+            f"{home.kind} {home.name} cannot have pools",
+            why="pools are only for a cluster's local or cloud machines",
+            next_step=f"List `hosts` instead of `pools` in {file.shown}.",
+        )
+    with located_errors(file.text, file.original):
+        return dataclasses.replace(options, inventory=None), load_pools(file.text, file.shown)
 
 
 def _with_numbers(options: ClusterOptions, known: ClusterRecord | None) -> ClusterOptions:
@@ -179,6 +207,16 @@ def _ingress(network: NetworkSettings, known: ClusterRecord | None, options: Clu
     if network.ingress is not None:
         return network.ingress
     return known.ingress if known else bool(network.load_balancer_addresses)
+
+
+def _cloud_disks(provider: Provider, known: ClusterRecord | None, options: ClusterOptions) -> bool:
+    if options.cloud_disks and not provider.is_cloud:
+        raise InventoryError(
+            "--cloud-disks requires a cloud provider",
+            why=f"provider {provider} has no disk service",
+            next_step="Remove it, and use the StorageClass `local`.",
+        )
+    return bool(known and known.cloud_disks) if options.cloud_disks is None else options.cloud_disks
 
 
 def _logs(known: ClusterRecord | None, options: ClusterOptions) -> LogSettings:
@@ -271,7 +309,7 @@ def _cloud_record(home: ClusterHome, known: ClusterRecord | None, options: Clust
     if options.inventory is not None or options.hosts:
         raise InventoryError(
             "--inventory and --hosts cannot be used with a cloud provider",
-            why="the provider creates the machines and assigns their addresses",
+            why="the provider creates the machines and assigns their addresses, so an inventory can list only `pools`",
             next_step="Use --nodes N, or --provider static.",
         )
     if options.zone:
@@ -290,7 +328,7 @@ def _local_record(home: ClusterHome, known: ClusterRecord | None, options: Clust
     if options.inventory is not None or options.hosts:
         raise InventoryError(
             "--inventory and --hosts cannot be used with local machines",
-            why="their addresses are assigned automatically",
+            why="their addresses are assigned automatically, so an inventory can list only `pools`",
             next_step="Use --nodes N, or --provider static.",
         )
     nodes = options.nodes if options.nodes is not None else known.nodes if known else 1
@@ -427,7 +465,12 @@ def machine_provider(home: ClusterHome, record: ClusterRecord) -> MachineProvide
     if record.provider != Provider.LOCAL:
         return ExistingMachines()
     has_ipv6 = "IPv6" in _networks(record.service_cidr, record.pod_cidr).families
-    return NspawnMachines(home, record.subnet, ipv6_subnet=ipv6_subnet(record.subnet) if has_ipv6 else "")
+    return NspawnMachines(
+        home,
+        record.subnet,
+        ipv6_subnet=ipv6_subnet(record.subnet) if has_ipv6 else "",
+        image_of_host={member.name: NAMED_IMAGES[member.machine.image] for member in record.pools.members},
+    )
 
 
 def hosts_named(spec: ClusterSpec, names: Sequence[str]) -> list[HostSpec]:

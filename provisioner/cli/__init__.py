@@ -28,6 +28,7 @@ COMMANDS = {
     ),
     "destroy": LazyCommand(f"{_CLUSTER}:destroy", "Destroy a cluster and the resources that were created for it."),
     "nodes": LazyCommand("provisioner.cli.nodes:nodes", "Add, remove and replace the hosts of a cluster."),
+    "pools": LazyCommand("provisioner.cli.pools:pools", "Manage node pools: sets of identical workers."),
     "images": LazyCommand("provisioner.cli.images:images", "Put container images on the nodes without a registry."),
     "machines": LazyCommand("provisioner.cli.machines:machines", "Power local machines off and on."),
     "etcd": LazyCommand("provisioner.cli.etcd:etcd", "Manage etcd: health, backup (snapshots) and restore."),

@@ -53,7 +53,7 @@ NAME = click.argument("name", default="dev")
 @click.option("--masters", type=int, help="Number of masters (default: depends on the number of machines).")
 @click.option("--etcd", "etcd_members", type=int, help="Number of etcd members; must be odd.")
 @PROVIDER
-@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file that lists the hosts.")
+@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file with the hosts or the pools.")
 @click.option("--region", default="", help="Cloud region, or the region label for the Nodes of local machines.")
 @click.option("--zone", default="", help="Zone label for the Nodes of local machines.")
 @click.option(
@@ -102,6 +102,12 @@ NAME = click.argument("name", default="dev")
     help="Monitor the cluster with Prometheus (default: the previous or the inventory's setting).",
 )
 @cloud_options
+@click.option(
+    "--cloud-disks/--no-cloud-disks",
+    default=None,
+    help="Cloud: prepare credentials, a StorageClass and Helm values for the cloud's CSI driver (default: the "
+    "previous setting, or off).",
+)
 @DRY_RUN
 @JSON
 @click.option("--no-merge", is_flag=True, help="Do not merge the credentials into your kubeconfig.")
@@ -126,6 +132,7 @@ def cluster(
     addons: tuple[str, ...],
     ingress: bool | None,
     monitoring: bool | None,
+    cloud_disks: bool | None,
     dry_run: bool,
     as_json: bool,
     no_merge: bool,
@@ -154,6 +161,7 @@ def cluster(
             ingress=ingress,
             monitoring=monitoring,
             cloud=read_cloud_options(cloud),
+            cloud_disks=cloud_disks,
         )
         if dry_run:
             lifecycle.show_plan(home, options, progress, how, as_json=as_json)

@@ -31,6 +31,9 @@ class BaseImage:
 
 
 DEFAULT_IMAGE = BaseImage()
+DEFAULT_IMAGE_NAME = "debian-12"
+NAMED_IMAGES = {DEFAULT_IMAGE_NAME: DEFAULT_IMAGE, "debian-13": BaseImage("trixie")}
+"""The images that a pool of local machines can use."""
 
 _RECIPE = "2"
 """Increase this when the build steps change, so that cached images are rebuilt."""

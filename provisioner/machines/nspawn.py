@@ -84,13 +84,14 @@ class NspawnMachines:
         ipv6_subnet: str = "",
         share_releases: bool = True,
         image: BaseImage = DEFAULT_IMAGE,
+        image_of_host: Mapping[str, BaseImage] | None = None,
     ) -> None:
         """
         With `share_releases`, the machines mount one unpacked copy of each release. With `ipv6_subnet`, they get IPv6
-        addresses, and IPv4 addresses only if `subnet` is set.
+        addresses, and IPv4 addresses only if `subnet` is set. `image_of_host` overrides `image` by host name.
         """
         self._home = home
-        self._image = image
+        self._image, self._image_of_host = image, image_of_host or {}
         self._journal = Journal(home.journal)
         # Two $HANSE_HOMEs may each have a cluster "dev" on this machine.
         tag = hashlib.sha256(str(home.path).encode()).hexdigest()[:5]
@@ -125,13 +126,18 @@ class NspawnMachines:
 
     async def create(self, hosts: Sequence[HostSpec], report: Report) -> None:
         require_programs()
-        base = await asyncio.to_thread(ensure_base_image, self._home.cache, report, self._image)
+        images = {host.name: self._image_of_host.get(host.name, self._image) for host in hosts}
+        built = {
+            image: await asyncio.to_thread(ensure_base_image, self._home.cache, report, image)
+            for image in dict.fromkeys(images.values())
+        }
         await asyncio.to_thread(self._prepare)
         states = await asyncio.to_thread(self.observe, hosts)
         todo = [host for host in hosts if states[host.name] is not MachineState.RUNNING]
         for host in todo:
             self._journal.record_creation("machine", host.name)
-        self._pin(await asyncio.gather(*(asyncio.to_thread(self._make, host, base) for host in todo)))
+        making = (asyncio.to_thread(self._make, host, built[images[host.name]]) for host in todo)
+        self._pin(await asyncio.gather(*making))
         # Pin the host keys before booting, so that a killed run cannot leave a running machine with an unknown key.
         await asyncio.gather(*(asyncio.to_thread(self._start, host.name) for host in todo))
 

@@ -21,6 +21,8 @@ from provisioner.errors import ProvisionError
 CLAIMS = resources.named("persistentvolumeclaims")
 VOLUMES = resources.named("persistentvolumes")
 HOSTNAME = "kubernetes.io/hostname"
+_CLOUD_DISKS = ("ebs.csi.aws.com", "csi.hetzner.cloud")
+"""CSI drivers whose volumes outlive the last node of their zone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,12 +46,16 @@ def data_on(
     known = {claim["metadata"]["uid"]: claim for claim in claims}
     found: dict[str, list[DataHolder]] = {}
     for volume in volumes:
-        if (kept := _data_holder(volume, known)) is None:
+        if _is_cloud_disk(volume) or (kept := _data_holder(volume, known)) is None:
             continue
         reaching = [name for name, those in labels.items() if volume_reaches_node(volume, those)]
         if reaching and set(reaching) <= set(going):
             found.setdefault(min(reaching), []).append(kept)
     return found
+
+
+def _is_cloud_disk(volume: Object) -> bool:
+    return (volume["spec"].get("csi") or {}).get("driver") in _CLOUD_DISKS or "awsElasticBlockStore" in volume["spec"]
 
 
 def _data_holder(volume: Object, claims: Mapping[str, Object]) -> DataHolder | None:

@@ -20,6 +20,7 @@ from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import try_connect_hosts
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.phases.require_dead import require_dead
+from provisioner.pools.record import without_hosts
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 
@@ -59,9 +60,7 @@ def first_change(
 def without(record: ClusterRecord, spec: ClusterSpec, going: Sequence[HostSpec]) -> ClusterRecord:
     """Return the record after removing these hosts."""
     names = [host.name for host in going]
-    return dataclasses.replace(
-        record, absent=tuple(sorted({*record.absent, *names})), roles=roles_of(spec, without=names)
-    )
+    return dataclasses.replace(without_hosts(record, names, shrink=True), roles=roles_of(spec, without=names))
 
 
 def resumed_change(

@@ -14,10 +14,11 @@ from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import Ledger
 from provisioner.machines.base import MachineState
-from provisioner.operations import drain, node_volumes
+from provisioner.operations import drain, node_traffic, node_volumes
 from provisioner.operations.node_taints import taint_steps
 from provisioner.phases.clean_hosts import clean_hosts
 from provisioner.phases.configure_hosts import forget_configured
+from provisioner.phases.join_nodes import not_ready
 from provisioner.run import Run
 from provisioner.state import ClusterRecord
 
@@ -68,7 +69,7 @@ class Leaving:
 
     def steps(self) -> dict[str, Step]:
         table: dict[str, tuple[Callable[[], Awaitable[None]], Callable[[], Awaitable[bool]]]] = {
-            "cordon": (self._cordon, lambda: drain.is_cordoned(self._client, self._host.name)),
+            "cordon": (self._cordon, lambda: node_traffic.is_out_of_service(self._client, self._host.name)),
             "volumes": (self._give_up_data, self._has_no_data),
             "drain": (self._drain, self._is_empty),
             "pods": (self._give_up_pods, self._has_given_up_pods),
@@ -80,7 +81,7 @@ class Leaving:
         return {f"{self._host.name}/{name}": step for name, step in steps.items()}
 
     async def _cordon(self) -> None:
-        await drain.cordon(self._client, self._host.name)
+        await node_traffic.take_out_of_service(self._client, self._host.name)
 
     async def _data(self) -> Sequence[node_volumes.DataHolder]:
         return (await node_volumes.find_data(self._client, self._going)).get(self._host.name, ())
@@ -114,7 +115,17 @@ class Leaving:
             return True
         return False
 
+    async def _wait_for_traffic_to_move(self) -> None:
+        host, spec = self._host, self._run.narrowed([self._host]).spec
+        if not_ready(spec, (await self._client.list(resources.NODES))["items"]):
+            return  # it receives no requests
+        if held := await node_traffic.wait_for_traffic_to_move(
+            self._client, host.name, in_cloud=spec.provider.is_cloud
+        ):
+            self._run.progress.line(f"warning: no other node has taken over {held} yet", host.name)
+
     async def _clean(self) -> None:
+        await self._wait_for_traffic_to_move()
         if self._run.spec.provider.makes_machines:
             await self._run.provider.remove([self._host], self._run.progress.line)
         elif failures := await clean_hosts(self._run, [self._host]):

@@ -8,10 +8,11 @@ import yaml
 
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from inventory.sources.placement import placed_evenly
-from provisioner.actions.describe import DescribedCluster, describe_record
+from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
 from provisioner.actions.nodes.plan import roles_of
 from provisioner.errors import InventoryError
+from provisioner.pools.record import with_successor, without_hosts
 from provisioner.state import ClusterHome, ClusterRecord
 
 WORKER = (Role.NODE.value,)
@@ -66,7 +67,11 @@ def with_replaced_hosts(
     Raises:
         InventoryError, InvalidInventoryError: As in `with_new_hosts`, or the number of new hosts differs.
     """
-    wider = _enlarged_record(cluster.record, len(old) if inventory is None else None, inventory)
+    record, successors = cluster.record, {}
+    for host in old:
+        if record.pools.member(host.name):
+            record, successors[host.name] = with_successor(home.name, record, host.name)
+    wider = _enlarged_record(record, len(old) - len(successors) if inventory is None else None, inventory)
     leaving = {host.name: tuple(sorted(host.roles)) for host in old}
     new, kept = _new_hosts(home, cluster.spec, wider, leaving)
     if len(new) != len(old):
@@ -75,8 +80,9 @@ def with_replaced_hosts(
             why=f"{wider.inventory_name} lists {', '.join(host.name for host in new) or 'no new host'}",
             next_step="List one new host for each that is replaced.",
         )
-    roles = {host.name: had for host, had in zip(new, leaving.values(), strict=True)}
-    without = dataclasses.replace(wider, absent=tuple(sorted({*wider.absent, *leaving})))
+    others = (host.name for host in new if host.name not in successors.values())
+    roles = {successors.get(name) or next(others): had for name, had in leaving.items()}
+    without = without_hosts(wider, leaving.keys(), shrink=False)
     return _final(home, without, {name: had for name, had in kept.items() if name not in leaving}, roles)
 
 
@@ -88,7 +94,7 @@ def _enlarged_record(record: ClusterRecord, count: int | None, inventory: Path |
                 why="their addresses are assigned automatically",
                 next_step="Specify how many to add with --count.",
             )
-        return dataclasses.replace(record, nodes=record.nodes + (count or 1))
+        return dataclasses.replace(record, nodes=record.nodes + (count or 0))
     if count is not None and inventory is not None:
         raise InventoryError(
             "--count cannot be combined with --inventory",
@@ -134,7 +140,8 @@ def _final(
     joined = any(Role.ETCD in roles for roles in new.values())
     record = dataclasses.replace(wider, roles={**kept, **new}, quorum_formed=wider.quorum_formed or joined)
     if record.cloud is not None:
-        placed = placed_evenly(record.cloud, describe_record(home, record).hosts, new.keys())
+        unplaced = [name for name in new if record.pools.member(name) is None]
+        placed = placed_evenly(record.cloud, describe_record(home, record).hosts, unplaced)
         record = dataclasses.replace(record, cloud=placed)
     spec = describe_record(home, record)
-    return DescribedCluster(spec, record), [host for host in spec.hosts if host.name in new]
+    return DescribedCluster(spec, record), hosts_named(spec, list(new))

@@ -1,0 +1,232 @@
+"""The `provision pools` commands, which manage sets of identical workers."""
+
+import dataclasses
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import click
+
+from cluster.cli_support.options import combined
+from inventory.load_pools import as_declared, pool_from_options
+from inventory.model import Provider
+from inventory.pools.model import NodePool
+from provisioner.actions.pending_change import require_no_pending_change
+from provisioner.actions.pools.apply import PoolUpdater
+from provisioner.actions.pools.plan import pool_summary
+from provisioner.cli.frame import JSON, CommandContext, ConnectionOptions, print_json, run_to_end, working_on
+from provisioner.cli.nodes import DELETE_VOLUMES, DRAIN_TIMEOUT
+from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
+from provisioner.errors import InventoryError
+from provisioner.pools.declare import with_requested_pool
+from provisioner.pools.record import recorded_situation
+
+CLUSTER_AND_POOL = combined((click.argument("name"), click.argument("pool")))
+CHANGE_OPTIONS = combined((DELETE_VOLUMES, DRAIN_TIMEOUT, DRY_RUN_PLAN, JSON))
+POOL_OPTIONS = combined(
+    (
+        click.option("--nodes", type=int, help="Number of nodes (default for a new pool: 1)."),
+        click.option(
+            "--instance-type",
+            metavar="TYPE[,TYPE...]",
+            help="Instance type, then fallbacks (default: the cluster's). Only a label on local machines.",
+        ),
+        click.option(
+            "--architecture", metavar="amd64|arm64", help="CPU architecture (default: that of the instance type)."
+        ),
+        click.option("--image", help="Image name or ID, such as debian-13 (default: the provider's default image)."),
+        click.option("--zones", metavar="ZONE[,ZONE...]", help="Zones for the nodes (default: the cluster's zones)."),
+        click.option("--spot/--no-spot", default=None, help="AWS: use spot instances."),
+        click.option("--disk-gib", type=int, help="AWS: size of the root disk in GiB (default: 20)."),
+        click.option("--label", "labels", multiple=True, metavar="KEY=VALUE", help="Node label; KEY- removes one."),
+        click.option(
+            "--taint", "taints", multiple=True, metavar="KEY=VALUE:EFFECT", help="Node taint; KEY- removes one."
+        ),
+    )
+)
+_COLUMNS = ("NAME", "STATE", "DESIRED", "CURRENT", "UP-TO-DATE", "TYPE", "ARCH", "IMAGE", "ZONES")
+
+
+@click.group()
+def pools() -> None:
+    """Manage node pools: sets of identical workers on local or cloud machines."""
+
+
+@pools.command("list")
+@click.argument("name", default="dev")
+@JSON
+def list_pools(name: str, as_json: bool) -> None:
+    """List the pools of a cluster as recorded. Contacts no host."""
+    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+        record = work.cluster.record
+        found = [pool_summary(record.pools, pool, recorded_situation(name, record)) for pool in record.pools.pools]
+        work.progress.end()
+        if as_json:
+            print_json({"event": "pools", "cluster": name, "pools": found})
+        else:
+            click.echo(_table(found) if found else f"Cluster {name} has no pools.")
+
+
+def _table(summaries: Sequence[Mapping[str, Any]]) -> str:
+    rows = [_COLUMNS, *(tuple(str(cell) or "-" for cell in _row(one)) for one in summaries)]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+
+
+def _row(pool: Mapping[str, Any]) -> tuple[object, ...]:
+    kind = ",".join(pool["instance_types"]) + (" (spot)" if pool["spot"] else "")
+    counts = (pool["nodes"], len(pool["members"]), pool["updated"])
+    return (pool["name"], pool["state"], *counts, kind, pool["architecture"], pool["image"], ",".join(pool["zones"]))
+
+
+@pools.command()
+@CLUSTER_AND_POOL
+@POOL_OPTIONS
+@DRY_RUN_PLAN
+@JSON
+def add(name: str, pool: str, dry_run: bool, digest: str, as_json: bool, **given: Any) -> None:
+    """Create a pool and join its nodes."""
+
+    def wanted(work: CommandContext) -> NodePool:
+        new, known = _with_options(NodePool(name=pool), given), work.cluster.record.pools.pool(pool)
+        if known and as_declared(known) != as_declared(new):
+            raise InventoryError(
+                f"cluster {name} already has a pool {pool}",
+                why="its settings differ from these",
+                next_step=f"Change it with `provision pools update {name} {pool}`, or choose another name.",
+            )
+        return new
+
+    _change(name, wanted, dry_run=dry_run, digest=digest, as_json=as_json)
+
+
+@pools.command()
+@CLUSTER_AND_POOL
+@click.option("--nodes", type=int, required=True, help="Number of nodes; may be 0.")
+@CHANGE_OPTIONS
+def scale(name: str, pool: str, nodes: int, **how: Any) -> None:
+    """Change the number of nodes. Surplus nodes are drained one at a time."""
+    _change(name, lambda work: _with_options(_existing(work, pool), {"nodes": nodes}), **how)
+
+
+@pools.command()
+@CLUSTER_AND_POOL
+@POOL_OPTIONS
+@CHANGE_OPTIONS
+def update(name: str, pool: str, **given: Any) -> None:
+    """
+    Change a pool. New machine settings replace its nodes one at a time; labels and taints change in place.
+
+    Without options, resumes an interrupted change and replaces lost machines. An empty value restores a default.
+    """
+    how = {key: given.pop(key) for key in ("delete_volumes", "drain_timeout", "dry_run", "digest", "as_json")}
+    newest_image = given["image"] is not None
+    _change(name, lambda work: _with_options(_existing(work, pool), given), newest_image=newest_image, **how)
+
+
+@pools.command()
+@CLUSTER_AND_POOL
+@CHANGE_OPTIONS
+def remove(name: str, pool: str, **how: Any) -> None:
+    """Drain and delete a pool's nodes one at a time, then delete the pool."""
+    _change(name, lambda work: dataclasses.replace(_existing(work, pool), nodes=0, removing=True), **how)
+
+
+def _existing(work: CommandContext, name: str) -> NodePool:
+    known = work.cluster.record.pools
+    if (pool := known.pool(name)) is None:
+        raise InventoryError(
+            f"cluster {work.home.name} has no pool {name}",
+            why=f"its pools are {', '.join(one.name for one in known.pools)}" if known.pools else "it has no pools",
+            next_step=f"Create it with `provision pools add {work.home.name} {name}`.",
+        )
+    return pool
+
+
+def _with_options(pool: NodePool, given: Mapping[str, Any]) -> NodePool:
+    """Return the pool with the options applied. A number of nodes cancels a removal. Raises InvalidInventoryError."""
+    keys = as_declared(pool)
+    keys |= {key: None if value == "" else value for key, value in given.items() if value is not None}
+    if isinstance(keys["zones"], str):
+        keys["zones"] = [zone.strip() for zone in keys["zones"].split(",")]
+    keys["labels"] = _edited_labels(pool.labels, given.get("labels", ()))
+    keys["taints"] = _edited_taints(pool.taints, given.get("taints", ()))
+    return dataclasses.replace(pool_from_options(pool.name, keys), removing=pool.removing and keys["nodes"] == 0)
+
+
+def _edited_labels(labels: Mapping[str, str], edits: Sequence[str]) -> dict[str, str]:
+    edited = dict(labels)
+    for edit in edits:
+        key, equals, value = edit.partition("=")
+        if equals:
+            edited[key] = value
+        elif edit.endswith("-"):
+            edited.pop(edit[:-1], None)
+        else:
+            raise click.BadParameter(f"{edit!r} is neither KEY=VALUE nor KEY-.", param_hint="--label")
+    return edited
+
+
+def _edited_taints(taints: Sequence[str], edits: Sequence[str]) -> list[str]:
+    """As in `kubectl taint`, `KEY-` removes a key's taints, and `KEY:EFFECT-` removes one of them."""
+
+    def key_and_effect(taint: str) -> tuple[str, str]:
+        body, _, effect = taint.partition(":")
+        return body.partition("=")[0], effect
+
+    edited = list(taints)
+    for edit in edits:
+        if edit.endswith("-"):
+            named = key_and_effect(edit[:-1])
+            edited = [one for one in edited if named not in (key_and_effect(one), (key_and_effect(one)[0], ""))]
+        else:
+            edited.append(edit)
+    return edited
+
+
+def _change(
+    name: str,
+    wanted: Callable[[CommandContext], NodePool],
+    *,
+    dry_run: bool,
+    digest: str,
+    as_json: bool,
+    newest_image: bool = False,
+    **how: Any,
+) -> None:
+    with working_on(name, as_json, ConnectionOptions()) as work:
+        _require_pools_possible(work)
+        before, requested = work.cluster.record, wanted(work)
+        record = with_requested_pool(before, requested, newest_image=newest_image)
+        pool = record.pools.pool(requested.name) or requested
+        updater = PoolUpdater(work.home, record, work.run, **how)
+        plan = run_to_end(updater.plan(before.pools.pool(pool.name), pool))
+        if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
+            return
+        run_to_end(updater.update(before, pool))
+        members = [member.name for member in updater.cluster.record.pools.members_of(pool.name)]
+        text = f"Pool {pool.name} has {len(members)} node{'' if len(members) == 1 else 's'}"
+        text += f": {', '.join(members)}." if members else "."
+        work.print_result(
+            f"Removed pool {pool.name} from cluster {name}." if pool.removing else text,
+            pool=pool.name,
+            nodes=members,
+            added=updater.added,
+            removed=updater.removed,
+        )
+
+
+def _require_pools_possible(work: CommandContext) -> None:
+    home, record = work.home, work.cluster.record
+    if not Provider(record.provider).makes_machines:
+        raise InventoryError(
+            f"cluster {home.name} cannot have pools",
+            why="it consists of existing hosts, and a pool creates and deletes its machines",
+            next_step="Use `groups` in the inventory, and `provision nodes add`.",
+        )
+    if record.destroying or not record.quorum_formed:
+        raise InventoryError(
+            f"cluster {home.name} is not running",
+            why=f"it is partially {'destroyed' if record.destroying else 'created'}",
+            next_step=f"Run `{home.command('destroy') if record.destroying else home.converging}` first.",
+        )
+    require_no_pending_change(home)

@@ -1,0 +1,177 @@
+"""
+Decide the next step that brings a pool's members to its desired state. Pure.
+
+A step depends only on the record and on what is observed, so any later command continues an interrupted change.
+"""
+
+import dataclasses
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from inventory.pools.model import MachineSettings, MemberState, NodePool, NodePools, PoolMember
+from provisioner.errors import InventoryError
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Situation:
+    """What the decisions depend on besides the pools."""
+
+    cluster: str
+    slots: int
+    """The number of addresses for all pools."""
+    zones: Mapping[str, str] = field(default_factory=dict)
+    """Member name -> its actual zone, which differs from the preferred one after a lack of capacity."""
+    lost: Collection[str] = ()
+    """Members whose machines no longer exist."""
+    with_data: Collection[str] = ()
+    """Members that have the only copy of a volume."""
+
+    def zone_of(self, member: PoolMember) -> str:
+        return self.zones.get(member.name, member.zone)
+
+
+@dataclass(frozen=True, slots=True)
+class Join:
+    """Create these members if necessary, and put them in service."""
+
+    members: tuple[PoolMember, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Leave:
+    """Drain this member and delete its machine."""
+
+    member: PoolMember
+
+
+PoolStep = Join | Leave
+
+
+def is_outdated(member: PoolMember, pool: NodePool, situation: Situation) -> bool:
+    """Return whether the member must be replaced. Other fallback types and additional zones replace nothing."""
+    zones = pool.machine.zones or ("",)
+    return _essentials(member.machine) != _essentials(pool.machine) or situation.zone_of(member) not in zones
+
+
+def _essentials(machine: MachineSettings) -> MachineSettings:
+    return dataclasses.replace(machine, instance_types=machine.instance_types[:1], zones=())
+
+
+def next_step(pools: NodePools, pool: NodePool, situation: Situation) -> PoolStep | None:
+    """
+    Return the next step, or None if the pool is up to date. Raises InventoryError if no address is free.
+
+    A replacement joins before its predecessor leaves, so a pool has at most one extra node and never too few.
+    """
+    members, kept = pools.members_of(pool.name), _kept(pools, pool, situation)
+    going = [member for member in members if member not in kept]
+    if useless := [one for one in going if one.state is MemberState.JOINING or one.name in situation.lost]:
+        return Leave(useless[0])
+    if unfinished := tuple(member for member in kept if member.state is not MemberState.READY):
+        return Join(unfinished)
+    if len(kept) < pool.nodes and len(members) <= pool.nodes:
+        return Join(_new_members(pools, pool, max(pool.nodes - len(members), 1), situation))
+    if not going:
+        return None
+    crowd = Counter(map(situation.zone_of, members))
+    return Leave(max(going, key=lambda one: (one.state is MemberState.LEAVING, crowd[situation.zone_of(one)])))
+
+
+def _kept(pools: NodePools, pool: NodePool, situation: Situation) -> list[PoolMember]:
+    """Return the members that stay. A smaller pool keeps its data, its balance between zones, and its older nodes."""
+    kept = [
+        member
+        for member in pools.members_of(pool.name)
+        if not is_outdated(member, pool, situation) and member.name not in situation.lost
+    ]
+    while len(kept) > pool.nodes:
+        crowd = Counter(map(situation.zone_of, kept))
+        ranks = [
+            (
+                one.name not in situation.with_data,
+                one.state is not MemberState.READY,
+                crowd[situation.zone_of(one)],
+                age,
+            )
+            for age, one in enumerate(kept)
+        ]
+        del kept[max(ranks)[-1]]
+    return kept
+
+
+def _new_members(pools: NodePools, pool: NodePool, count: int, situation: Situation) -> tuple[PoolMember, ...]:
+    """Spread new members over the zones. Among equal zones, prefer that of a member that will be replaced."""
+    kept = Counter(map(situation.zone_of, _kept(pools, pool, situation)))
+    going = Counter(map(situation.zone_of, pools.members_of(pool.name))) - kept
+    new = []
+    for _ in range(count):
+        zone = min(pool.machine.zones or ("",), key=lambda zone: (kept[zone], -going[zone]))
+        kept[zone] += 1
+        new.append(new_member(pools, pool, zone, situation))
+        pools = with_members(pools, new[-1:])
+    return tuple(new)
+
+
+def new_member(pools: NodePools, pool: NodePool, zone: str, situation: Situation) -> PoolMember:
+    """Return the next member. Addresses are used in rotation, because neighbors cache those of removed hosts."""
+    taken = {member.slot for member in pools.members}
+    rotation = ((pools.created + offset) % situation.slots for offset in range(situation.slots))
+    slot = next((slot for slot in rotation if slot not in taken), None)
+    if slot is None:
+        raise InventoryError(
+            f"cluster {situation.cluster} has no free address for pool {pool.name}",
+            why=f"its network has {situation.slots} addresses for all pools, and replacing a node needs a free one",
+            next_step="Use fewer nodes.",
+        )
+    name = f"{situation.cluster}-{pool.name}-{pools.created + 1}"
+    return PoolMember(name=name, pool=pool.name, slot=slot, zone=zone, machine=pool.machine)
+
+
+def abandoned(pools: NodePools, situation: Situation) -> list[PoolMember]:
+    """Return the members that never finished joining and are no longer wanted."""
+    kept = [member for pool in pools.pools for member in _kept(pools, pool, situation)]
+    return [member for member in pools.members if member.state is MemberState.JOINING and member not in kept]
+
+
+def with_initial_members(pools: NodePools, situation: Situation) -> NodePools:
+    """Add all missing members together, for a cluster that is being created."""
+    for pool in pools.pools:
+        missing = pool.nodes - len(_kept(pools, pool, situation))
+        pools = with_members(pools, _new_members(pools, pool, missing, situation))
+    return pools
+
+
+def with_members(pools: NodePools, members: Sequence[PoolMember], state: MemberState | None = None) -> NodePools:
+    """Add or update these members, optionally with another state."""
+    known = {member.name: member for member in pools.members}
+    created = pools.created + sum(member.name not in known for member in members)
+    known |= {member.name: dataclasses.replace(member, state=state or member.state) for member in members}
+    return dataclasses.replace(pools, members=tuple(known.values()), created=created)
+
+
+def without_members(pools: NodePools, names: Collection[str]) -> NodePools:
+    return dataclasses.replace(pools, members=tuple(member for member in pools.members if member.name not in names))
+
+
+def with_pool(pools: NodePools, pool: NodePool) -> NodePools:
+    """Add or update the pool."""
+    return dataclasses.replace(
+        pools, pools=tuple(({one.name: one for one in pools.pools} | {pool.name: pool}).values())
+    )
+
+
+def remaining_steps(pools: NodePools, pool: NodePool, situation: Situation) -> Iterator[PoolStep]:
+    """Yield all steps, assuming that each succeeds."""
+    while step := next_step(pools, pool, situation):
+        yield step
+        pools = after_steps(pools, [step])
+
+
+def after_steps(pools: NodePools, steps: Sequence[PoolStep]) -> NodePools:
+    for step in steps:
+        if isinstance(step, Join):
+            pools = with_members(pools, step.members, MemberState.READY)
+        else:
+            pools = without_members(pools, [step.member.name])
+    return pools
