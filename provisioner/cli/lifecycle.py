@@ -1,6 +1,7 @@
 """Commands shared by clusters and federation hosts: plan, apply, status, destroy, kill and start."""
 
 import dataclasses
+import functools
 import sys
 from collections.abc import Mapping, Sequence
 
@@ -20,6 +21,7 @@ from provisioner.actions.cluster.cloud import (
 from provisioner.actions.cluster.destroy import destroy_cluster
 from provisioner.actions.cluster.machines import kill_machine, start_machine
 from provisioner.actions.describe import ClusterOptions, describe_options
+from provisioner.actions.follow_up import follow_up, planned_follow_up, prepare_follow_up
 from provisioner.actions.hooks import EVENTS, require_playbooks, run_hook
 from provisioner.actions.nodes.joining import end_joining
 from provisioner.actions.status.read import read_status
@@ -58,6 +60,7 @@ def show_plan(
     run = new_run(home, described, progress, how, _zone_keys(options))
     run = dataclasses.replace(run, operator_files=_operator_files(described.spec, options, progress))
     changes = (*run_to_end(planned_network(run, described.record)), *run_to_end(connected(run, plan_cluster(run))))
+    changes += run_to_end(planned_follow_up(run, described.record))
     cost = expected_cost(run)
     progress.end()
     if as_json:
@@ -89,11 +92,13 @@ def reconcile(
     _check_inventory(described.spec, progress, how)
     zone_keys = _zone_keys(options)
     operator_files = _operator_files(described.spec, options, progress)
+    runs = functools.partial(new_run, home, progress=progress, how=how)
     with locked_state(home, progress):
         if is_shared(home):  # another operator may have changed it while this run waited for the lock
             described = describe_options(home, options)
         while True:
             try:
+                described = run_to_end(prepare_follow_up(home, described, runs))
                 described = run_to_end(ensure_endpoints(home, described, progress))
                 run = new_run(home, described, progress, how, zone_keys)
                 run = dataclasses.replace(run, operator_files=operator_files)
@@ -110,8 +115,9 @@ def reconcile(
                 described = found
         if merge:
             user_kubeconfigs.merge_login(home)
+        described, later = run_to_end(follow_up(home, runs))
     progress.end()
-    return described.spec, changes
+    return described.spec, (*changes, *later)
 
 
 async def _apply_with_hooks(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
