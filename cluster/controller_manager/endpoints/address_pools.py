@@ -6,20 +6,24 @@ separated by commas or spaces: `192.0.2.200-192.0.2.220, 192.0.2.240/29`.
 """
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network, summarize_address_range
 
 from cluster.machinery.objects import Object
 from cluster.net.families import IPV4, Family, Network
 
 POOL_LABEL = "hanse.io/address-pool"
+INVENTORY_POOL = "load-balancer-addresses"
+"""The pool that `provision` writes. It is empty in a cluster whose inventory lists no addresses."""
 LOAD_BALANCER_CLASS = "hanse.io/l2"
 WANTED = "metallb.io/loadBalancerIPs"
 SHARED = "metallb.io/allow-shared-ip"
 """Services with the same value of this annotation may share an address if their ports differ."""
 POOL = "metallb.io/address-pool"
 """Restricts a Service to the pool with this name: that of a ConfigMap, or of one of its keys."""
-_OLDER_PREFIX = "metallb.universe.tf/"
+ALLOCATED_FROM = "metallb.io/ip-allocated-from-pool"
+"""MetalLB writes it and never reads it. Manifests that were exported from a cluster have it."""
+_PREFIX, _OLDER_PREFIX = "metallb.io/", "metallb.universe.tf/"
 
 
 class NoAddress(Exception):
@@ -30,6 +34,19 @@ def annotation_of(service: Object, name: str) -> str:
     """Return the value of a MetalLB annotation under its current or its older prefix, or ""."""
     noted = service["metadata"].get("annotations") or {}
     return str(noted.get(name) or noted.get(_OLDER_PREFIX + name.partition("/")[2]) or "")
+
+
+def ignored_settings(service: Object) -> Iterator[str]:
+    """Yield a message for each MetalLB annotation, or field that conflicts with one, that has no effect."""
+    noted = service["metadata"].get("annotations") or {}
+    for name in sorted(name for name in noted if name.startswith((_PREFIX, _OLDER_PREFIX))):
+        current = _PREFIX + name.partition("/")[2]
+        if current not in (WANTED, SHARED, POOL, ALLOCATED_FROM):
+            yield f"{name}: not supported; the annotation is ignored"
+        elif current != ALLOCATED_FROM and noted[name] and noted[name] != annotation_of(service, current):
+            yield f"{name}: ignored, because {current} has another value"
+    if service["spec"].get("loadBalancerIP") and annotation_of(service, WANTED):
+        yield f"spec.loadBalancerIP: ignored, because the annotation {WANTED} is set too"
 
 
 def read_pool(pool: Object, name: str = "") -> list[Network]:
@@ -45,6 +62,12 @@ def read_pool(pool: Object, name: str = "") -> list[Network]:
             else:
                 found.append(ip_network(part))
     return found
+
+
+def has_gap(pool: Object) -> bool:
+    """Return whether a pool or one of its keys is empty, which a failed template leaves behind."""
+    texts = (pool.get("data") or {}).values()
+    return pool["metadata"]["name"] != INVENTORY_POOL and not (texts and all(text.strip() for text in texts))
 
 
 def _range(first: IPv4Address | IPv6Address, last: IPv4Address | IPv6Address) -> list[Network]:
@@ -110,12 +133,23 @@ def _is_router_anycast(address: IPv4Address | IPv6Address) -> bool:
 
 def wanted_address(service: Object, family: Family = IPV4) -> str:
     """Return the address of this family that the Service requests, or "". Raises NoAddress if it is invalid."""
+    return family.first_of(wanted_addresses(service))
+
+
+def wanted_addresses(service: Object) -> list[str]:
+    """Return the addresses that the Service requests. Raises NoAddress if it can never have them."""
     text = annotation_of(service, WANTED) or service["spec"].get("loadBalancerIP") or ""
     named = [part.strip() for part in text.split(",") if part.strip()]
     try:
-        return family.first_of(str(ip_address(one)) for one in named)
+        found = [ip_address(one) for one in named]
     except ValueError as error:
         raise NoAddress(f"{text!r} is not a valid IP address") from error
+    families = [f"IPv{address.version}" for address in found]
+    if len(set(families)) < len(families):
+        raise NoAddress(f"{text!r} has more than one address of an IP family")
+    if other := set(families).difference(service["spec"].get("ipFamilies") or families):
+        raise NoAddress(f"{text!r} has an {other.pop()} address, but spec.ipFamilies does not list that family")
+    return [str(address) for address in found]
 
 
 def may_share(one: Object, other: Object) -> bool:

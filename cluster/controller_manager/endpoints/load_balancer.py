@@ -8,7 +8,6 @@ another component may handle these Services.
 import datetime
 import logging
 from collections.abc import Sequence
-from ipaddress import ip_address
 
 from cluster.api import resources
 from cluster.client.controller import Controller
@@ -19,10 +18,19 @@ from cluster.controller_manager.endpoints.address_pools import (
     NoAddress,
     annotation_of,
     choose_address,
+    has_gap,
+    ignored_settings,
     is_balanced,
     may_share,
     read_pool,
     wanted_address,
+    wanted_addresses,
+)
+from cluster.controller_manager.endpoints.previous_addresses import (
+    PREVIOUS,
+    is_in_pools,
+    previous_addresses,
+    previous_condition,
 )
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import condition
@@ -46,16 +54,17 @@ class LoadBalancerController:
         self._events = context.events("service-controller")
         self._assigned: dict[Key, tuple[str, ...]] = {}
         """Addresses already assigned, which the cache may not show yet."""
+        self._warned: dict[Key, dict[str, list[str]]] = {}
         self.controller = Controller("service-lb", self.reconcile, workers=1)
         enqueue_all(self.controller, self._services)
         self._services.add_handler(on_update=self._service_updated, on_delete=self._retry)
-        self._pools.add_handler(self._pool_changed, lambda _, new: self._pool_changed(new), self._pool_changed)
+        self._pools.add_handler(self._pool_changed, self._pool_changed, self._pool_changed)
 
     async def run(self) -> None:
         await self.controller.run()
 
-    def _pool_changed(self, config_map: Object) -> None:
-        if POOL_LABEL in (config_map["metadata"].get("labels") or {}):
+    def _pool_changed(self, *versions: Object) -> None:
+        if any(POOL_LABEL in (each["metadata"].get("labels") or {}) for each in versions):
             for service in self._services.list():
                 self.controller.enqueue(service)
 
@@ -72,6 +81,7 @@ class LoadBalancerController:
     async def reconcile(self, key: Key) -> None:
         service = self._services.get(key)
         if service is None or is_being_deleted(service):
+            self._warned.pop(key, None)
             self._assigned.pop(key, None)
             return
         managed = condition(service, BALANCED) is not None
@@ -83,37 +93,57 @@ class LoadBalancerController:
             return
         if not pools and not managed:
             return
-        if name := annotation_of(service, POOL):
-            pools = self._known_pools(name)[0]
-        if managed and _addresses_of(service) and (not is_complete or (name and not pools)):
-            # A mistake in a pool or its name must not move addresses, which DNS records point to.
-            if is_complete:
-                self._events.record(
-                    service, "Warning", "SyncLoadBalancerFailed", f"Keeping the address: {_empty(name)}"
-                )
-            return
+        self._warn(service, "NotHonoured", list(ignored_settings(service)))
+        current = _addresses_of(service) if managed else ()
+        lost = [address for address in current if not is_in_pools(address, pools)]
+        if lost and not is_complete:
+            return  # a mistake must not move addresses, which DNS records point to
         try:
-            if name and not pools:
-                raise NoAddress(_empty(name))
+            pools = self._requested_pools(service, pools)
+        except NoAddress as mistake:
+            if current:
+                self._warn(service, "SyncLoadBalancerFailed", [f"Keeping the address: {mistake}"])
+            else:
+                await self._reject(service, mistake, lost)
+            return
+        self._warn(service, "SyncLoadBalancerFailed", [])
+        try:
             addresses = self._addresses(service, pools)
         except NoAddress as rejection:
-            self._assigned.pop(key, None)
-            if (condition(service, BALANCED) or {}).get("message") != str(rejection):
-                self._events.record(
-                    service, "Warning", "SyncLoadBalancerFailed", f"Cannot assign an address: {rejection}"
-                )
-                await self._write(service, (), "NoAddress", str(rejection))
+            await self._reject(service, rejection, lost)
             return
         self._assigned[key] = addresses
-        if addresses == _addresses_of(service) and managed:
-            return
-        self._events.record(service, "Normal", "EnsuredLoadBalancer", f"Assigned address {' and '.join(addresses)}")
-        await self._write(service, addresses, "Assigned", "")
+        if addresses != current:
+            self._events.record(service, "Normal", "EnsuredLoadBalancer", f"Assigned address {' and '.join(addresses)}")
+            await self._write(service, addresses, "Assigned", "", lost)
+
+    def _requested_pools(self, service: Object, pools: list[Network]) -> list[Network]:
+        """Return the pools that the Service may use. Raises NoAddress if its annotations have a mistake."""
+        wanted_addresses(service)
+        if (name := annotation_of(service, POOL)) and not (pools := self._known_pools(name)[0]):
+            raise NoAddress(f"the address pool {name!r} of the annotation {POOL} does not exist or has no addresses")
+        return pools
+
+    def _warn(self, service: Object, reason: str, messages: list[str]) -> None:
+        """Record the messages that the previous call for this Service and reason did not have."""
+        before = self._warned.setdefault(key_of(service), {})
+        for message in messages:
+            if message not in before.get(reason, ()):
+                self._events.record(service, "Warning", reason, message)
+        before[reason] = messages
+
+    async def _reject(self, service: Object, why: NoAddress, lost: Sequence[str]) -> None:
+        self._assigned.pop(key_of(service), None)
+        if (condition(service, BALANCED) or {}).get("message") != str(why):
+            self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Cannot assign an address: {why}")
+            await self._write(service, (), "NoAddress", str(why), lost)
 
     def _addresses(self, service: Object, pools: list[Network]) -> tuple[str, ...]:
         """Return one address per IP family that the Service and the pools share. Raises NoAddress if there is none."""
         named, known = _families_of(service), {pool.version for pool in pools}
-        families = [family for family in named if family.version in known] or named[:1]
+        families = [family for family in named if family.version in known or wanted_address(service, family)] or named[
+            :1
+        ]
         prefers = service["spec"].get("ipFamilyPolicy") == "PreferDualStack"
         found: list[str] = []
         errors: list[NoAddress] = []
@@ -129,17 +159,23 @@ class LoadBalancerController:
         return tuple(found)
 
     def _address(self, service: Object, pools: list[Network], family: Family) -> str:
-        """Return the Service's current address if it is still valid, otherwise a new one. Raises NoAddress."""
+        """Return the Service's previous or current address if it is valid, otherwise a new one. Raises NoAddress."""
+        now = datetime.datetime.now(datetime.UTC)
         taken: dict[str, list[Object]] = {}
+        reserved: list[tuple[str, Object]] = []
         for other in self._services.list():
             if key_of(other) != key_of(service) and is_balanced(other):
                 for address in {*_addresses_of(other), *self._assigned.get(key_of(other), ())}:
                     taken.setdefault(address, []).append(other)
+                reserved += ((address, other) for address in previous_addresses(other, now))
         present = family.first_of(self._assigned.get(key_of(service)) or _addresses_of(service))
         wanted = wanted_address(service, family)
-        inside = present and any(ip_address(present) in pool for pool in pools)
-        if inside and wanted in ("", present) and all(may_share(service, each) for each in taken.get(present, ())):
-            return present
+        for known in filter(None, (family.first_of(previous_addresses(service, now)), present)):
+            is_free = all(may_share(service, each) for each in taken.get(known, ()))
+            if is_free and wanted in ("", known) and is_in_pools(known, pools):
+                return known
+        for address, other in () if wanted else reserved:
+            taken.setdefault(address, []).append(other)
         hosts = {
             address["address"]
             for node in self._nodes.list()
@@ -155,6 +191,8 @@ class LoadBalancerController:
             if POOL_LABEL in (pool["metadata"].get("labels") or {}):
                 try:
                     found += read_pool(pool, name)
+                    if has_gap(pool):
+                        raise ValueError("the ConfigMap or one of its keys has no addresses")
                 except ValueError as error:
                     is_complete = False
                     self._events.record(
@@ -165,10 +203,13 @@ class LoadBalancerController:
                     )
         return found, is_complete
 
-    async def _write(self, service: Object, addresses: Sequence[str], reason: str, message: str) -> None:
-        """Write the Service's addresses and condition. An empty `reason` removes the condition."""
+    async def _write(
+        self, service: Object, addresses: Sequence[str], reason: str, message: str, lost: Sequence[str] = ()
+    ) -> None:
+        """Write the Service's addresses and condition. An empty `reason` removes the conditions."""
+        now = datetime.datetime.now(datetime.UTC)
         status = service.get("status") or {}
-        conditions = [each for each in status.get("conditions") or () if each.get("type") != BALANCED]
+        conditions = [each for each in status.get("conditions") or () if each.get("type") not in (BALANCED, PREVIOUS)]
         if reason:
             conditions.append(
                 {
@@ -176,9 +217,11 @@ class LoadBalancerController:
                     "status": "True" if addresses else "False",
                     "reason": reason,
                     "message": message,
-                    "lastTransitionTime": format_time(datetime.datetime.now(datetime.UTC)),
+                    "lastTransitionTime": format_time(now),
                 }
             )
+            if previous := previous_condition(service, lost, addresses, now):
+                conditions.append(previous)
         ingress = [{"ip": address, "ipMode": "VIP"} for address in addresses] or None
         wanted = {"status": {"conditions": conditions, "loadBalancer": {"ingress": ingress}}}
         key = key_of(service)
@@ -188,10 +231,6 @@ class LoadBalancerController:
             )
         except NotFound:
             return
-
-
-def _empty(name: str) -> str:
-    return f"the address pool {name!r} of the annotation {POOL} does not exist or has no addresses"
 
 
 def _families_of(service: Object) -> list[Family]:
