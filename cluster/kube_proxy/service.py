@@ -21,9 +21,10 @@ from cluster.kube_proxy.load_balancer.addresses import LoadBalancerAddresses
 from cluster.kube_proxy.load_balancer.balancer import Balancer
 from cluster.kube_proxy.load_balancer.routed_addresses import RoutedAddresses, delete_device
 from cluster.kube_proxy.network_policy.enforcement import PolicyEnforcer
+from cluster.kube_proxy.network_policy.node_peers import is_control_plane
 from cluster.kube_proxy.nftables import Nftables
 from cluster.kube_proxy.pod_network.agent import PodNetworkAgent
-from cluster.kube_proxy.pod_network.plan import Mode, pod_cidr, tunnel_addresses
+from cluster.kube_proxy.pod_network.plan import Mode, pod_cidr
 from cluster.kube_proxy.proxy import HOST_PORTS, ServiceProxy
 from cluster.kube_proxy.rules import ProxySettings
 from cluster.kube_proxy.services import NodeContext, ProxiedService
@@ -181,7 +182,7 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
     neighbours = NodeProber(lambda: addresses_of_others(informers.nodes.list(), settings.node_name), missed)
     for proxy in proxies:
         informers.feed(proxy)
-    policies.tunnels = lambda family: tunnel_addresses(informers.nodes.list(), family)
+    policies.nodes = informers.nodes.list
 
     def network_changed() -> None:
         agent.touch()
@@ -281,15 +282,15 @@ def _follow_nodes(
 
     def updated(old: Object, new: Object) -> None:
         own(new)
-        # Nodes update their status every few minutes, but only these fields affect the pod network.
+        # Nodes update their status every few minutes, but only these fields affect the pod network and policies.
         if _network_of(old) != _network_of(new):
             network_changed()
 
     nodes.add_handler(added, updated, lambda _: network_changed())
 
 
-def _network_of(node: Object) -> tuple[object, object]:
-    return (node.get("spec") or {}).get("podCIDR"), (node.get("status") or {}).get("addresses")
+def _network_of(node: Object) -> tuple[object, object, bool]:
+    return (node.get("spec") or {}).get("podCIDR"), (node.get("status") or {}).get("addresses"), is_control_plane(node)
 
 
 def _is_eligible(node: Object | None) -> bool:

@@ -21,10 +21,12 @@ from cluster.client.metrics import Counter, Histogram
 from cluster.client.rest import ApiClient
 from cluster.kube_proxy.conntrack import Flow, delete_flows, tracked_flows
 from cluster.kube_proxy.network_policy.limits import excess_of
+from cluster.kube_proxy.network_policy.node_peers import node_groups
 from cluster.kube_proxy.network_policy.pod_starts import StartedPods, listening
 from cluster.kube_proxy.network_policy.pods import labels_of, trimmed
 from cluster.kube_proxy.network_policy.rules import TABLE, PolicyRules
 from cluster.kube_proxy.nftables import Nftables, NftablesError, remove_table, table_exists
+from cluster.kube_proxy.pod_network.plan import tunnel_addresses
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.net.families import Family
 
@@ -72,8 +74,8 @@ class PolicyEnforcer:
         self._waiting: list[asyncio.Future[None]] = []
         """Futures of Pods that are waiting for their rules to be applied."""
         self._all_pods: Informer | None = None
-        self.tunnels: Callable[[Family], dict[str, str]] = lambda family: {}
-        """Returns each node's address in the pod network by its node IP."""
+        self.nodes: Callable[[], Sequence[Object]] = list
+        """Returns the cluster's Nodes."""
         self.warn: Callable[[Object, str, str], None] = lambda policy, reason, message: None
         """Records a Warning Event for a NetworkPolicy."""
         _follow(self.policies, self._policy_changed)
@@ -117,11 +119,12 @@ class PolicyEnforcer:
         self._wake.set()
 
     def nodes_changed(self) -> None:
-        """Apply the current addresses of the nodes, which ipBlocks can name."""
-        wanted = [self.tunnels(rules.family) for rules in self._rules]
-        if wanted != [rules.tunnels for rules in self._rules]:
-            for rules, tunnels in zip(self._rules, wanted, strict=True):
-                rules.tunnels = tunnels
+        """Apply the current addresses of the nodes, which ipBlocks and node peers can name."""
+        nodes = self.nodes() if self._rules else ()
+        wanted = [(tunnel_addresses(nodes, rules.family), node_groups(nodes, rules.family)) for rules in self._rules]
+        if wanted != [(rules.tunnels, rules.nodes) for rules in self._rules]:
+            for rules, (tunnels, groups) in zip(self._rules, wanted, strict=True):
+                rules.tunnels, rules.nodes = tunnels, groups
             for policy in self.policies.list():
                 self._policy_changed(key_of(policy))
 
@@ -178,7 +181,8 @@ class PolicyEnforcer:
                 await asyncio.sleep(0.1)
             self._rules = tuple(PolicyRules(self._node, self._pod_cidr(family)) for family in self._families)
             for rules in self._rules:
-                rules.tunnels = self.tunnels(rules.family)
+                rules.tunnels = tunnel_addresses(self.nodes(), rules.family)
+                rules.nodes = node_groups(self.nodes(), rules.family)
             self._all_pods = pods
             _follow(namespaces, partial(self._namespace_changed, namespaces))
             _follow(pods, self._pod_changed)

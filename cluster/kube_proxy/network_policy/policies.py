@@ -15,6 +15,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, collap
 from typing import Any, TypeVar
 
 from cluster.kube_proxy.network_policy.limits import excess_of
+from cluster.kube_proxy.network_policy.node_peers import NodeGroups, group_of
 from cluster.kube_proxy.network_policy.pods import address_of, labels_of, ports_named
 from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object, key_of
@@ -130,7 +131,7 @@ class Policy:
     """Contains only the directions in which the policy isolates Pods."""
 
 
-def read_policy(policy: Object, family: Family = IPV4) -> Policy:
+def read_policy(policy: Object, family: Family = IPV4, nodes: NodeGroups | None = None) -> Policy:
     """Parse a NetworkPolicy. One that exceeds a limit allows nothing. Raises ValueError for an invalid selector."""
     spec, namespace = policy.get("spec") or {}, key_of(policy).namespace
     # The apiserver defaults policyTypes. If missing, isolate ingress, and egress if there are egress rules.
@@ -139,7 +140,9 @@ def read_policy(policy: Object, family: Family = IPV4) -> Policy:
     for direction, peers in ((Direction.INGRESS, "from"), (Direction.EGRESS, "to")):
         if direction.capitalize() in types:
             rules = () if excess else spec.get(str(direction)) or ()
-            allowances[direction] = frozenset(o for rule in rules for o in _allowances(rule, peers, namespace, family))
+            allowances[direction] = frozenset(
+                o for rule in rules for o in _allowances(rule, peers, namespace, family, nodes or {})
+            )
     return Policy(selector_of(spec.get("podSelector") or {}), allowances)
 
 
@@ -172,21 +175,27 @@ def _covers(networks: Networks, address: IPv4Address | IPv6Address) -> bool:
     return after > 0 and address in networks[after - 1]
 
 
-def _allowances(rule: Object, peers: str, namespace: str, family: Family) -> Iterator[Allowance]:
+def _allowances(rule: Object, peers: str, namespace: str, family: Family, nodes: NodeGroups) -> Iterator[Allowance]:
     every_ports = list(_ports(rule.get("ports") or (), family))
-    for peer in _peers(rule.get(peers) or (), namespace, family):
+    for peer in _peers(rule.get(peers) or (), namespace, family, nodes):
         for ports in every_ports:
             yield Allowance(peer, ports)
 
 
-def _peers(peers: Iterable[Object], namespace: str, family: Family) -> Iterator[PodsByLabel | Networks | None]:
+def _peers(
+    peers: Iterable[Object], namespace: str, family: Family, nodes: NodeGroups
+) -> Iterator[PodsByLabel | Networks | None]:
     peers = list(peers)
     if not peers:
         yield None
     blocks: list[Object] = []
+    groups: set[str] = set()
     for peer in peers:
         if peer.get("ipBlock"):
             blocks.append(peer["ipBlock"])
+            continue
+        if group := group_of(peer):
+            groups.add(group)
             continue
         chosen = peer.get("namespaceSelector")
         yield PodsByLabel(
@@ -195,6 +204,7 @@ def _peers(peers: Iterable[Object], namespace: str, family: Family) -> Iterator[
             pods=selector_of(peer.get("podSelector") or {}),
             family=family,
         )
+    blocks += ({"cidr": str(ip_network(address))} for group in groups for address in nodes.get(group, ()))
     if (
         networks := _allowed_networks(IPv4Network, blocks, 4)
         if family is IPV4

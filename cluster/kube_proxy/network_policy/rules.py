@@ -12,6 +12,7 @@ Traffic from the node to its Pods bypasses `forward`, so probes work regardless 
 import hashlib
 from collections.abc import Iterable
 
+from cluster.kube_proxy.network_policy.node_peers import NodeGroups
 from cluster.kube_proxy.network_policy.pods import address_of, labels_of
 from cluster.kube_proxy.network_policy.policies import (
     Allowance,
@@ -69,6 +70,8 @@ class PolicyRules:
         self.table = Table(TABLE, base_table(pod_cidr), self.family)
         self.tunnels: dict[str, str] = {}
         """Node IP -> the node's address in the pod network. Put the policies again after changing it."""
+        self.nodes: NodeGroups = {}
+        """The nodes that peers can name. Put the policies again after changing them."""
         self._node = node_name
         self._policies: dict[str, dict[str, Policy]] = {}
         self._namespaces: dict[str, dict[str, str]] = {}
@@ -89,7 +92,9 @@ class PolicyRules:
 
     def put_policy(self, key: Key, policy: Object | None) -> None:
         """Set or delete a policy. Raises ValueError if it is invalid, keeping the previous version."""
-        read = None if policy is None else with_tunnel_addresses(read_policy(policy, self.family), self.tunnels)
+        read = None
+        if policy is not None:
+            read = with_tunnel_addresses(read_policy(policy, self.family, self.nodes), self.tunnels)
         policies = self._policies.setdefault(key.namespace, {})
         if read == policies.get(key.name):
             return
