@@ -11,6 +11,7 @@ from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
 from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.haproxy.manager import ReloadFailed
+from cluster.ingress.nginx.values import networks
 from cluster.ingress.service import IngressService, IngressSettings
 from cluster.machinery.objects import Key
 from cluster.process.flag_values import address, address_and_port, port
@@ -37,6 +38,12 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--node-ip", type=address, required=True, help="this node's address")
     parser.add_argument(
         "--second-node-ip", default=os.environ.get("HANSE_SECOND_NODE_IP", ""), help="second node IP (dual-stack)"
+    )
+    parser.add_argument(
+        "--cluster-cidr",
+        type=networks,
+        default=os.environ.get("HANSE_CLUSTER_CIDR"),
+        help="Pod networks, separated by commas; an ExternalName backend cannot lead to other namespaces' Pods in them",
     )
     parser.add_argument("--http-port", type=port, default=80)
     parser.add_argument("--https-port", type=port, default=443)
@@ -88,6 +95,7 @@ async def run(flags: argparse.Namespace) -> None:
         default_certificate=flags.default_certificate,
         healthz=flags.healthz_bind_address,
         reserve_hosts=flags.reserve_hosts,
+        pod_networks=flags.cluster_cidr or (),
     )
     async with ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="ingress", connections=CONNECTIONS) as client:
         await run_until_signal(IngressService(settings, client).run(), "ingress")

@@ -255,6 +255,15 @@ def _send_timeout(settings: AnnotationSettings, given: Given, _: Secret) -> Anno
     return settings
 
 
+def _server_name(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+    if _one_of({"ON": "on", "OFF": ""})(given["proxy-ssl-server-name"]) == "":
+        return settings
+    name = given.get("proxy-ssl-name", "$host").lower()
+    if name != "$host" and dns_subdomain(name):
+        raise ValueError(f"proxy-ssl-name is {name!r}, not a host name or $host")
+    return _with(settings, server_name=name)
+
+
 def _header_buffer(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
     if values.size(given["proxy-buffer-size"]) > MAX_HEADER_BYTES:
         raise ValueError(f"responses with more than {MAX_HEADER_BYTES >> 10}k of headers fail with 502")
@@ -295,6 +304,7 @@ PARSERS: Mapping[str, Reader] = {
     "proxy-connect-timeout": _option("connect_timeout", "proxy-connect-timeout", values.seconds),
     "proxy-read-timeout": _option("response_timeout", "proxy-read-timeout", values.seconds),
     "proxy-send-timeout": _send_timeout,
+    "proxy-ssl-server-name": _server_name,
     "rewrite-target": _rewrite,
     "server-alias": _aliases,
     "ssl-redirect": lambda settings, given, _: (

@@ -29,6 +29,8 @@ def with_canaries(
                 problems.append((part, f"{primary.owner} does not forward requests for {part.location}"))
             else:
                 used.add(number)
+                if _balancing(part) not in (_balancing(primary), ("", "", "")):
+                    problems.append((part, f"the affinity and load balancing of {primary.owner} apply instead"))
                 all_routes += _by_request(canary, part, primary)
                 if canary.weight > 0:
                     all_routes[number] = _by_weight(canary, part, primary)
@@ -41,6 +43,11 @@ def _route_key(route: Route) -> tuple[str, Host, bool, str]:
     match = route.match
     is_exact = match.kind is PathKind.EXACT
     return route.owner.namespace, route.host, is_exact, match.path if is_exact else match.path.rstrip("/")
+
+
+def _balancing(route: Route) -> tuple[str, str, str]:
+    """Return the only settings that ingress-nginx takes from the canary instead of the primary Ingress."""
+    return route.options.cookie, route.options.hash_by, route.options.balance
 
 
 def _by_weight(canary: Canary, part: Route, primary: Route) -> Route:

@@ -12,10 +12,10 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from cluster.api.ingress_names import SERVICE_LABEL
 from cluster.client.informer import Informer
 from cluster.client.metrics import Gauge
-from cluster.ingress.endpoints import address_of, endpoints_of
+from cluster.ingress.endpoints import address_of, endpoints_of, external_endpoints
 from cluster.ingress.haproxy.configuration import Refusal
 from cluster.ingress.haproxy.manager import HaproxyManager, ReloadFailed
-from cluster.ingress.merging import joined, services_of
+from cluster.ingress.merging import is_external_name, joined, services_of
 from cluster.ingress.routes import Endpoint, ServicePort, Traffic
 from cluster.machinery.objects import Key, Object, key_of
 
@@ -46,6 +46,7 @@ class IngressController:
         sources: Each returns listeners and routes without endpoints, or None until it has synced.
         refused: Called with the routes that HAProxy rejected.
         silent: Returns the unreachable nodes.
+        external: Returns the addresses of a Service of type ExternalName.
     """
 
     def __init__(
@@ -56,7 +57,9 @@ class IngressController:
         sources: Sequence[Callable[[], Traffic | None]],
         rejected: Callable[[Iterable[Refusal]], None],
         silent: Callable[[], Collection[str]] = frozenset,
+        external: Callable[[Key], Iterable[str]] = lambda _: (),
     ) -> None:
+        self._external = external
         self._manager, self._services, self._slices = manager, services, slices
         self._sources, self._refused, self._silent = sources, rejected, silent
         self._all_changed, self._endpoints_changed = asyncio.Event(), asyncio.Event()
@@ -83,17 +86,18 @@ class IngressController:
         """Update the endpoints on nodes that became unreachable or reachable again."""
         for each in self._slices.list():
             if any(endpoint.get("nodeName") in nodes for endpoint in each.get("endpoints") or ()):
-                self._touch(service_of(each))
+                self.touch(service_of(each))
 
     def _slice_changed(self, each: Object) -> None:
-        self._touch(service_of(each))
+        self.touch(service_of(each))
 
     def _service_changed(self, service: Object) -> None:
-        self._touch(key_of(service))
+        self.touch(key_of(service))
         if any(self._address(one) != self._addresses.get(one) for one in self._targets.get(key_of(service), ())):
             self.trigger_sync()
 
-    def _touch(self, service: Key) -> None:
+    def touch(self, service: Key) -> None:
+        """Schedule an update of the Service's endpoints."""
         if service in self._targets:
             self._touched.add(service)
             self._endpoints_changed.set()
@@ -167,5 +171,8 @@ class IngressController:
 
     def _endpoints(self, target: ServicePort, silent: Collection[str] | None = None) -> tuple[Endpoint, ...]:
         key = Key(target.namespace, target.service)
+        service = self._services.get(key)
+        if service is not None and is_external_name(service):
+            return external_endpoints(target, service, self._external(key))
         slices = self._slices.by_index("by-service", str(key))
-        return endpoints_of(target, self._services.get(key), slices, self._silent() if silent is None else silent)
+        return endpoints_of(target, service, slices, self._silent() if silent is None else silent)

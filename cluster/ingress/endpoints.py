@@ -28,7 +28,7 @@ def endpoints_of(
             conditions = endpoint.get("conditions") or {}
             is_ready = conditions.get("ready") is not False  # the API treats unknown as ready
             found = {
-                Endpoint(address, number) for address in (endpoint.get("addresses") or ())[:1] if _is_address(address)
+                Endpoint(address, number) for address in (endpoint.get("addresses") or ())[:1] if is_address(address)
             }
             if is_ready and endpoint.get("nodeName") in silent:
                 unreachable |= found
@@ -39,15 +39,22 @@ def endpoints_of(
     return tuple(sorted(ready or terminating or unreachable))
 
 
+def external_endpoints(wanted: ServicePort, service: Object, addresses: Iterable[str]) -> tuple[Endpoint, ...]:
+    """Return the endpoints of an ExternalName Service. As in ingress-nginx, it need not list a numbered port."""
+    port = _port(service, wanted.port) or {"port": wanted.port}
+    number = next((int(each) for each in (port.get("targetPort"), port["port"]) if str(each).isdigit() and each), 0)
+    return tuple(Endpoint(address, number) for address in addresses if number)
+
+
 def address_of(wanted: ServicePort, service: Object | None) -> Endpoint | None:
     """Return the cluster IP and port that reach all Pods of the Service, or None if it has no such IP."""
     port, spec = _port(service, wanted.port), (service or {}).get("spec") or {}
-    if port is None or not _is_address(spec.get("clusterIP") or "") or spec.get("internalTrafficPolicy") == "Local":
+    if port is None or not is_address(spec.get("clusterIP") or "") or spec.get("internalTrafficPolicy") == "Local":
         return None
     return Endpoint(spec["clusterIP"], port["port"])
 
 
-def _is_address(text: str) -> bool:
+def is_address(text: str) -> bool:
     """Return whether the text is an IP address without a zone. It becomes part of HAProxy commands."""
     try:
         socket.inet_pton(socket.AF_INET6 if ":" in text else socket.AF_INET, text)

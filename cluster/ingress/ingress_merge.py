@@ -6,8 +6,9 @@ that ingress-nginx applies to a whole host apply to that host's routes in the sa
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 
 from cluster.ingress.canaries import with_canaries
 from cluster.ingress.certificates import names_in
@@ -67,7 +68,7 @@ def merge_ingresses(
     """
     by_age = sorted(ingresses, key=lambda each: each.owner)
     notes: list[Note] = []
-    by_age, unprotected = _within_limits(_with_regex_hosts(by_age), notes)
+    by_age, unprotected = _within_limits(list(_with_regex_hosts(by_age)), notes)
     held: Mapping[Host, str] = {}
     if reservations is None:
         notes += _shared_hosts(by_age)
@@ -77,17 +78,19 @@ def merge_ingresses(
         by_age = [_without_foreign_hosts(each, held, notes) for each in by_age]
     notes += [note for each in by_age for note in each.notes]
     primary = [each for each in by_age if each.canary is None]
+    named = {route.host for each in primary for route in each.routes}
     client_auth = {
         (each.owner.namespace, host): each.client_auth
         for each in reversed(primary)
         if each.client_auth
-        for host in each.hosts
+        for host in each.hosts | _served_aliases(each, named)
     }
-    routes, default = _routes(primary, held)
+    routes, default = _routes(primary, named, held)
     ordered = in_order(_secured(route, client_auth, unprotected) for route in routes)
     for lost, winner in shadowed(ordered):
         notes.append(Note(lost.owner, "Shadowed", f"{lost.location} is served by {winner.owner}, which is older"))
-    ordered, problems = with_canaries(ordered, [(each.canary, each.routes) for each in by_age if each.canary])
+    canaries = [(each.canary, (*each.routes, *_alias_routes(each, named))) for each in by_age if each.canary]
+    ordered, problems = with_canaries(ordered, canaries)
     notes += [Note(route.owner, "NotHonoured", f"canary: {problem}") for route, problem in problems]
     certificates = (own_certificate, *_certificates(primary, certificate_of, held, client_auth, notes))
     listeners = (
@@ -112,14 +115,33 @@ def _with_regex_hosts(ingresses: Sequence[ParsedIngress]) -> Iterator[ParsedIngr
             yield each
 
 
-def _within_limits(ingresses: Iterable[ParsedIngress], notes: list[Note]) -> tuple[list[ParsedIngress], set[_Site]]:
-    """Return the Ingresses within the limits, and the hosts on which a rejected one restricts access."""
+def _alias_routes(ingress: ParsedIngress, named: Collection[Host]) -> list[Route]:
+    return [route for route in ingress.aliases if route.host not in named]
+
+
+def _served_aliases(ingress: ParsedIngress, named: Collection[Host]) -> set[Host]:
+    return {alias for _, alias in ingress.server_aliases if alias not in named}
+
+
+def _within_limits(ingresses: Sequence[ParsedIngress], notes: list[Note]) -> tuple[list[ParsedIngress], set[_Site]]:
+    """
+    Return the Ingresses within the limits, and the hosts on which a rejected one restricts access.
+
+    A server alias gets all routes of its host in the namespace, including those that restrict access to a path. They
+    are counted before they are copied.
+    """
+    aliases: dict[_Site, dict[Host, None]] = {}
+    for each in ingresses:
+        for host, alias in each.server_aliases if each.canary is None else ():
+            aliases.setdefault((each.owner.namespace, host), {})[alias] = None
     budgets, accepted = Budgets(), []
     unprotected: set[_Site] = set()
     charged: set[tuple[str, BasicAuth]] = set()
     for each in ingresses:
         namespace = each.owner.namespace
-        expressions = sum(route.match.expressions for route in (*each.routes, *each.aliases))
+        names = {host: found for host in each.hosts if (found := aliases.get((namespace, host)))}
+        copies = 1 + max(map(len, names.values()), default=0)
+        expressions = sum(route.match.expressions for route in each.routes)
         if each.canary:
             expressions += len(each.routes) * (each.canary.is_regex + 2 * bool(each.canary.cookie))
         login = next(
@@ -127,16 +149,23 @@ def _within_limits(ingresses: Iterable[ParsedIngress], notes: list[Note]) -> tup
         )
         is_new = login is not None and (namespace, login) not in charged
         hashing = sum(milliseconds_to_check(hashed) for _, hashed in login.users) if login and is_new else 0
-        if why := budgets.charge(namespace, each.cost + Cost(expressions=expressions, hashing=hashing)):
+        more = Cost(each.cost.routes * (copies - 1), expressions * copies, hashing=hashing)
+        if why := budgets.charge(namespace, each.cost + more):
             if each.restricts_access and each.canary is None:
-                unprotected.update((namespace, host) for host in each.hosts)
+                unprotected.update((namespace, host) for host in chain(each.hosts, *names.values()))
                 why += ". It restricts access, so its hosts return 503"
             notes.append(Note(each.owner, "LimitExceeded", f"The Ingress is not served: {why}"))
             continue
-        accepted.append(each)
+        accepted.append(_with_aliases(each, names) if names else each)
         if login:
             charged.add((namespace, login))
     return accepted, unprotected
+
+
+def _with_aliases(ingress: ParsedIngress, names: Mapping[Host, Collection[Host]]) -> ParsedIngress:
+    copies = (replace(route, host=alias) for route in ingress.routes for alias in names.get(route.host, ()))
+    pairs = tuple((host, alias) for host, aliases in names.items() for alias in aliases)
+    return replace(ingress, aliases=(*ingress.aliases, *copies), server_aliases=pairs)
 
 
 def _claimed(ingress: ParsedIngress) -> set[Host]:
@@ -171,11 +200,12 @@ def _shared_hosts(ingresses: Iterable[ParsedIngress]) -> Iterator[Note]:
                 yield Note(first, "HostShared", f"{host} is also used by an Ingress in {each.owner.namespace}")
 
 
-def _routes(ingresses: Sequence[ParsedIngress], held: Mapping[Host, str]) -> tuple[list[Route], Route | None]:
+def _routes(
+    ingresses: Sequence[ParsedIngress], named: Collection[Host], held: Mapping[Host, str]
+) -> tuple[list[Route], Route | None]:
     """Return the routes with aliases and default backends, and the default route of the table."""
     routes = [route for each in ingresses for route in each.routes]
-    named = {route.host for route in routes}
-    routes += [alias for each in ingresses for alias in each.aliases if alias.host not in named]
+    routes += [alias for each in ingresses for alias in _alias_routes(each, named)]
     answered = {
         route.host for route in routes if route.match.kind is PathKind.PREFIX and route.match.normal_path == "/"
     }

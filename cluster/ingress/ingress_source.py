@@ -3,7 +3,7 @@
 import base64
 import contextlib
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import partial
 
@@ -17,8 +17,9 @@ from cluster.ingress.certificates import certificate_in
 from cluster.ingress.ingress_merge import Reservations, merge_ingresses
 from cluster.ingress.ingresses import ParsedIngress, owner_of, read_ingress
 from cluster.ingress.merging import Note
+from cluster.ingress.publication import revision_of
 from cluster.ingress.reservations import record_of
-from cluster.ingress.routes import Certificate, Traffic
+from cluster.ingress.routes import Certificate, Revision, Traffic
 from cluster.ingress.writes import write_all
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import Conflict, NotFound
@@ -72,7 +73,8 @@ class IngressSource:
             changed()
 
         def on_update(old: Object, new: Object) -> None:
-            if _routing_fields(old) != _routing_fields(new):  # ignore status updates
+            # Other updates matter only while the leader waits for HAProxy to report their revision.
+            if _routing_fields(old) != _routing_fields(new) or (not _addresses(new) and self._may_be_managed(new)):
                 changed()
 
         for informer in (self.ingresses, self.classes):
@@ -87,9 +89,21 @@ class IngressSource:
             self._reservations.add_handler(on_change, lambda _, new: on_change(new), on_change)
             self.informers.append(self._reservations)
 
+    def _classes(self) -> dict[str, Object]:
+        return {each["metadata"]["name"]: each for each in self.classes.list()}
+
+    def _may_be_managed(self, obj: Object) -> bool:
+        return obj.get("kind") == CLASSES.kind or is_managed_ingress(obj, self._classes())
+
     def managed(self) -> list[Object]:
-        classes = {each["metadata"]["name"]: each for each in self.classes.list()}
+        classes = self._classes()
         return [each for each in self.ingresses.list() if is_managed_ingress(each, classes)]
+
+    def without_address(self) -> list[Object]:
+        return [each for each in self.managed() if not _addresses(each)]
+
+    def revision(self) -> Revision:
+        return revision_of(self.ingresses.list(), self.classes.list())
 
     def traffic(self) -> tuple[Traffic, list[Note]]:
         read = {key_of(each): self._read_one(each) for each in self.managed()}
@@ -163,8 +177,8 @@ class IngressSource:
                 with contextlib.suppress(Conflict):  # the newer ConfigMap triggers another merge
                     await self._client.update(resources.CONFIG_MAPS, {**stored, "data": data})
 
-    async def write_statuses(self, addresses: list[Object]) -> None:
-        """Attempt all status updates, then raise the first ApiError."""
+    async def write_statuses(self, addresses: list[Object], served: Collection[str]) -> None:
+        """Attempt all updates, then raise the first ApiError. Only the UIDs in `served` get their first address."""
         managed = {key_of(each) for each in self.managed()}
 
         async def write(ingress: Object, wanted: list[Object] | None) -> None:
@@ -174,13 +188,17 @@ class IngressSource:
 
         writes = []
         for ingress in self.ingresses.list():
-            have = ((ingress.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
+            have = _addresses(ingress)
             if key_of(ingress) in managed:
-                if have != addresses:
+                if have != addresses and (have or ingress["metadata"]["uid"] in served):
                     writes.append(partial(write, ingress, addresses or None))
             elif have and have == addresses:  # any other status belongs to another controller
                 writes.append(partial(write, ingress, None))
         await write_all(writes)
+
+
+def _addresses(ingress: Object) -> list[Object]:
+    return ((ingress.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
 
 
 def _version(obj: Object | None) -> str:

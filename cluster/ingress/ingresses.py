@@ -53,6 +53,8 @@ class ParsedIngress:
     """If set, the routes take part of the traffic of other Ingresses' routes."""
     aliases: tuple[Route, ...] = ()
     """Routes for `www.` redirects and server aliases, used only for hosts that no Ingress serves."""
+    server_aliases: tuple[tuple[Host, Host], ...] = ()
+    """Pairs of a host and another name for it. The merge copies the host's routes in this namespace to `aliases`."""
     cost: Cost = field(default_factory=Cost)
     """If this alone exceeds a limit, the routes have not been built."""
     restricts_access: bool = False
@@ -79,7 +81,7 @@ def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] =
         for rule in spec.get("rules") or ()
     ]
     hosts = frozenset(host for host, _ in rules)
-    count = sum(len(paths) + 1 for _, paths in rules) * (1 + len(settings.aliases)) + 1
+    count = sum(len(paths) + 1 for _, paths in rules) + 1
     size = sum(len(value) for name, value in annotations.items() if name.startswith((NGINX, OWN)))
     parsed = ParsedIngress(
         owner,
@@ -101,9 +103,11 @@ def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] =
         if settings.app_root:
             routes.append(make.redirect(host, Match("/", PathKind.EXACT), Redirect(url=settings.app_root)))
         routes += [make.route(host, make.match(path), path["backend"]) for path in paths]
-    aliases = [make.www(host) for host in hosts if host.wildcard is Labels.NONE] if settings.www else []
-    first = [route for route in routes if route.host == rules[0][0]]
-    aliases += [replace(route, host=read_host(name)) for name in settings.aliases for route in first]
+    aliases = [
+        make.www(host) for host in hosts if settings.www and not settings.canary and host.wildcard is Labels.NONE
+    ]
+    if settings.canary and spec.get("defaultBackend"):
+        notes.append(Note(owner, "NotHonoured", "canary: spec.defaultBackend gets no traffic; use a rule"))
     return replace(
         parsed,
         routes=tuple(routes),
@@ -111,6 +115,7 @@ def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] =
         tls=tls,
         notes=tuple(dict.fromkeys(notes)),
         aliases=tuple(aliases),
+        server_aliases=tuple((host, read_host(name)) for host, _ in rules[:1] for name in settings.aliases),
         regex_hosts=frozenset(host for host, paths in rules if any(make.is_regex(path) for path in paths)),
     )
 

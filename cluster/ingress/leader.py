@@ -12,6 +12,7 @@ from cluster.client.rest import ApiClient
 from cluster.ingress.ingress_source import IngressSource
 from cluster.ingress.merging import Note
 from cluster.ingress.node_endpoints import addresses
+from cluster.ingress.publication import POLL_INTERVAL, AddressPublication, ready_proxies
 from cluster.ingress.sync_trigger import SyncTrigger
 from cluster.ingress.writes import write_all
 from cluster.machinery.objects import Object
@@ -45,6 +46,7 @@ class IngressLeader:
         self._services, self._slices, self._nodes = services, slices, nodes
         self._notes, self._began = notes, began
         self._trigger = SyncTrigger(DEBOUNCE)
+        self._publication = AddressPublication()
         self.leads = False
 
     def trigger_sync(self) -> None:
@@ -74,7 +76,7 @@ class IngressLeader:
         self._began()
         try:
             while True:
-                await self._trigger.next()
+                await self._trigger.next(POLL_INTERVAL if self._publication.is_waiting else None)
                 try:
                     await self._write()
                 except ApiError as error:
@@ -91,9 +93,13 @@ class IngressLeader:
         notes = self._notes()
         if notes is not None:
             self._source.record_events(notes)
-        reported = addresses(self._services.get(SERVICE), slices)
         dead = (partial(self._clean_up_slice, each) for each in (*slices, *gateways))
-        await write_all([self._source.write_reservations, *dead, partial(self._source.write_statuses, reported)])
+        await write_all([self._source.write_reservations, *dead, partial(self._write_statuses, slices)])
+
+    async def _write_statuses(self, slices: list[Object]) -> None:
+        source = self._source
+        served = await self._publication.served(source.without_address(), source.classes.list(), ready_proxies(slices))
+        await source.write_statuses(addresses(self._services.get(SERVICE), slices), served)
 
     async def _clean_up_slice(self, each: Object) -> None:
         """Delete the EndpointSlice of a deleted node, or mark it not ready if the node is not ready."""

@@ -14,6 +14,10 @@ MAX_PROBLEMS = 20
 """The most problems that are reported for one object."""
 MAX_GATEWAY_PORTS = 500
 """The most Gateway ports in one namespace."""
+MAX_EXTERNAL_NAMES = 100
+"""The most backends of type ExternalName in one namespace."""
+MAX_EXTERNAL_ADDRESSES = 32
+"""The most addresses of one external name that are used."""
 
 
 @dataclass(frozen=True, slots=True)

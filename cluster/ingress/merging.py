@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from cluster.ingress.routes import Endpoint, Owner, ServicePort, Traffic, in_order
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, key_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,13 +27,21 @@ def services_of(parts: Iterable[Traffic]) -> frozenset[ServicePort]:
     )
 
 
-def external_name_notes(traffic: Traffic, service: Callable[[Key], Object | None]) -> set[Note]:
-    """Report ExternalName backends. They are not served, because they could name any other namespace's Service."""
+def external_names(traffic: Traffic, service: Callable[[Key], Object | None]) -> dict[Key, str]:
+    """Return the backends of type ExternalName, oldest first, each with its name."""
+    used = (service(key) for key in {Key(target.namespace, target.service) for target in services_of([traffic])})
+    found = [each for each in used if each and is_external_name(each)]
+    found.sort(key=lambda each: (each["metadata"].get("creationTimestamp") or "", key_of(each)))
+    return {key_of(each): each["spec"]["externalName"] for each in found}
+
+
+def external_name_notes(traffic: Traffic, problems: Mapping[Key, str]) -> set[Note]:
+    """Report the backends of type ExternalName that have a problem."""
     return {
-        Note(route.owner, "UnsupportedBackend", f"Service {target.service} has the type ExternalName and returns 503")
+        Note(route.owner, "UnsupportedBackend", f"The ExternalName Service {target.service} returns 503: {problem}")
         for route in (*traffic.routes, *traffic.defaults.values())
         for target in (share.target for share in route.shares)
-        if isinstance(target, ServicePort) and is_external_name(service(Key(target.namespace, target.service)))
+        if isinstance(target, ServicePort) and (problem := problems.get(Key(target.namespace, target.service)))
     }
 
 
@@ -53,4 +61,5 @@ def joined(
         defaults={table: route for part in parts for table, route in part.defaults.items()},
         endpoints=endpoints,
         addresses=addresses,
+        revision=next((part.revision for part in parts if part.revision), None),
     )

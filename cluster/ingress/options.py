@@ -65,6 +65,8 @@ class Options:
     """Maximum time between two reads of a response."""
     server_protocol: str = "HTTP"
     """HTTP, HTTPS, GRPC (HTTP/2 without TLS) or GRPCS."""
+    server_name: str = ""
+    """The name to send with SNI to an HTTPS or GRPCS backend. `$host` is the Host header that the backend gets."""
     redirect_to_https: bool = False
     allowed: tuple[str, ...] = ()
     """Allowed client CIDRs. If empty, all are allowed."""

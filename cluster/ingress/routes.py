@@ -318,6 +318,30 @@ class Endpoint:
     port: int
 
 
+REVISION_HOST = "revision.ingress.invalid"
+"""HAProxy answers requests for this host with the revision that it serves."""
+
+
+@dataclass(frozen=True, slots=True)
+class Revision:
+    """The newest resource versions of the Ingresses and of the IngressClasses that routes were built from."""
+
+    ingresses: int = 0
+    classes: int = 0
+
+    @classmethod
+    def parse(cls, text: str) -> "Revision":
+        """Raises ValueError."""
+        ingresses, classes = text.split(".")
+        return cls(int(ingresses), int(classes))
+
+    def __str__(self) -> str:
+        return f"{self.ingresses}.{self.classes}"
+
+    def includes(self, other: "Revision") -> bool:
+        return self.ingresses >= other.ingresses and self.classes >= other.classes
+
+
 @dataclass(frozen=True, slots=True)
 class Traffic:
     """The complete desired state of HAProxy."""
@@ -331,6 +355,7 @@ class Traffic:
     """A Service without endpoints returns 503."""
     addresses: Mapping[ServicePort, Endpoint] = field(default_factory=dict)
     """Cluster IPs of the Services whose cluster IP reaches all their Pods."""
+    revision: Revision | None = None
 
 
 def priority(route: Route) -> tuple[object, ...]:

@@ -3,10 +3,12 @@
 import asyncio
 import datetime as dt
 import logging
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
+import psutil
 from aiohttp import web
 
 from cluster.api import resources
@@ -17,6 +19,8 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.ingress.certificates import certificate_in
 from cluster.ingress.controller import IngressController
+from cluster.ingress.external_addresses import ClusterAddresses, Verdict, check_addresses
+from cluster.ingress.external_names import ExternalNames, look_up
 from cluster.ingress.gateway.source import GatewaySource, Node, SharedState
 from cluster.ingress.haproxy.configuration import Refusal
 from cluster.ingress.haproxy.global_sections import HaproxySettings
@@ -25,9 +29,9 @@ from cluster.ingress.ingress_merge import merge_ingresses
 from cluster.ingress.ingress_source import IngressSource
 from cluster.ingress.leader import IngressLeader
 from cluster.ingress.limits import MAX_PROBLEMS, shortened
-from cluster.ingress.merging import Note, external_name_notes, is_external_name
+from cluster.ingress.merging import Note, external_name_notes, external_names, is_external_name
 from cluster.ingress.node_endpoints import addresses_for_service, is_node_slice, offer, slice_of
-from cluster.ingress.routes import Certificate, Owner, Traffic
+from cluster.ingress.routes import Certificate, Owner, Revision, Traffic
 from cluster.ingress.secrets import ReferencedSecrets
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
@@ -58,6 +62,8 @@ class IngressSettings:
     healthz: tuple[str, int]
     reserve_hosts: bool = False
     """Whether each Ingress host belongs to the namespace that used it first."""
+    pod_networks: tuple[str, ...] = ()
+    """The cluster's Pod CIDRs, in addition to those of the Nodes."""
 
 
 async def _allow_all(_: web.BaseRequest) -> bool:
@@ -109,8 +115,22 @@ class IngressService:
             lambda: addresses_of_others(self._nodes.list(), settings.node_name),
             lambda nodes: self._controller.nodes_changed(nodes),
         )
+        proxy = settings.haproxy_settings
+        record_types = ["AAAA" if ":" in address else "A" for address in settings.node_addresses]
+        self._external = ExternalNames(
+            partial(look_up, proxy.name_server, proxy.name_server_port, record_types),
+            self._check_addresses,
+            lambda key, has_news: self._trigger_sync() if has_news else self._controller.touch(key),
+        )
+        self._revision = Revision()
         self._controller = IngressController(
-            self.manager, self._services, self._slices, sources, self._refused, lambda: self._neighbours.silent
+            self.manager,
+            self._services,
+            self._slices,
+            sources,
+            self._refused,
+            lambda: self._neighbours.silent,
+            lambda key: self._external.verdict(key).addresses,
         )
         self._leader = IngressLeader(
             client,
@@ -122,7 +142,7 @@ class IngressService:
             lambda: None if self._notes is None else [*self._notes, *self._refusals],
             self._gateways.trigger_sync,
         )
-        self._services.add_handler(self._address_changed, lambda _, new: self._address_changed(new))
+        self._services.add_handler(self._address_changed, self._service_updated, self._address_changed)
         self._slices.add_handler(self._node_changed, lambda _, new: self._node_changed(new), self._node_changed)
         self._nodes.add_handler(None, lambda _, new: self._node_changed(new), self._node_changed)
 
@@ -130,6 +150,9 @@ class IngressService:
         self._controller.trigger_sync()
         self._leader.trigger_sync()
         self._gateways.trigger_sync()
+
+    def _service_updated(self, old: Object, new: Object) -> None:
+        self._address_changed(old if is_external_name(old) else new)
 
     def _address_changed(self, service: Object) -> None:
         if key_of(service) == SERVICE:
@@ -152,9 +175,30 @@ class IngressService:
         traffic, notes = self._ingresses.traffic()
         if not self._secrets.settled:
             return None
-        self._notes = [*notes, *external_name_notes(traffic, self._services.get)]
+        names = external_names(traffic, self._services.get)
+        self._external.follow(names)
+        if self._external.is_complete:  # until then, a new route may return 503
+            self._revision = self._ingresses.revision()
+        problems = {key: self._external.verdict(key).problem for key in names}
+        self._notes = [*notes, *external_name_notes(traffic, problems)]
         self._leader.trigger_sync()
-        return traffic
+        return replace(traffic, revision=self._revision)
+
+    def _check_addresses(self, resolved: Mapping[Key, Collection[str]]) -> dict[Key, Verdict]:
+        cluster = ClusterAddresses(
+            self._services.list(),
+            self._slices.list(),
+            self._nodes.list(),
+            own=[each.address for addresses in psutil.net_if_addrs().values() for each in addresses],
+            pod_networks=self._settings.pod_networks,
+            node_local=self._settings.haproxy_settings.forbidden_destinations,
+            grants=self._gateways.grants(),
+        )
+        return check_addresses(resolved, cluster)
+
+    async def _resolve_names(self) -> None:
+        await self._nodes.wait_synced()  # otherwise their addresses would pass the check
+        await self._external.run()
 
     def _refused(self, refusals: Iterable[Refusal]) -> None:
         refusals = list(refusals)
@@ -186,6 +230,7 @@ class IngressService:
             tasks.create_task(self._controller.run(), name="HAProxy")
             tasks.create_task(self._leader.run(), name="status of Ingresses")
             tasks.create_task(self._gateways.run(), name="Gateways")
+            tasks.create_task(self._resolve_names(), name="external names")
             tasks.create_task(self._offer(), name="presence")
             tasks.create_task(self._neighbours.run(), name="other nodes")
 

@@ -18,10 +18,10 @@ class SyncTrigger:
     def trigger_sync(self) -> None:
         self._triggered.set()
 
-    async def next(self) -> None:
-        """Wait until the loop is triggered or a retry is due."""
+    async def next(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
+        """Wait until the loop is triggered, a retry is due or `timeout` seconds have passed."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(self._pause or None):
+            async with asyncio.timeout(self._pause or timeout):
                 await self._triggered.wait()
         await asyncio.sleep(self._debounce)
         self._triggered.clear()

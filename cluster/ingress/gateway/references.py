@@ -27,9 +27,16 @@ class Grants:
 
     def permit(self, kind: str, namespace: str, target_kind: str, target: Key) -> bool:
         """Return whether objects of `kind` in `namespace` may refer to the target Service or Secret."""
+        return self._permit(GROUP, kind, namespace, target_kind, target)
+
+    def permit_ingress(self, namespace: str, service: Key) -> bool:
+        """Return whether Ingresses in `namespace` may reach the Service."""
+        return self._permit("networking.k8s.io", "Ingress", namespace, "Service", service)
+
+    def _permit(self, group: str, kind: str, namespace: str, target_kind: str, target: Key) -> bool:
         if namespace == target.namespace:
             return True
-        way = (GROUP, kind, namespace, "", target_kind, target.namespace)
+        way = (group, kind, namespace, "", target_kind, target.namespace)
         return (*way, "") in self._allowed or (*way, target.name) in self._allowed
 
 

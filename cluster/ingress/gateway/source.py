@@ -105,6 +105,9 @@ class GatewaySource:
         """Return listeners and routes without endpoints, or None until everything has synced."""
         return self._translation.traffic if self._is_known else None
 
+    def grants(self) -> Grants:
+        return Grants(self._kinds.list(kinds.REFERENCE_GRANTS))
+
     async def run(self) -> None:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
@@ -149,7 +152,7 @@ class GatewaySource:
                 classes=list(self._kinds.list(kinds.GATEWAY_CLASSES)),
                 gateways=list(self._kinds.list(kinds.GATEWAYS)),
                 routes=list(self._kinds.list(*kinds.ROUTES)),
-                grants=Grants(self._kinds.list(kinds.REFERENCE_GRANTS)),
+                grants=self.grants(),
                 tls_policies=list(self._kinds.list(kinds.BACKEND_TLS_POLICIES)),
                 service=shared_state.services.get,
                 secret=shared_state.secret,

@@ -54,6 +54,8 @@ def access_controls(options: Options, namespace: str) -> Iterator[str]:
         yield from _basic_auth(options.login, namespace)
     if options.external_auth:
         yield from _external_auth(options.external_auth)
+    if options.login:  # as in ingress-nginx, the Pod does not get the password
+        yield "http-request del-header Authorization"
 
 
 @functools.lru_cache(maxsize=256)

@@ -44,6 +44,7 @@ from cluster.ingress.haproxy.streams import POOL_LINES, PROTOCOLS, stream_port
 from cluster.ingress.limits import MAX_PATH_BYTES
 from cluster.ingress.routes import (
     ANY_HOST,
+    REVISION_HOST,
     Certificate,
     Endpoint,
     FixedResponse,
@@ -54,6 +55,7 @@ from cluster.ingress.routes import (
     Owner,
     PathKind,
     Protocol,
+    Revision,
     Route,
     ServicePort,
     Share,
@@ -63,6 +65,7 @@ from cluster.ingress.routes import (
 
 SITES, WILDCARDS, EXACT, PREFIXES = "sites.map", "wildcards.map", "exact.map", "prefixes.map"
 CASELESS, PARENTS, AUTHORITIES = "caseless.map", "parents.map", "authorities.map"
+REVISION = "revision.map"
 MAPS = (EXACT, PREFIXES, CASELESS, PARENTS, AUTHORITIES, SITES, WILDCARDS)
 """In update order: the paths of a new site are in place before the site receives requests."""
 _HOSTS_PER_LINE = 100
@@ -140,6 +143,7 @@ class Configuration:
 def configure(traffic: Traffic, haproxy_settings: HaproxySettings) -> Configuration:
     """Build the configuration. Routes that cannot be expressed are reported in `refusals` and return 503."""
     config = Configuration([], {}, {name: {} for name in MAPS}, {}, {})
+    config.maps[REVISION] = {REVISION_HOST: str(traffic.revision or Revision())}
     streams = {listener.table for listener in traffic.listeners if listener.protocol in PROTOCOLS}
     falling = {listener.table for listener in traffic.listeners if listener.falls_through}
     tables: dict[str, dict[Host, list[Route]]] = {}
@@ -331,6 +335,9 @@ def _pool(route: Route, share: Share) -> Pool:
     filters = (*route.filters, *share.filters)
     lines: tuple[str, ...] = lines_of(filters, route.options, route.match, route.owner.namespace)
     options = SERVER_PROTOCOLS[route.options.server_protocol]
+    if route.options.server_name and " ssl " in options:
+        name = route.options.server_name
+        options += f" sni {'req.fhdr(host),host_only' if name == '$host' else f'str({argument(name)})'}"
     if route.options.hash_by:  # by default, the position on the hash ring depends on the order of the servers
         options += " hash-key addr-port"
     if isinstance(share.target, FixedResponse):
@@ -372,8 +379,10 @@ def _frontend(
             bind += " no-tls-tickets"  # a session authenticated for one host must not resume on another
     yield Line(f"frontend port-{port}")
     yield Line(bind)
+    is_probe = f"{{ var(txn.host) -m str {REVISION_HOST} }}"
     texts = [
         "set-var(txn.host) req.fhdr(host),host_only,lower,rtrim(.)",
+        f"return status 204 hdr X-Revision %[var(txn.host),map_str({HERE}/{REVISION})] if {is_probe}",
         *NORMALIZATION,
         *_tables(listeners),
         "set-var(txn.key) var(txn.host),concat(|,txn.table)",

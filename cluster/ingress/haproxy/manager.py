@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.client.metrics import Counter
-from cluster.ingress.haproxy.configuration import MAPS, Configuration, Refusal, configure
+from cluster.ingress.haproxy.configuration import MAPS, REVISION, Configuration, Refusal, configure
 from cluster.ingress.haproxy.generations import Endpoints, Generation, Generations
 from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.haproxy.quoting import fingerprint
@@ -161,6 +161,8 @@ class HaproxyManager:
             if before.certificates[name] != pem:
                 await self._socket.set_certificate(folder / name, pem)
                 CHANGES.inc("certificate")
+        if before.maps[REVISION] != config.maps[REVISION]:  # last, because it says that everything else is in place
+            await self._socket.set_map(folder / REVISION, config.maps[REVISION])
 
     async def _send_endpoints(self) -> None:
         """Send pending endpoint changes to the worker. If it rejects one, require a reload."""

@@ -27,6 +27,7 @@ PARAMETERS: Mapping[str, tuple[str, ...]] = {
         "cors-expose-headers", "cors-max-age",
     ),
     "permanent-redirect": ("permanent-redirect-code",),
+    "proxy-ssl-server-name": ("proxy-ssl-name",),
     "temporal-redirect": ("temporal-redirect-code",),
 }  # fmt: skip
 """Annotation -> the annotations that only its parser reads."""
@@ -64,7 +65,6 @@ BUILT_IN: Mapping[str, tuple[str, ...]] = {
     "proxy-redirect-from": ("off",),
     "proxy-redirect-to": ("off",),
     "proxy-request-buffering": ("off",),
-    "proxy-ssl-server-name": ("off",),
     "proxy-ssl-verify": ("off",),
     "satisfy": ("all",),
     "service-upstream": ("false",),

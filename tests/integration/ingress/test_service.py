@@ -40,7 +40,7 @@ async def test_bad_ingresses_get_events_and_later_ones_are_served(store_url: str
         async with ApiClient(config) as client, aiohttp.ClientSession() as session:
             for namespace in (SHOP, TEAM):
                 await api.namespace(namespace)
-            external = {"type": "ExternalName", "externalName": "outside.test"}
+            external = {"type": "ExternalName", "externalName": "127.0.0.1"}
             await client.create(resources.SERVICES, {"metadata": {"name": "e", "namespace": TEAM}, "spec": external})
             for each in (
                 ingress(f"{SHOP}/a", "shop.test", temporal_redirect="/shop"),

@@ -13,7 +13,7 @@ from cluster.ingress.haproxy.generations import read_errors
 from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.ingress_merge import Reservations
 from cluster.ingress.limits import MAX_PROBLEMS
-from cluster.ingress.merging import Note, external_name_notes
+from cluster.ingress.merging import Note
 from cluster.ingress.reservations import MAX_RECORD_BYTES, record_of
 from cluster.ingress.routes import FixedResponse, Host, Owner, ServicePort, Traffic
 from cluster.ingress.secrets import MAX_INITIAL_WAIT, MAX_WAIT, ReferencedSecrets
@@ -164,12 +164,17 @@ def test_work_grows_linearly_with_routes_and_canaries() -> None:
     assert seconds(2000) < 60 * max(seconds(100), 0.005)  # 20 if linear, 400 if quadratic
 
 
-def test_external_name_is_reported() -> None:
-    traffic, _ = merged(ingress("team/a", "team"))
-    assert reasons(list(external_name_notes(traffic, lambda _: {"spec": {"type": "ExternalName"}}))) == [
-        ("team", "UnsupportedBackend")
-    ]
-    assert external_name_notes(traffic, lambda _: {"spec": {"type": "ClusterIP"}}) == set()
+def test_copies_for_server_aliases_count_against_the_limit() -> None:
+    aliases = ingress("team/a", "team", server_alias=",".join(f"alias-{number}" for number in range(100)))
+    guarded = ingress("team/b", "team", *(f"/{number}" for number in range(200)), whitelist_source_range="192.0.2.1")
+    traffic, notes = merged(aliases, guarded)
+    assert [(note.owner.name, note.reason) for note in notes] == [("b", "LimitExceeded")]
+    assert [route.shares for route in traffic.routes] == [traffic.routes[0].closed().shares] * 101
+
+
+def test_server_alias_copies_no_route_of_another_namespace() -> None:
+    traffic, _ = merged(ingress("shop/a", "shop", "/cart"), ingress("team/b", "shop", "/b", server_alias="copy"))
+    assert [route.match.path for route in traffic.routes if route.host.name == "copy"] == ["/b"]
 
 
 def test_quoted_input_in_an_alert_blames_no_other_owner() -> None:
