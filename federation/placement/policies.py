@@ -11,6 +11,7 @@ from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object
 from federation.placement.affinity import EVERYWHERE, Affinity, affinity_of
 from federation.placement.rollout.stages import NO_STAGES, Stages, stages_of
+from federation.placement.tenancy.author_rights import UNCHECKED, AuthorRights, rights_of
 
 DUPLICATED, DIVIDED = "Duplicated", "Divided"
 WEIGHTED, CAPACITY, AGGREGATED = "Weighted", "Capacity", "Aggregated"
@@ -130,6 +131,7 @@ class PropagationPolicy:
     """Clusters to which propagation is suspended."""
     failover: Failover = Failover()
     rollout: Stages = NO_STAGES
+    rights: AuthorRights = UNCHECKED
     fault: str = ""
     """Why the policy is invalid, if it is."""
 
@@ -162,6 +164,7 @@ class OverridePolicy:
     selectors: tuple[ObjectSelector, ...] = ()
     """If empty, selects every object in the namespace, or in the federation."""
     rules: tuple[OverrideRule, ...] = ()
+    rights: AuthorRights = UNCHECKED
     fault: str = ""
 
 
@@ -213,6 +216,7 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
             failover.get("unreadySeconds"),
             failover.get("purge") or GRACEFULLY,
         ),
+        rights=rights_of(policy),
         fault=fault,
     )
 
@@ -240,6 +244,7 @@ def override_policy_of(policy: Object) -> OverridePolicy:
         created=metadata.get("creationTimestamp") or "",
         selectors=selectors,
         rules=rules,
+        rights=rights_of(policy),
         fault=fault,
     )
 
@@ -252,9 +257,12 @@ def policy_for(template: Object, policies: Iterable[PropagationPolicy], incumben
     are ignored.
 
     The order is: higher priority; namespaced before cluster-scoped, so that a namespace's owner stays in control;
-    selection by name, then labels, then kind; the older policy; the name.
+    selection by name, then labels, then kind; the older policy; the name. A cluster-scoped policy with a positive
+    priority always wins over the policies of tenants.
     """
     fitting = [(policy, found) for policy in policies if (found := _specificity(policy, template)) is not None]
+    if any(not policy.namespace and policy.priority > 0 for policy, _ in fitting):
+        fitting = [one for one in fitting if not one[0].namespace or one[0].rights.administrator]
     if any(policy.key == incumbent for policy, _ in fitting):
         fitting = [one for one in fitting if one[0].preempts or one[0].key == incumbent]
     if not fitting:
@@ -277,10 +285,12 @@ def overrides_for(template: Object, policies: Iterable[OverridePolicy]) -> tuple
 def _specificity(policy: PropagationPolicy | OverridePolicy, template: Object) -> int | None:
     if policy.namespace and policy.namespace != (template.get("metadata") or {}).get("namespace"):
         return None
-    if not policy.selectors and isinstance(policy, OverridePolicy):
-        return -1
+    overrides = isinstance(policy, OverridePolicy)
     found = [one for selector in policy.selectors if (one := selector.specificity(template)) is not None]
-    return max(found, default=None)
+    best = max(found, default=-1 if overrides and not policy.selectors else None)
+    if best is None or not policy.rights.covers(template, namespaced=bool(policy.namespace), overrides=overrides):
+        return None
+    return best
 
 
 def _age(policy: PropagationPolicy | OverridePolicy) -> tuple[str, str]:

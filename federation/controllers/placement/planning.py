@@ -34,6 +34,7 @@ from federation.placement.plan import plan, uses_capacity
 from federation.placement.plans import Plan, PlanInput
 from federation.placement.rendering.overrides import change_nodes
 from federation.placement.roles.role import DEFAULTS_VERSION, NO_ROLE
+from federation.placement.tenancy.allowed_clusters import without_disallowed
 from federation.placement.v1_preferences import with_annotations
 from federation.placement.workloads import AUTOSCALER, JOB, group_kind, is_divided, pod_template
 
@@ -131,7 +132,7 @@ class Planning:
             role=self.roles.of(info) if _defaults_version(info) else NO_ROLE,
             nodes_overridden=change_nodes(self.index.overrides_for(template)),
         )
-        found = self._run_planner(info, plan_input)
+        found = without_disallowed(self._run_planner(info, plan_input), policy, self.fleet.members)
         self.colocation.decided(ref, frozenset(one.cluster for one in found.assignments))
         return found, _earliest(again, soon, later)
 
