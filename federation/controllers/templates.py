@@ -24,7 +24,7 @@ from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref, ref_of
 from federation.placement.not_propagated import is_propagated, is_propagated_kind
 from federation.placement.rendering.member_owned import needs_managed_fields
-from federation.placement.rollout.revisions import snapshot_source
+from federation.placement.rollout.revisions import REVISION, snapshot_source
 
 log = logging.getLogger(__name__)
 
@@ -136,6 +136,12 @@ class Templates:
         found = self._kinds.get(GroupKind(group, kind))
         if found is not None:
             yield from filter(is_propagated, found.informer.list(namespace))
+
+    def list_stored(self, group: str, kind: str, namespace: str) -> Iterator[Object]:
+        """Yield all objects of one kind in a namespace, including those that are not templates."""
+        found = self._kinds.get(GroupKind(group, kind))
+        if found is not None:
+            yield from found.informer.list(namespace)
 
     def resource_of(self, ref: Ref) -> Resource | None:
         """Return the resource in the version being read, or None if the kind is unknown."""
@@ -307,4 +313,5 @@ def _same_but_status(old: Object | None, new: Object) -> bool:
 
 def _without_status(obj: Object) -> dict[str, Any]:
     metadata = {key: value for key, value in obj["metadata"].items() if key not in ("resourceVersion", "managedFields")}
+    metadata["annotations"] = {key: one for key, one in (metadata.get("annotations") or {}).items() if key != REVISION}
     return {**obj, "metadata": metadata, "status": None}

@@ -11,7 +11,7 @@ import datetime as dt
 import logging
 import time
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 from cluster.api.gateway_api.kinds import HTTP_ROUTES
@@ -33,8 +33,10 @@ from federation.dns.policies import DnsPolicy, policy_for
 from federation.dns.providers.provider import Provider
 from federation.dns.recordsets import RecordSet, from_spec
 from federation.dns.routes import KINDS, hosts_in, record_key, route_of
+from federation.dns.traffic_shares import with_shares
 from federation.membership.health import UNREACHABLE
 from federation.membership.remedies import is_without_traffic
+from federation.placement.rollout.traffic import limits_for, traffic_of
 
 log = logging.getLogger(__name__)
 
@@ -193,10 +195,18 @@ class RecordSetPublisher:
         self._sources.record_sets.add_handler(enqueue, lambda _, new: enqueue(new), enqueue)
         self._sources.placements.add_handler(placed, lambda _, new: placed(new), placed)
         self._sources.placements.add_index("by-names", _placed_index)
+        self._sources.placements.add_index("limits", lambda one: [key_of(one).namespace] if traffic_of(one) else [])
+        self._sources.placements.add_handler(None, self._traffic_changed, lambda old: self._traffic_changed(old, None))
         self._sources.clusters.add_handler(everything, cluster_changed, everything)
         for informer in (self._sources.policies, self._sources.cluster_policies):
             informer.add_handler(everything, lambda _, new: everything(new), everything)
         self._members.on_change(self._controller.queue.add)
+
+    def _traffic_changed(self, old: Object, new: Object | None) -> None:
+        """Enqueue the names in a namespace when a rollout there changes its limits on traffic."""
+        if traffic_of(old) != (traffic_of(new) if new is not None else {}):
+            for record_set in self._sources.record_sets.list(key_of(old).namespace):
+                self._controller.enqueue(record_set)
 
     def route_changed(self, route: Object | None) -> None:
         """Handle a change to an HTTPRoute. None means that the whole kind was added or removed."""
@@ -230,6 +240,9 @@ class RecordSetPublisher:
         policy = policy_for(service, s.policies.list(key.namespace), s.cluster_policies.list())
         memory = self._memory.get(key) or state_from_records(old)
         members = [self._member(name, key, policy, memory) for name in self._clusters_of(key)]
+        limiting = s.placements.by_index("limits", key.namespace)
+        limits = limits_for(service, lambda name: s.services.get(Key(key.namespace, name)), limiting)
+        members = [replace(one, drained=limits.get(one.cluster) == 0) for one in members]
         hosts = hosts_in(service, self._settings.domain) if route_of(key) else ()
         if route_of(key) and not hosts:
             self._memory.pop(key, None)
@@ -246,7 +259,7 @@ class RecordSetPublisher:
         )
         self._memory[key] = decided
         records = self._owners.permitted(key, service, s.policies.list(key.namespace), decided.records)
-        later = await self._publish(key, old, records, stored)
+        later = await self._publish(key, old, with_shares(records, limits), stored)
         await self._owners.report(key, s.record_sets.get(key) if records else None)
         times = [later.after] if later else []
         if decided.again is not None:

@@ -36,6 +36,10 @@ from federation.controllers.placement.replica_ownership import autoscaler_decisi
 from federation.controllers.placement.reports import NO_REPORT, is_ready, reports_of
 from federation.controllers.placement.reservations import Reservations
 from federation.controllers.placement.roles.finder import RoleFinder
+from federation.controllers.placement.rollouts.configuration import Configuration
+from federation.controllers.placement.rollouts.disruption_budgets import DisruptionBudgets
+from federation.controllers.placement.rollouts.rollouts import Rollouts, follows_reports, held_templates
+from federation.controllers.placement.rollouts.snapshots import Snapshots
 from federation.controllers.placement.store import STALE_REPORT_SECONDS, PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.placement.tombstones import Tombstones
@@ -120,6 +124,15 @@ class PlacementController:
             now=now,
             clock=clock,
         )
+        self.rollouts = Rollouts(
+            templates=sources.templates,
+            fleet=self.fleet,
+            index=self.index,
+            configuration=Configuration(self.store, self.dependencies, self.policies, self.template),
+            budgets=DisruptionBudgets(sources.templates, self.store, self.fleet, sources.clusters),
+            snapshots=Snapshots(client, sources.templates),
+            now=now,
+        )
         self.tombstones = Tombstones(client, sources.templates, self.store, self.fleet, now)
         self.triggers = Triggers(
             sources.templates,
@@ -130,7 +143,7 @@ class PlacementController:
             enqueue_slow=self.queue.add_slow,
             observed_deletions=self.tombstones.observed_deletions.add,
             changed=self.policies.template_changed,
-            depends_on_status=self.unready_pods.depends_on_status,
+            depends_on_status=lambda one: follows_reports(one) or self.unready_pods.depends_on_status(one),
             colocation=self.colocation.of,
         )
         self._isolated = isolated
@@ -168,7 +181,7 @@ class PlacementController:
             ref, record = ref_of_template(placement), record_of(placement)
             template = self.template(ref)
             policy = self.policies.of(ref, template, record) if template is not None else None
-            self.dependencies.put(ref, self.related.needed(ref, template, policy), record.holders())
+            self.dependencies.put(ref, self._needed(ref, template, policy, record), record.holders())
             rule = self._sources.rules.of(ref.group, ref.kind)
             if template is None or policy is None or not uses_capacity(read_as(template, rule), policy):
                 continue
@@ -230,6 +243,8 @@ class PlacementController:
         """Reconcile one Placement. Return the seconds until it must be replanned even without an event."""
         template = self.template(ref)
         if template is None or template["metadata"].get("deletionTimestamp"):
+            if (last := self.store.get(ref)) is not None and "rollout" in last["spec"]:
+                await self.rollouts.prune(ref, record_of(last), None)
             ending = self.tombstones.gone(ref) if template is None else self.tombstones.deleting(ref, template)
             record, again = await ending
             if template is None:
@@ -256,6 +271,7 @@ class PlacementController:
             return wait
         decision = self._planning.decide(info)
         metrics.PLANNING.observe(time.perf_counter() - started)
+        decision = await self.rollouts.with_rollout(info, template, decision)
         record = decision.record
         if known is None or moved is not None or needs_write(known, record):
             await self.store.write(placement_key(ref), ref, stored, record)
@@ -264,6 +280,9 @@ class PlacementController:
         if moved is not None:
             await self.store.delete(moved)
         self._update_dependencies(ref, template, policy, record)
+        for one in self.rollouts.affected(ref, before, record):
+            self.queue.add(one)
+        await self.rollouts.prune(ref, before, record)
         return decision.again
 
     async def _keep_replicas(
@@ -298,13 +317,20 @@ class PlacementController:
         if record is None or not (record.clusters or record.evicting):
             self.tombstones.observed_deletions.discard(ref)
 
+    def _needed(
+        self, ref: Ref, template: Object | None, policy: PropagationPolicy | None, record: Record | None
+    ) -> frozenset[Ref]:
+        """Return an object's dependencies, including those of the revisions that its clusters still run."""
+        held = held_templates(template, record) if template is not None else ()
+        return frozenset().union(*(self.related.needed(ref, one, policy) for one in (template, *held)))
+
     def _update_dependencies(
         self, ref: Ref, template: Object | None, policy: PropagationPolicy | None, record: Record | None
     ) -> None:
         """Update the object's dependencies and enqueue those whose clusters changed."""
         needed = self.dependencies.needed_by(ref) if template is None else None
         if not needed:
-            needed = self.related.needed(ref, template, policy)
+            needed = self._needed(ref, template, policy, record)
         for one in self.dependencies.put(ref, needed, record.holders() if record is not None else ()):
             self.queue.add(one)
 

@@ -19,12 +19,12 @@ from federation.controllers.placement.ordinal_moves import (
     without_running_ordinals,
 )
 from federation.controllers.placement.replica_ownership import autoscaled_replicas
-from federation.controllers.placement.reports import GONE, Report, are_ready
+from federation.controllers.placement.reports import GONE, Report, are_ready, is_complete
 from federation.controllers.placement.surge import with_replacement_replicas, with_surge
 from federation.placement import select
 from federation.placement.kind_rules import NO_RULE, KindRule
 from federation.placement.plans import Assignment, OldCopy, Plan
-from federation.placement.policies import DIRECTLY, NEVER, PropagationPolicy
+from federation.placement.policies import DIRECTLY, DIVIDED, NEVER, PropagationPolicy
 from federation.placement.record import (
     BACKGROUND,
     DELETED,
@@ -36,6 +36,7 @@ from federation.placement.record import (
     Tombstone,
     labels_hash,
 )
+from federation.placement.rollout.job_limits import with_parallelism
 from federation.placement.workloads import JOB, STATEFUL_SET, group_kind, pod_template, replicas_of
 
 AUTOSCALER_SETTLE_SECONDS = 600
@@ -102,6 +103,8 @@ def decide(
     volumes = old.left_volumes if old.uid == uid else ()
     if group_kind(template) == JOB:
         assigned, blocking = _job_transition(old, assigned, inputs)
+        if old.uid == uid and not plan.unplaced and not blocking:
+            assigned = _with_current_parallelism(template, old, assigned, policy, inputs)
     elif group_kind(template) == STATEFUL_SET and old.uid == uid and has_ordinal_ranges(assigned):
         volumes = left_volumes(old, assigned, template, inputs.members, format_time(inputs.now))
         if not plan.unplaced and policy.failover.purge != NEVER:
@@ -153,6 +156,19 @@ def _job_transition(
     copies = {one.cluster: one for one in old_copies_of(old, inputs.members, inputs.reports)}
     first = frozenset(one.cluster for one in assigned if one.cluster in copies and not copies[one.cluster].fits(one))
     return tuple(one for one in assigned if one.cluster not in first), first
+
+
+def _with_current_parallelism(
+    template: Object, old: Record, assigned: tuple[Assignment, ...], policy: PropagationPolicy, inputs: TransitionInput
+) -> tuple[Assignment, ...]:
+    """Return the parts of a Job after a change to its parallelism. A duplicated Job has the new value already."""
+    completions = template["spec"].get("completions")
+    whole = all((one.replicas, one.completions) == (replicas_of(template), completions) for one in assigned)
+    if whole and (completions is not None or policy.division.mode != DIVIDED):
+        return assigned
+    finished = {name for name, one in inputs.reports.items() if is_complete(template, one)}
+    changed = old.generation != template["metadata"].get("generation")
+    return with_parallelism(template, assigned, finished, changed=changed)
 
 
 def _stateful_set_transition(

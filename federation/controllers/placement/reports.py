@@ -29,6 +29,10 @@ class Report:
     """Status of the copy."""
     observed: int | None = None
     """Generation of the template that the copy was written from."""
+    generation: int = 0
+    """metadata.generation of the copy."""
+    step: int | None = None
+    """The step of the rollout that the copy was written from."""
 
 
 NO_REPORT = Report()
@@ -43,6 +47,8 @@ def reports_of(placement: Object) -> dict[str, Report]:
             one.get("message") or "",
             one.get("status"),
             one.get("observed"),
+            one.get("generation") or 0,
+            one.get("step"),
         )
         for one in found
     }

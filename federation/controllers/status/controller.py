@@ -22,6 +22,7 @@ from federation.controllers.templates import Change, Templates
 from federation.membership.health import UNREACHABLE
 from federation.placement.status.aggregate import SUMMED, Reported, aggregate
 from federation.placement.status.extra_replicas import without_extra_replicas
+from federation.placement.status.rollout_progress import outdated_clusters, with_progress, without_updated_pods
 
 log = logging.getLogger(__name__)
 
@@ -116,6 +117,7 @@ class StatusController:
         status = aggregate(template, reports_of(placement, template, self._lost), self._rules.of(ref.group, ref.kind))
         if status is None:
             return
+        status = with_progress(template, placement, status)
         patch = changes(template.get("status") or {}, without_extra_replicas(template, placement, status))
         if not patch:
             return
@@ -149,7 +151,7 @@ def reports_of(placement: Object, template: Object, lost: Collection[str] = ()) 
     """Return the reports of all assigned and evicting clusters. `lost` names the unreachable ones."""
     entries = {one["name"]: one for one in (placement.get("status") or {}).get("clusters") or ()}
     metadata = template["metadata"]
-    reports = []
+    reports, outdated = [], outdated_clusters(placement)
     spec = placement["spec"]
     planned = [(one["name"], False) for one in spec.get("clusters") or ()]
     for name, staying in (*planned, *((one["name"], True) for one in spec.get("evicting") or ())):
@@ -157,6 +159,8 @@ def reports_of(placement: Object, template: Object, lost: Collection[str] = ()) 
         same_uid = entry.get("uid", "") == metadata["uid"]
         current = same_uid and entry.get("state") == APPLIED and entry.get("observed") == metadata.get("generation")
         status = entry.get("status") if same_uid else None
+        if name in outdated:
+            status = without_updated_pods(status)
         reports.append(Reported(name, status, entry.get("generation") or 0, current, staying, name in lost))
     return reports
 

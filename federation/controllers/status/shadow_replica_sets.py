@@ -156,3 +156,8 @@ def _deployments(shadow: Object) -> list[Ref]:
     metadata = shadow["metadata"]
     owners = metadata.get("ownerReferences") or ()
     return [Ref("apps", "Deployment", metadata["namespace"], one["name"]) for one in owners]
+
+
+def owner_reference(owner: Object, kind: str) -> Object:
+    metadata = owner["metadata"]
+    return {"apiVersion": "apps/v1", "kind": kind, "name": metadata["name"], "uid": metadata["uid"], "controller": True}

@@ -73,9 +73,18 @@ def _set_limits(rendered: Object, assignment: Assignment) -> None:
     """Set the cluster's share of a divided autoscaler or quota."""
     kind, spec = group_kind(rendered), rendered.get("spec") or {}
     if kind == AUTOSCALER and assignment.replicas is not None:
+        _divide_scaling_steps(spec, assignment.replicas)
         spec["maxReplicas"], spec["minReplicas"] = assignment.replicas, assignment.minimum
     elif kind == QUOTA and assignment.hard:
         spec["hard"] = dict(assignment.hard)
+
+
+def _divide_scaling_steps(spec: Object, share: int) -> None:
+    """Divide the numbers of Pods in an autoscaler's behavior as its maxReplicas are. Each cluster gets at least one."""
+    for rules in (spec.get("behavior") or {}).values():
+        for policy in (rules or {}).get("policies") or ():
+            if policy.get("type") == "Pods":
+                policy["value"] = max(1, policy["value"] * share // max(share, spec.get("maxReplicas") or 1))
 
 
 def _set_share(rendered: Object, assignment: Assignment) -> None:

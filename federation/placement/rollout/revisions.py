@@ -22,6 +22,8 @@ ROLLING_KINDS = frozenset({DEPLOYMENT, STATEFUL_SET, DAEMON_SET})
 SNAPSHOT_KINDS = frozenset({("", "ConfigMap"), ("", "Secret")})
 SNAPSHOT_OF = "federation.hanse.io/revision-of"
 """Annotation on a snapshot: the name of its ConfigMap or Secret."""
+REVISION = "deployment.kubernetes.io/revision"
+"""Annotation on a Deployment and its ReplicaSets: the revision's number in `kubectl rollout history`."""
 _ENVELOPE = ("apiVersion", "kind", "metadata", "status")
 _DATA = ("data", "binaryData", "immutable")
 
@@ -58,6 +60,11 @@ def digest_of(*values: object) -> str:
 def revision_name(uid: str, content: Object) -> str:
     """Return the name of a revision of the template with this UID."""
     return digest_of(uid, content)
+
+
+def history_name(owner: str, revision: str) -> str:
+    """Return the name of the ControllerRevision for a revision of a StatefulSet or DaemonSet."""
+    return f"{owner[:223]}-{revision}"
 
 
 def snapshot_name(revision: str) -> str:

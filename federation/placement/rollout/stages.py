@@ -25,6 +25,9 @@ class Stage:
     """The share of DNS answers for each updated cluster until the stage has passed."""
 
 
+LAST_STAGE = Stage()
+
+
 @dataclass(frozen=True, slots=True)
 class Stages:
     """A policy's `spec.rollout`. Without stages, only the workload's own budget limits a rollout."""
@@ -38,7 +41,7 @@ class Stages:
 
     @property
     def ordered(self) -> tuple[Stage, ...]:
-        return (*self.stages, Stage())
+        return (*self.stages, LAST_STAGE)
 
     def stage_of(self, member: Member) -> Stage:
         """Return the first stage that selects the cluster."""

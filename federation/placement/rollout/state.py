@@ -24,6 +24,9 @@ class Version:
     partition: int = 0
     """For a StatefulSet: the partition of the whole set."""
 
+    def same_content(self, other: "Version") -> bool:
+        return (self.revision, self.patch) == (other.revision, other.patch)
+
 
 @dataclass(frozen=True, slots=True)
 class Budget:

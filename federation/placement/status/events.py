@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from cluster.machinery.objects import Object
+from federation.placement.rollout.state import FAILED_PHASES
 from federation.placement.workloads import AUTOSCALER, group_kind
 from federation.wording import pluralize
 
@@ -33,7 +34,8 @@ class EventEntry:
 
 def event_entries(placement: Object) -> list[EventEntry]:
     """Return entries for placement, moves and problems, with problems last, where readers look first."""
-    return [*_placement_events(placement), *_failover_events(placement), *_problem_events(placement)]
+    found = [*_placement_events(placement), *_failover_events(placement), *_rollout_events(placement)]
+    return [*found, *_problem_events(placement)]
 
 
 def events(placement: Object) -> list[Object]:
@@ -109,6 +111,13 @@ def _failover_events(placement: Object) -> Iterator[EventEntry]:
     if displaced:
         details = ", ".join(f"{one.get('replicas')} to {one['cluster']}" for one in displaced)
         yield EventEntry(NORMAL, "FailedOver", f"Replicas of lost clusters run elsewhere; to return: {details}", at)
+
+
+def _rollout_events(placement: Object) -> Iterator[EventEntry]:
+    rollout = placement["spec"].get("rollout") or {}
+    if rollout.get("message"):
+        kind = WARNING if rollout["phase"] in FAILED_PHASES else NORMAL
+        yield EventEntry(kind, f"Rollout{rollout['phase']}", rollout["message"], _last_write_time(placement))
 
 
 def _problem_events(placement: Object) -> Iterator[EventEntry]:

@@ -79,9 +79,15 @@ def _terminal_condition(before: Object, statuses: Mapping[str, Object | None], k
         first: Object = known[0]
         return first
     reporting = {name: one for name, one in statuses.items() if is_true(one, kind, other)}
+    # The federation stops the other parts of a failed Job with a deadline, which is not the cause.
+    reporting = {name: one for name, one in reporting.items() if not _exceeded_deadline(one)} or reporting
     message = {one["type"]: one for one in merge_conditions(reporting)}
     source = message.get(kind) or message.get(other) or {one["type"]: one for one in before["conditions"]}[other]
     return {**source, "type": kind, "status": "True"}
+
+
+def _exceeded_deadline(status: Object | None) -> bool:
+    return any(one.get("reason") == "DeadlineExceeded" for one in (status or {}).get("conditions") or ())
 
 
 def _earliest(statuses: Sequence[Object | None], field: str) -> str | None:

@@ -1,0 +1,131 @@
+"""
+Keeps the rollouts of workloads in step with those of the ConfigMaps and Secrets that they use.
+
+In each cluster the configuration is updated first, so that new Pods start with it. Its stage is ready when the
+workloads are, and it fails when they fail. No I/O.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from cluster.machinery.objects import Object
+from federation.api.refs import Ref
+from federation.controllers.placement.dependencies import Dependencies
+from federation.controllers.placement.effective_policy import EffectivePolicies
+from federation.controllers.placement.reports import NO_REPORT, Report, is_ready, reports_of
+from federation.controllers.placement.rollouts.observation import confirmed_step
+from federation.controllers.placement.store import PlacementStore
+from federation.placement.dependencies import dependencies_of
+from federation.placement.policies import PropagationPolicy
+from federation.placement.record import Record, record_of
+from federation.placement.rollout.copies import Copy
+from federation.placement.rollout.revisions import SNAPSHOT_KINDS, content_of, digest_of, revision_name
+from federation.placement.rollout.state import FAILED_PHASES, UPDATED, WAITING, Rollout
+
+
+@dataclass(frozen=True, slots=True)
+class Related:
+    """Another object that has a rollout."""
+
+    ref: Ref
+    template: Object
+    record: Record
+    rollout: Rollout
+    reports: dict[str, Report]
+
+    @property
+    def title(self) -> str:
+        return f"{self.ref.kind} {self.ref.name}"
+
+
+@dataclass(frozen=True, slots=True)
+class Configuration:
+    store: PlacementStore
+    dependencies: Dependencies
+    policies: EffectivePolicies
+    template: Callable[[Ref], Object | None]
+
+    def used_by(self, template: Object) -> list[Related]:
+        """Return the staged ConfigMaps and Secrets that a workload uses."""
+        return list(self._related(_configuration_of(template)))
+
+    def users_of(self, ref: Ref) -> list[Related]:
+        """Return the workloads that use a ConfigMap or Secret."""
+        return list(self._related(sorted(self.dependencies.dependents(ref))))
+
+    def staging_policy(self, ref: Ref) -> PropagationPolicy | None:
+        """Return the policy of the first workload with stages that uses a ConfigMap or Secret."""
+        stored = ((one, self.store.get(one)) for one in self.dependencies.dependents(ref))
+        staged = sorted(one for one, found in stored if found and (found["spec"].get("rollout") or {}).get("stages"))
+        first = next(self._related(staged), None)
+        return self.policies.of(first.ref, first.template, first.record) if first is not None else None
+
+    def gated_by_users(self, copy: Copy, users: Sequence[Related], policy: str, *, restarts: bool) -> Copy:
+        """
+        Return the copy of a ConfigMap or Secret with the state of the workloads that use it in that cluster.
+
+        Only workloads under the same `policy` are waited for, because those of another may have another order.
+        """
+        for user in users:
+            given = next((one for one in user.record.clusters if one.cluster == copy.cluster), None)
+            entry = user.rollout.of(copy.cluster)
+            if given is None or entry is None:
+                continue
+            if not is_ready(user.ref, given, user.reports.get(copy.cluster, NO_REPORT)):
+                copy = replace(copy, healthy=False, problem=f"the Pods of {user.title} are not ready")
+            if user.record.policy != policy:
+                continue
+            if restarts or user.rollout.cause != cause_of(_own_cause(user), self.used_by(user.template)):
+                copy = replace(copy, awaits=user.title)  # its rollout has not noticed the change yet
+            elif user.rollout.phase in FAILED_PHASES:
+                copy = replace(copy, failure=f"the rollout of {user.title} failed")
+            elif entry.state != UPDATED:
+                copy = replace(copy, awaits=user.title)
+        return copy
+
+    def _related(self, refs: Sequence[Ref]) -> Iterator[Related]:
+        for ref in refs:
+            stored, template = self.store.get(ref), self.template(ref)
+            if stored is not None and template is not None and "rollout" in stored["spec"]:
+                record = record_of(stored)
+                if record.rollout is not None and record.rollout.target:
+                    yield Related(ref, template, record, record.rollout, reports_of(stored))
+
+
+def _configuration_of(template: Object) -> list[Ref]:
+    """Return the ConfigMaps and Secrets that a template refers to."""
+    found = (Ref("", one.kind, one.namespace, one.name) for one in dependencies_of(template))
+    return [one for one in found if (one.group, one.kind) in SNAPSHOT_KINDS]
+
+
+def cause_of(own: str, related: Sequence[Related]) -> str:
+    """Return a rollout's cause. A change to a related object restarts it, which retries a failure that they shared."""
+    return f"{own}.{digest_of([_own_cause(one) for one in related])}" if related else own
+
+
+def _own_cause(one: Related) -> str:
+    return one.rollout.cause.partition(".")[0]
+
+
+def outdated_clusters(used: Sequence[Related]) -> dict[str, str]:
+    """Return the clusters that lack the current revision of one of these objects, each with the object's title."""
+    found: dict[str, str] = {}
+    for one in used:
+        revision = revision_name(one.template["metadata"]["uid"], content_of(one.template))
+        failed = ", whose rollout failed," if one.rollout.phase in FAILED_PHASES else ""
+        for entry in one.rollout.clusters:
+            step = confirmed_step(one.reports.get(entry.cluster, NO_REPORT), None)
+            if entry.runs.revision != revision or (entry.state != UPDATED and step not in (None, entry.step)):
+                found.setdefault(entry.cluster, one.title + failed)
+    return found
+
+
+def approved_stages(users: Sequence[Related], policy: str) -> frozenset[str]:
+    """Return the stages in which an approved workload under this policy waits to be updated."""
+    return frozenset(
+        one.rollout.stage
+        for one in users
+        if one.record.policy == policy
+        and one.rollout.approved
+        and any(entry.stage == one.rollout.stage and entry.state == WAITING for entry in one.rollout.clusters)
+    )

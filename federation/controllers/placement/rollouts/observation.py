@@ -1,0 +1,108 @@
+"""Describes the copy in each cluster for a rollout, from the template, its overrides and the reports. Pure."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from cluster.machinery.objects import Object
+from federation.controllers.assignments import APPLIED, CONFLICT, FAILED
+from federation.controllers.placement.reports import NO_REPORT, Report, is_ready
+from federation.controllers.placement.template_info import TemplateInfo
+from federation.placement.members import Member
+from federation.placement.plans import Assignment
+from federation.placement.policies import OverridePolicy
+from federation.placement.record import Record
+from federation.placement.rendering.overrides import override
+from federation.placement.rendering.render import render
+from federation.placement.rollout.budgets import partition_of
+from federation.placement.rollout.copies import Copy, Pods, pods_of
+from federation.placement.rollout.revisions import ROLLING_KINDS, content_of, patch_between, with_content
+from federation.placement.rollout.stages import Stages
+from federation.placement.rollout.state import ClusterRollout, Version
+from federation.placement.status.conditions import number
+from federation.placement.workloads import STATEFUL_SET, group_kind
+
+DEADLINE_EXCEEDED, DONE = "ProgressDeadlineExceeded", "NewReplicaSetAvailable"
+"""Reasons of a Deployment's Progressing condition."""
+
+
+@dataclass(frozen=True, slots=True)
+class Observer:
+    info: TemplateInfo
+    template: Object
+    """The template as stored, without the interpretation of a KindRule."""
+    record: Record
+    members: Mapping[str, Member]
+    overrides: Sequence[OverridePolicy]
+    stages: Stages
+
+    def version(self, given: Assignment, revision: str, content: Object) -> tuple[Version, int | None] | None:
+        """Return a cluster's version of a revision and its replicas after overrides, or None if these fail."""
+        partition = partition_of(self.template) if group_kind(self.template) == STATEFUL_SET else 0
+        if not self.overrides or group_kind(self.template) not in ROLLING_KINDS:
+            return Version(revision, partition=partition), given.running
+        rendered = render(with_content(self.template, content), given)
+        result = override(rendered, self.members[given.cluster], self.overrides)
+        if result.fault:
+            return None
+        replicas = (result.obj.get("spec") or {}).get("replicas")
+        patch = patch_between(content, content_of(result.obj))
+        return Version(revision, patch, partition), replicas if isinstance(replicas, int) else None
+
+    def copy(self, given: Assignment, entry: ClusterRollout, revision: str, content: Object) -> Copy:
+        kind, member = group_kind(self.template), self.members[given.cluster]
+        report = self.report(given.cluster)
+        found = self.version(given, revision, content)
+        target, replicas = found or (entry.runs if entry.runs.revision == revision else Version(revision), None)
+        pods = _pods(kind, given, report, replicas) if kind in ROLLING_KINDS else Pods()
+        copy = Copy(
+            cluster=given.cluster,
+            target=target,
+            stage=self.stages.stage_of(member),
+            pods=pods,
+            offset=max(0, (given.ordinal_start or 0) - first_ordinal(self.template)),
+            step=confirmed_step(report, self.record.generation),
+            healthy=not pods.missing
+            if kind in ROLLING_KINDS
+            else is_ready(self.info.ref, given, report, self.info.rule),
+            lost=not member.reachable,
+            suspended=self.record.suspended or given.cluster in self.record.suspended_in,
+            absent=report.state in (CONFLICT, FAILED) and report.status is None,
+            problem=report.message if report.state in (CONFLICT, FAILED) else "",
+            failure="the Deployment exceeded its progress deadline" if _reason(report) == DEADLINE_EXCEEDED else "",
+            blocked_by="" if found else "a valid override",
+        )
+        if target.partition and copy.partition(target) >= max(1, pods.wanted):
+            # All its ordinals are below the partition.
+            return replace(copy, target=replace(entry.runs, partition=target.partition))
+        return copy
+
+    def report(self, cluster: str) -> Report:
+        report = self.info.reports.get(cluster, NO_REPORT)
+        return report if report.uid == self.record.uid else NO_REPORT
+
+
+def first_ordinal(template: Object) -> int:
+    return number((template.get("spec") or {}).get("ordinals"), "start")
+
+
+def confirmed_step(report: Report, generation: int | None) -> int | None:
+    """Return the step that a report's status describes, as `Copy.step` defines it."""
+    seen = (report.status or {}).get("observedGeneration")
+    if report.state != APPLIED or (isinstance(seen, int) and seen < report.generation):
+        return 0
+    if report.step is None and report.observed != generation:
+        return 0
+    return report.step
+
+
+def _pods(kind: tuple[str, str], given: Assignment, report: Report, replicas: int | None) -> Pods:
+    status = report.status or {}
+    mid_update = _reason(report) not in ("", DONE) or status.get("currentRevision") != status.get("updateRevision")
+    if replicas is None and mid_update and (decided := given.scaled or given.initial):
+        replicas = decided  # during an update, the number of Pods differs from the autoscaler's decision
+    return pods_of(kind, report.status, replicas)
+
+
+def _reason(report: Report) -> str:
+    conditions = (report.status or {}).get("conditions") or ()
+    return next((one.get("reason") or "" for one in conditions if one.get("type") == "Progressing"), "")

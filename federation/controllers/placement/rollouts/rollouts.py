@@ -1,0 +1,164 @@
+"""
+Adds the rollout to each Placement that the placement controller has decided, and says when to look again.
+
+Workloads always have one. Other kinds have one if a policy stages them. For PodDisruptionBudgets and Jobs it holds only
+each cluster's part of their limits. See federation/decisions/0015-rollouts.md.
+"""
+
+import datetime as dt
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, replace
+
+import orjson
+
+from cluster.machinery.objects import Object
+from federation.api.refs import Ref, ref_of, ref_of_template
+from federation.controllers.placement.decide import Decision
+from federation.controllers.placement.fleet import Fleet
+from federation.controllers.placement.policy_index import PolicyIndex
+from federation.controllers.placement.rollouts.configuration import (
+    Configuration,
+    approved_stages,
+    cause_of,
+    outdated_clusters,
+)
+from federation.controllers.placement.rollouts.disruption_budgets import DisruptionBudgets, is_duplicated
+from federation.controllers.placement.rollouts.observation import Observer
+from federation.controllers.placement.rollouts.snapshots import Snapshots
+from federation.controllers.placement.rollouts.updates import Update
+from federation.controllers.placement.template_info import TemplateInfo
+from federation.controllers.templates import Templates
+from federation.placement.policies import PropagationPolicy
+from federation.placement.record import Record
+from federation.placement.rollout.disruptions import DISRUPTION_BUDGET
+from federation.placement.rollout.job_limits import failure_limits
+from federation.placement.rollout.revisions import ROLLING_KINDS, SNAPSHOT_KINDS, with_content
+from federation.placement.rollout.state import AWAITING_APPROVAL, PROGRESSING, SOAKING, UPDATED, Rollout
+from federation.placement.workloads import AUTOSCALER, DIVIDED_KINDS, JOB, QUOTA, is_finished
+
+TIMER_SECONDS, APPROVAL_SECONDS, RECHECK_SECONDS = 1.0, 3.0, 10.0
+"""Seconds between checks: while a stage runs, while it awaits approval, and while any other cluster is outdated."""
+NEVER_STAGED = frozenset(
+    {
+        *(DIVIDED_KINDS - ROLLING_KINDS),
+        AUTOSCALER,
+        QUOTA,
+        DISRUPTION_BUDGET,
+        ("", "Namespace"),
+        ("", "PersistentVolume"),
+        ("", "PersistentVolumeClaim"),
+        ("apiextensions.k8s.io", "CustomResourceDefinition"),
+    }
+)
+"""Kinds whose numbers are shared among clusters, or whose changes cannot be taken back."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rollouts:
+    templates: Templates
+    fleet: Fleet
+    index: PolicyIndex
+    configuration: Configuration
+    budgets: DisruptionBudgets
+    snapshots: Snapshots
+    now: Callable[[], dt.datetime]
+
+    async def with_rollout(self, info: TemplateInfo, template: Object, decision: Decision) -> Decision:
+        """Return the decision with its rollout. `template` is not interpreted by a KindRule."""
+        rollout, again = self._next(info, template, decision.record)
+        if rollout is not None and (info.ref.group, info.ref.kind) in SNAPSHOT_KINDS:
+            await self.snapshots.keep(info.ref, template)
+        waits = [one for one in (again, decision.again) if one is not None]
+        return Decision(replace(decision.record, rollout=rollout), min(waits, default=None))
+
+    async def prune(self, ref: Ref, before: Record | None, after: Record | None) -> None:
+        """Delete the snapshots that a ConfigMap's or Secret's Placement no longer needs."""
+        old, new = (one.rollout.revisions.keys() if one and one.rollout else set[str]() for one in (before, after))
+        if (ref.group, ref.kind) in SNAPSHOT_KINDS and old != new:
+            await self.snapshots.prune(ref, old, new)
+
+    def affected(self, ref: Ref, before: Record | None, after: Record) -> Iterator[Ref]:
+        """Yield the objects whose rollouts depend on what has changed in this one's Placement."""
+        old, new = (one.rollout or Rollout() if one else Rollout() for one in (before, after))
+        if (old.stages, old.cause, old.approved) != (new.stages, new.cause, new.approved) and (
+            old.stages or new.stages
+        ):
+            needed = self.configuration.dependencies.needed_by(ref)
+            yield from (one for one in needed if (one.group, one.kind) in SNAPSHOT_KINDS)
+            if (ref.group, ref.kind) in SNAPSHOT_KINDS:
+                yield from self.configuration.dependencies.dependents(ref)
+        if (ref.group, ref.kind) in DIVIDED_KINDS | ROLLING_KINDS and (not before or before.clusters != after.clusters):
+            yield from map(ref_of, self.templates.list_kind(*DISRUPTION_BUDGET, ref.namespace))
+
+    def _next(self, info: TemplateInfo, template: Object, record: Record) -> tuple[Rollout | None, float | None]:
+        kind, old = (info.ref.group, info.ref.kind), info.before.rollout if info.before is not None else None
+        if kind == DISRUPTION_BUDGET:
+            return self.budgets.share(info, record, self.now())
+        if kind == JOB:
+            return _job_limits(info, record, old), None
+        policy = info.policy
+        if kind in SNAPSHOT_KINDS and not policy.rollout:
+            policy = self.configuration.staging_policy(info.ref) or policy
+        if policy.fault and old is not None and old.stages:
+            return old, RECHECK_SECONDS  # its stages are unknown, so no cluster may advance
+        if kind in NEVER_STAGED or not (policy.rollout or kind in ROLLING_KINDS):
+            return None, None
+        return self._advance(info, template, record, policy)
+
+    def _advance(
+        self, info: TemplateInfo, template: Object, record: Record, policy: PropagationPolicy
+    ) -> tuple[Rollout, float | None]:
+        overrides = self.index.overrides_for(template) if record.overrides_hash else ()
+        update = Update(Observer(info, template, record, self.fleet.members, overrides, policy.rollout))
+        approved = frozenset[str]()
+        if (info.ref.group, info.ref.kind) in SNAPSHOT_KINDS:
+            users = self.configuration.users_of(info.ref)
+            cause, approved = cause_of(update.own_cause, users), approved_stages(users, policy.key)
+            restarts = update.old is not None and update.old.cause != cause
+            update.copies = [
+                self.configuration.gated_by_users(one, users, policy.key, restarts=restarts) for one in update.copies
+            ]
+        else:
+            used = self.configuration.used_by(template)
+            cause, outdated = cause_of(update.own_cause, used), outdated_clusters(used)
+            update.copies = [
+                replace(one, blocked_by=one.blocked_by or outdated.get(one.cluster, "")) for one in update.copies
+            ]
+        rollout = update.advanced(self.now(), cause, approved)
+        if rollout.phase == AWAITING_APPROVAL:
+            return rollout, APPROVAL_SECONDS
+        if rollout.phase in (PROGRESSING, SOAKING) and (rollout.stage or any(one.blocked_by for one in update.copies)):
+            return rollout, TIMER_SECONDS
+        assigned = {one.cluster for one in record.clusters}
+        outdated_copies = any(one.state != UPDATED for one in rollout.clusters if one.cluster in assigned)
+        return rollout, RECHECK_SECONDS if outdated_copies or update.holds_ordinals else None
+
+
+def _job_limits(info: TemplateInfo, record: Record, old: Rollout | None) -> Rollout | None:
+    completions = info.template["spec"].get("completions")
+    if is_duplicated(info.template, record) and all(one.completions == completions for one in record.clusters):
+        return None
+    reports = {name: one for name, one in info.reports.items() if one.uid == record.uid}
+    statuses = {one.cluster: reports[one.cluster].status if one.cluster in reports else None for one in record.clusters}
+    entries = failure_limits(info.template, statuses, old.clusters if old is not None else ())
+    return Rollout(clusters=entries) if entries else None
+
+
+def follows_reports(placement: Object) -> bool:
+    """Return whether the members' reports can change a Placement's rollout."""
+    spec, ref = placement["spec"], ref_of_template(placement)
+    if (ref.group, ref.kind) == JOB:
+        statuses = [one.get("status") or {} for one in (placement.get("status") or {}).get("clusters") or ()]
+        idle = any(not one.get("replicas") for one in spec.get("clusters") or ())
+        return idle or any(one.get("failed") or is_finished({"status": one}) for one in statuses)
+    entries = (spec.get("rollout") or {}).get("clusters") or ()
+    return any(one.get("state") != UPDATED or "settings" in one for one in entries)
+
+
+def held_templates(template: Object, record: Record | None) -> Iterable[Object]:
+    """Return a workload at each other revision that a cluster runs or may return to."""
+    rollout = record.rollout if record is not None else None
+    if rollout is None or (ref_of(template).group, template["kind"]) in SNAPSHOT_KINDS:
+        return ()
+    held = (text for name, text in rollout.revisions.items() if name != rollout.target)
+    return [with_content(template, orjson.loads(text)) for text in held]

@@ -1,0 +1,158 @@
+"""
+Shares a workload's maxUnavailable and maxSurge among the clusters that are updating. Pure.
+
+The grants never add up to more than the workload allows. Pods that are unavailable for any other reason use up the
+budget too, as they do in one cluster.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from cluster.machinery.objects import Object
+from federation.placement.rollout.copies import Copy
+from federation.placement.rollout.revisions import DAEMON_SET, DEPLOYMENT, ROLLING_KINDS
+from federation.placement.rollout.state import Budget, ClusterRollout
+from federation.placement.workloads import STATEFUL_SET, group_kind
+
+ROLLING, RECREATE, ON_DELETE = "RollingUpdate", "Recreate", "OnDelete"
+_DEFAULTS: Mapping[tuple[str, str], Object] = {
+    DEPLOYMENT: {"maxUnavailable": "25%", "maxSurge": "25%"},
+    STATEFUL_SET: {"maxUnavailable": 1, "maxSurge": 0},
+    DAEMON_SET: {"maxUnavailable": 1, "maxSurge": 0},
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Workload:
+    """The update settings of a template, resolved for the whole federation."""
+
+    kind: tuple[str, str]
+    strategy: str = ""
+    """Empty for a kind that does not replace Pods."""
+    replicas: int = 0
+    budget: Budget = field(default_factory=Budget)
+    divided: bool = False
+    """Whether the Pods of a lost cluster will be replaced in other clusters."""
+    unassigned: int = 0
+    """Replicas that no cluster has been told to run yet."""
+    spares_last_pod: bool = False
+    """Whether each cluster keeps a Pod available, because the budget is a percentage and allows a surge."""
+
+
+def workload_of(template: Object, replicas: int, *, divided: bool = False, unassigned: int = 0) -> Workload:
+    """Resolve a template's update strategy for this many replicas, rounding as its controller does."""
+    kind = group_kind(template)
+    if kind not in ROLLING_KINDS:
+        return Workload(kind)
+    strategy = strategy_of(template)
+    given = {**_DEFAULTS[kind], **(strategy.get("rollingUpdate") or {})}
+    surge = scaled(given["maxSurge"], replicas, round_up=True)
+    unavailable = scaled(given["maxUnavailable"], replicas, round_up=kind == DAEMON_SET)
+    spares = bool(surge) and isinstance(given["maxUnavailable"], str) and unavailable < replicas
+    budget = Budget(unavailable if unavailable or surge else 1, surge)
+    return Workload(kind, strategy.get("type") or ROLLING, replicas, budget, divided, unassigned, spares)
+
+
+def strategy_of(template: Object) -> Object:
+    spec = template.get("spec") or {}
+    return spec.get("strategy" if group_kind(template) == DEPLOYMENT else "updateStrategy") or {}
+
+
+def partition_of(template: Object) -> int:
+    return (strategy_of(template).get("rollingUpdate") or {}).get("partition") or 0
+
+
+def scaled(value: int | str, total: int, *, round_up: bool) -> int:
+    """Resolve a number or a percentage, which the API server has validated."""
+    if isinstance(value, int):
+        return value
+    product = int(value.removesuffix("%")) * total
+    return -(-product // 100) if round_up else product // 100
+
+
+def grants_for(
+    workload: Workload,
+    copies: Sequence[Copy],
+    entries: Mapping[str, ClusterRollout],
+    moving: Collection[str],
+    reverting: Collection[str],
+) -> dict[str, Budget]:
+    """
+    Return the grants of the clusters that have one, and of as many `moving` clusters as the budget allows.
+
+    Clusters with unavailable Pods go first, and a StatefulSet then proceeds from its highest ordinal. An empty grant
+    pauses a cluster's update. `reverting` names the clusters that return to their last good revision.
+    """
+    counted = [one for one in copies if workload.divided or not one.lost]
+    grants = {one.cluster: grant for one in counted if (grant := entries[one.cluster].grant) is not None}
+    holders = [one for one in counted if one.cluster in grants and not one.skipped]
+    waiting = [one for one in counted if one.cluster in moving and one.cluster not in grants]
+    waiting.sort(key=lambda one: (not one.pods.missing, one.cluster not in reverting, -one.offset, one.cluster))
+    down = workload.unassigned + sum(_unavailable(one, grants.get(one.cluster)) for one in counted)
+    surging = sum(grant.surge for grant in grants.values())
+    for one in (*holders, *waiting):
+        old, wish = grants.get(one.cluster), _wish(workload, one)
+        down -= _unavailable(one, old)
+        surging -= old.surge if old else 0
+        unavailable = max(0, min(wish.unavailable, workload.budget.unavailable - down))
+        surge = min(wish.surge, max(workload.budget.surge - surging, old.surge if old else 0))
+        if not unavailable and workload.budget.unavailable and one.pods.missing:
+            others = [(copy, grants[copy.cluster]) for copy in counted if copy.cluster in grants and copy is not one]
+            starts = one.cluster in moving or not one.confirms(entries[one.cluster])
+            unavailable = int(one.cluster in reverting or _may_repair(one, others, starts=starts, new=old is None))
+        if old is not None or unavailable or surge:
+            grants[one.cluster] = Budget(unavailable, surge)
+        elif workload.kind == STATEFUL_SET and not one.pods.missing:
+            break
+        down += _unavailable(one, grants.get(one.cluster))
+        surging += surge
+    return grants
+
+
+def _unavailable(copy: Copy, grant: Budget | None) -> int:
+    return copy.pods.wanted if copy.lost else max(copy.pods.missing, grant.unavailable if grant else 0)
+
+
+def _wish(workload: Workload, copy: Copy) -> Budget:
+    """Return a cluster's proportional part of the budget, rounded up."""
+    wanted, total = max(1, copy.pods.wanted), max(1, workload.replicas)
+    unavailable = min(-(-workload.budget.unavailable * wanted // total), wanted - workload.spares_last_pod)
+    return Budget(unavailable, min(-(-workload.budget.surge * wanted // total), workload.budget.surge))
+
+
+def _may_repair(copy: Copy, others: Sequence[tuple[Copy, Budget]], *, starts: bool, new: bool) -> bool:
+    """
+    Return whether a cluster may replace an old Pod that is unavailable anyway, although the budget is used up.
+
+    Without this, a workload that is broken everywhere could never be fixed. Only one cluster does so at a time.
+    """
+    if any(grant.unavailable or (new and other.pods.missing) for other, grant in others):
+        return False
+    return starts or copy.pods.available < copy.pods.existing - copy.pods.updated
+
+
+def settings_for(template: Object, copy: Copy, entry: ClusterRollout) -> Object:
+    """Return the changes to a copy's spec that make its controller keep to the cluster's grant and partition."""
+    kind, grant = group_kind(template), entry.grant
+    if kind == STATEFUL_SET:
+        return _stateful_set_settings(template, copy, entry)
+    if grant is None:
+        return {}
+    if not grant:
+        return {"paused": True} if kind == DEPLOYMENT else {"updateStrategy": {"type": ON_DELETE}}
+    strategy = {"type": ROLLING, "rollingUpdate": {"maxUnavailable": grant.unavailable, "maxSurge": grant.surge}}
+    return {"strategy" if kind == DEPLOYMENT else "updateStrategy": strategy}
+
+
+def _stateful_set_settings(template: Object, copy: Copy, entry: ClusterRollout) -> Object:
+    strategy, rolling = strategy_of(template), {}
+    if strategy.get("type") == ON_DELETE:
+        return {}
+    partition = copy.partition(entry.runs)
+    if entry.grant is not None and not entry.grant:
+        partition = max(partition, copy.pods.wanted)
+    if partition != partition_of(template):
+        rolling["partition"] = partition
+    if entry.grant and "maxUnavailable" in (strategy.get("rollingUpdate") or {}):
+        rolling["maxUnavailable"] = entry.grant.unavailable
+    return {"updateStrategy": {"type": ROLLING, "rollingUpdate": rolling}} if rolling else {}

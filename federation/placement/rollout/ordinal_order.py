@@ -1,0 +1,34 @@
+"""
+Keeps the order of a StatefulSet with the OrderedReady policy across clusters. Pure.
+
+A cluster adds Pods only when all lower ordinals are available, and removes Pods only when all higher ones are gone.
+"""
+
+from collections.abc import Mapping
+
+from federation.placement.rollout.copies import Pods
+
+
+def ordered_ranges(
+    before: Mapping[str, range], assigned: Mapping[str, range], pods: Mapping[str, Pods], end: int
+) -> dict[str, range]:
+    """
+    Return the ordinals that each cluster should run now.
+
+    Args:
+        before: what each cluster was last told to run.
+        pods: the Pod counts of the clusters that can be waited for.
+        end: the first ordinal beyond the whole set.
+    """
+    found = dict(assigned)
+    for name, wanted in assigned.items():
+        had = before.get(name) or range(wanted.start, wanted.start)
+        if wanted and had.start == wanted.start and had.stop < wanted.stop:
+            lower = [other for other, one in assigned.items() if one and one.start < wanted.start and other in pods]
+            if any(pods[other].available < len(assigned[other]) for other in lower):
+                found[name] = had
+        elif had and had.stop > end and wanted == range(had.start, end):
+            higher = [other for other, one in before.items() if one.start > had.start and other in pods]
+            if any(pods[other].existing for other in higher if not assigned.get(other)):
+                found[name] = had
+    return found
