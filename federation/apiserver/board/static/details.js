@@ -3,12 +3,12 @@
 import { ago, since } from "./ages.js";
 import { el, foreign } from "./dom.js";
 import { bytes, round, stateNow } from "./records.js";
-import { HEALTH, STATE, many } from "./words.js";
+import { HEALTH, STATE, TURN, many } from "./words.js";
 
 const MAX_PODS = 50;
 
-export function stateMark(state) {
-  const { sign, tone, label } = STATE[state];
+export function stateMark(state, states = STATE) {
+  const { sign, tone, label } = states[state];
   return el("span", { class: "mark", "data-tone": tone }, el("span", { "aria-hidden": "true" }, sign), ` ${label}`);
 }
 
@@ -58,10 +58,14 @@ export function objectDetails(placement, healthOf, pods, { showCluster }) {
       ["API", placement.apiVersion],
       ["Policy", placement.policy || "none: every ready cluster gets it"],
       [placement.kind === "Job" ? "Completions" : "Replicas", placement.wanted === null ? "" : `${placement.ready ?? 0} of ${placement.wanted} ${placement.kind === "Job" ? "done" : "ready"}${placement.shortSince ? `; not all Pods are ready ${since(placement.shortSince, now)}` : ""}`],
+      ["Rollout", placement.rollout ? `${placement.rollout.updated} of ${many(placement.rollout.clusters.length, "cluster")} updated; ${placement.rollout.message}` : ""],
       ["Unplaced", placement.unplaced ? `${many(placement.unplaced, "replica")} with no eligible cluster that has capacity` : ""],
       ["Error", placement.fault],
       ["Suspended", placement.suspended ? "yes: nothing is written to members" : ""],
     ]),
+    table("Rollout", ["Cluster", "Stage", "State", "Revision", "DNS answers"], (placement.rollout?.clusters ?? []).map((one) => [
+      cluster(one.name), foreign(one.stage, 63), stateMark(one.state, TURN),
+      el("span", { title: one.revision }, one.isNew ? "new" : "previous"), trafficShare(one.traffic)])),
     placement.workload ? podTable(placement, pods, cluster) : null,
     table("Clusters", ["Cluster", "Health", placement.kind === "Job" ? "Done" : "Ready", "State", "Reason"], placement.copies.map((one) =>
       clusterRow(one.name, [replicas(one), stateMark(one.state), reasons(one.message, one.why)])), "Not placed in any cluster."),
@@ -109,6 +113,11 @@ function podTable(placement, pods, cluster) {
     pods.length > MAX_PODS ? el("p", { class: "hint" }, `and ${many(pods.length - MAX_PODS, "more Pod")}`) : null,
     worst ? el("p", { class: "hint" }, "Logs: ", el("code", {}, foreign(`kubectl logs -n ${placement.namespace} ${worst.name} --all-containers`))) : null,
   ];
+}
+
+function trafficShare(percent) {
+  if (percent === null) return "as usual";
+  return percent ? `${percent} %` : "none";
 }
 
 function replicas(copy) {

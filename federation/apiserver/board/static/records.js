@@ -3,6 +3,8 @@
 const PHASES = ["Ready", "Suspect", "Unreachable", "Pending", "Leaving"];
 const USUAL = new Set(["Ready", "Offline", "Isolated"]); // already covered by the health indicator
 const STATES = ["Applied", "Pending", "Conflict", "Failed", "Deleting", "Gone"];
+const ROLLOUTS = { Progressing: "RollingOut", Soaking: "RollingOut", AwaitingApproval: "AwaitingApproval", Paused: "Paused", Halted: "Halted", RolledBack: "RolledBack" };
+const TURNS = ["Updated", "Waiting", "Draining", "Stopping", "Updating", "Reverting"];
 const LATE = 180_000; // ms of unready Pods after which an application no longer counts as starting
 const WORKLOADS = new Set(["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController", "Job", "CronJob"]);
 
@@ -71,6 +73,7 @@ export function placementRecord(object) {
     suspended: spec.suspended === true,
     fault: text(spec.fault),
     unplaced: number(spec.unplaced),
+    rollout: rollout(spec.rollout, there),
     copies,
     evicting,
     tombstones,
@@ -88,6 +91,19 @@ export function placementRecord(object) {
   record.state = stateOf(record);
   record.searched = [record.name, record.namespace, record.kind, ...record.clusters].join(" ").toLowerCase();
   return record;
+}
+
+/** Return the progress of an unfinished rollout, with the clusters in the order of their stages, or null. */
+function rollout(given, assigned) {
+  if (!Object.hasOwn(ROLLOUTS, given?.phase)) return null;
+  const stages = list(given.stages);
+  const clusters = list(given.clusters).filter((one) => assigned.has(one.name)).map((one) => ({
+    name: text(one.name), stage: text(one.stage), state: known(one.state, TURNS, "Waiting"), revision: text(one.revision),
+    isNew: one.revision === given.target, traffic: typeof one.trafficPercent === "number" ? one.trafficPercent : null,
+  }));
+  clusters.sort((a, b) => stages.indexOf(a.stage) - stages.indexOf(b.stage));
+  const updated = clusters.filter((one) => one.state === "Updated").length;
+  return { state: ROLLOUTS[given.phase], message: text(given.message), since: text(given.since), clusters, updated };
 }
 
 /** Return one cluster's share of an object, with its ready replicas or completed Job Pods. */
@@ -128,10 +144,12 @@ function stateOf(record) {
   if (states.has("Failed") || record.fault) return "Failed";
   if (states.has("Conflict")) return "Conflict";
   if (record.tombstones.length && !record.copies.length) return "Deleting";
+  if (["Halted", "RolledBack"].includes(record.rollout?.state)) return record.rollout.state;
   if (record.evicting.length) return "Moving";
   if (record.unplaced > 0) return "Unplaced";
   if (states.has("Pending") || states.has("Gone") || states.has("Deleting")) return "Pending";
   if (record.suspended) return "Suspended";
+  if (record.rollout) return record.rollout.state;
   if (record.copies.some((one) => one.short)) return "Starting";
   if (record.kind === "Job" && record.copies.some((one) => !one.ended)) return "Running";
   if (record.tombstones.length) return "Moved";
@@ -140,7 +158,7 @@ function stateOf(record) {
 
 /** Return the current state, which is NotReady if the object has been starting for minutes. */
 export function stateNow(record, now) {
-  return record.state === "Starting" && now - Date.parse(record.shortSince) > LATE ? "NotReady" : record.state;
+  return ["Starting", "RollingOut", "Paused"].includes(record.state) && now - Date.parse(record.shortSince) > LATE ? "NotReady" : record.state;
 }
 
 /** Return when an object's spec, rather than its status, was last written. */
@@ -149,8 +167,8 @@ function written(object) {
   return times.sort().at(-1) || text(object.metadata.creationTimestamp);
 }
 
-export const TROUBLE = new Set(["Failed", "Conflict", "Unplaced", "Nowhere"]);
-export const MOVING = new Set(["Pending", "Deleting", "Moving", "Starting"]);
+export const TROUBLE = new Set(["Failed", "Conflict", "Unplaced", "Nowhere", "Halted", "RolledBack"]);
+export const MOVING = new Set(["Pending", "Deleting", "Moving", "Starting", "RollingOut", "AwaitingApproval"]);
 const HEALTHY = new Set(["Applied", "Running", "Suspended"]);
 
 /** Return whether the object is changing or needs attention. */

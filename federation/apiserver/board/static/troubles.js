@@ -62,7 +62,7 @@ function ofObject(one, now) {
   const faulty = one.copies.filter((copy) => copy.state === state || copy.shortSince);
   const well = one.copies.filter((copy) => !faulty.includes(copy)).map((copy) => copy.name);
   const did = one.workload && well.length && faulty.length ? `It is healthy in ${named(well)}.` : "";
-  return [{ type: "object", key: one.key, tone: STATE[state].tone, title, time: one.shortSince || one.changed, did, todo }];
+  return [{ type: "object", key: one.key, tone: STATE[state].tone, title, time: one.shortSince || one.rollout?.since || one.changed, did, todo }];
 }
 
 const DESCRIPTIONS = {
@@ -70,6 +70,9 @@ const DESCRIPTIONS = {
   Conflict: (one, called) => [`${called} is in conflict${at(one, "Conflict")}`, "Adopt the existing object with federate migrate promote, or use another name."],
   Unplaced: (one, called) => [`${many(one.unplaced, "replica")} of ${called} cannot be placed`, "Add capacity to a cluster, or select more clusters in its policy."],
   Nowhere: (one, called) => [`${called} is not placed in any cluster`, one.passedOver[0] ? `Not placed in ${one.passedOver[0].cluster}: ${one.passedOver[0].why}` : "Check its policy."],
+  AwaitingApproval: (one, called) => [`The rollout of ${called} needs approval`, one.rollout.message],
+  Halted: (one, called) => [`The rollout of ${called} is halted: ${one.rollout.message}`, "Fix the template, or undo the change."],
+  RolledBack: (one, called) => [`The rollout of ${called} was rolled back: ${one.rollout.message}`, "Fix the template, or undo the change."],
   NotReady: (one, called) => [`${called}: ${one.kind === "Job" ? "its Pods do not start" : `${one.ready ?? 0} of ${one.wanted} replicas are ready`}`, "Click to see its Pods and their last errors."],
 };
 

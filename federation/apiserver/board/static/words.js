@@ -23,7 +23,22 @@ export const STATE = {
   Failed: { sign: "✕", tone: "bad", label: "Failed" },
   Suspended: { sign: "‖", tone: "quiet", label: "Suspended" },
   Nowhere: { sign: "○", tone: "bad", label: "Nowhere" },
+  RollingOut: { sign: "↻", tone: "warn", label: "Rolling out" },
+  AwaitingApproval: { sign: "?", tone: "warn", label: "Needs approval" },
+  Paused: { sign: "‖", tone: "quiet", label: "Paused" },
+  Halted: { sign: "✕", tone: "bad", label: "Halted" },
+  RolledBack: { sign: "↶", tone: "bad", label: "Rolled back" },
   Gone: { sign: "–", tone: "quiet", label: "Gone" },
+};
+
+/** The states of one cluster in a rollout. */
+export const TURN = {
+  Updated: { sign: "✓", tone: "good", label: "Updated" },
+  Waiting: { sign: "…", tone: "quiet", label: "Waiting" },
+  Draining: { sign: "⇢", tone: "warn", label: "Draining" },
+  Stopping: { sign: "◔", tone: "warn", label: "Stopping" },
+  Updating: { sign: "↻", tone: "warn", label: "Updating" },
+  Reverting: { sign: "↶", tone: "warn", label: "Reverting" },
 };
 
 export function many(count, one, more = `${one}s`) {

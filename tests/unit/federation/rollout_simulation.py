@@ -1,0 +1,234 @@
+"""
+Runs the real placement and status controllers against members that replace Pods as the workload controllers do.
+
+Time is virtual. A member acts once per second on the copy that a member sync would render for it. Pods of the image
+`bad` never become available.
+"""
+
+import asyncio
+import copy
+import datetime as dt
+import random
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from cluster.api import resources
+from cluster.machinery.objects import Key, Object
+from cluster.machinery.patches import merge_patch
+from federation.api.refs import Ref, placement_key, ref_of, ref_of_template
+from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
+from federation.controllers.assignments import APPLIED, GONE, cluster_assignment
+from federation.controllers.member_sync.rendering import render_for_member
+from federation.controllers.member_sync.reports import MemberStatus
+from federation.controllers.member_sync.status_reporter import status_with
+from federation.controllers.placement.controller import PlacementController
+from federation.controllers.status.controller import StatusController
+from federation.placement.members import member_of
+from federation.placement.policies import override_policy_of, overrides_for
+from federation.placement.rollout.budgets import scaled
+from federation.placement.rollout.release import released_template
+from tests.fakes.virtual_time import VirtualTimeLoop
+from tests.federations.simulated.api import SimulatedApi, SimulatedTemplates, sources_of
+
+NAMES = ("east", "north", "west")
+START, STARTUP = dt.datetime(2026, 1, 2, tzinfo=dt.UTC), 3
+KINDS = {
+    one.kind: one
+    for one in (
+        resources.DEPLOYMENTS,
+        resources.named("statefulsets.apps"),
+        resources.CONFIG_MAPS,
+        PROPAGATION_POLICIES,
+        OVERRIDE_POLICIES,
+    )
+}
+
+
+class AllTemplates(SimulatedTemplates):
+    def __init__(self, api: SimulatedApi) -> None:
+        super().__init__(api)
+        self._kinds |= {(one.group, one.kind): api.of(one) for one in KINDS.values() if "Policy" not in one.kind}
+
+    def stored(self, ref: Ref) -> Object | None:
+        return self.get(ref)
+
+    def list_stored(self, group: str, kind: str, namespace: str) -> Iterator[Object]:
+        return self.list_kind(group, kind, namespace)
+
+    def resource_of(self, ref: Ref) -> Any:
+        return KINDS.get(ref.kind)
+
+    def listen(self, listener: Any) -> None:
+        super().listen(lambda ref, change: "revision" in ref.name or listener(ref, change))
+
+
+@dataclass
+class Pod:
+    image: str
+    config: str
+    """The value of the member's ConfigMap when the Pod started."""
+    age: int = 0
+    ordinal: int = 0
+
+    @property
+    def available(self) -> bool:
+        return self.age >= STARTUP and "bad" not in (self.image, self.config)
+
+
+@dataclass
+class Member:
+    objects: dict[str, Object] = field(default_factory=dict)
+    """The copies by kind."""
+    pods: list[Pod] = field(default_factory=list)
+    current: str = ""
+    """The image that a StatefulSet's Pods below the partition get."""
+    reachable: bool = True
+
+    @property
+    def config(self) -> str:
+        return self.objects.get("ConfigMap", {}).get("data", {}).get("value", "")
+
+    def run(self, workload: Object) -> Object:
+        """Take one step of the workload's controller, and return its status."""
+        spec, image = workload["spec"], workload["spec"]["template"]["spec"]["containers"][0]["image"]
+        for pod in self.pods:
+            pod.age += 1
+        (self._deployment if workload["kind"] == "Deployment" else self._stateful_set)(spec, image)
+        available = sum(pod.available for pod in self.pods)
+        updated = sum(pod.image == image for pod in self.pods)
+        counts = {"replicas": len(self.pods), "updatedReplicas": updated}
+        return {**counts, "readyReplicas": available, "availableReplicas": available, "observedGeneration": 1}
+
+    def _deployment(self, spec: Object, image: str) -> None:
+        wanted, rolling = spec["replicas"], spec.get("strategy", {}).get("rollingUpdate", {})
+        surge = scaled(rolling.get("maxSurge", "25%"), wanted, round_up=True)
+        down = scaled(rolling.get("maxUnavailable", "25%"), wanted, round_up=False) or int(not surge)
+        old = sorted((pod for pod in self.pods if pod.image != image), key=lambda pod: pod.available)
+        new = sorted((pod for pod in self.pods if pod.image == image), key=lambda pod: not pod.available)[:wanted]
+        if spec.get("paused"):
+            return
+        removable = len(old) + sum(pod.available for pod in new) - (wanted - down)
+        old = old[max(0, removable) :]
+        new += [Pod(image, self.config) for _ in range(min(wanted, wanted + surge - len(old)) - len(new))]
+        self.pods = old + new
+
+    def _stateful_set(self, spec: Object, image: str) -> None:
+        start = spec.get("ordinals", {}).get("start", 0)
+        wanted = range(start, start + spec["replicas"])
+        first = start + spec.get("updateStrategy", {}).get("rollingUpdate", {}).get("partition", 0)
+        if all(pod.image == image for pod in self.pods):
+            self.current = image
+        missing = [one for one in wanted if one not in {pod.ordinal for pod in self.pods}]
+        going = [pod for pod in self.pods if pod.ordinal not in wanted or (pod.ordinal >= first and pod.image != image)]
+        if not all(pod.available for pod in self.pods):
+            return
+        if missing:
+            self.pods.append(Pod(image if missing[0] >= first else self.current, self.config, ordinal=missing[0]))
+        elif going:
+            self.pods.remove(max(going, key=lambda pod: pod.ordinal))
+
+
+class Simulation:
+    """A federation with one workload and at most one ConfigMap, all named `web`."""
+
+    def __init__(self, seed: int) -> None:
+        self.chance = random.Random(seed)
+        self.api = SimulatedApi(self.chance)
+        self.members = {name: Member() for name in NAMES}
+        self.history: list[list[tuple[str, Pod]]] = []
+        """The Pods of all reachable members after each step of a member."""
+        for name in NAMES:
+            self.set_phase(name, "Ready")
+
+    def now(self) -> dt.datetime:
+        return START + dt.timedelta(seconds=asyncio.get_running_loop().time())
+
+    # Acting.
+
+    def put(self, kind: str, **fields: Any) -> None:
+        """Create the object of this kind, or merge the fields into it."""
+        resource, metadata = KINDS[kind], {"name": "web", "namespace": "default"}
+        old = self.stored(kind) or {"apiVersion": resource.api_version, "kind": kind, "metadata": metadata}
+        self.api.put(resource, merge_patch.apply(old, fields))
+
+    def set_image(self, image: str, kind: str = "Deployment") -> None:
+        self.put(kind, spec={"template": {"spec": {"containers": [{"name": "web", "image": image}]}}})
+
+    def set_phase(self, name: str, phase: str) -> None:
+        self.members[name].reachable = phase == "Ready"
+        status = {"phase": phase, "nodes": {"total": 1, "ready": 1}}
+        metadata = {"name": name, "uid": name}
+        self.api.put(CLUSTERS, {"apiVersion": CLUSTERS.api_version, "kind": "Cluster", "metadata": metadata, "status": status})
+
+    async def settle(self, seconds: int = 60) -> None:
+        """Let time pass. `history` then covers exactly this period."""
+        self.history = []
+        for _ in range(seconds):
+            for name in self.chance.sample(NAMES, len(NAMES)):
+                await asyncio.sleep(1 / len(NAMES))
+                if self.members[name].reachable:
+                    for placement in self.api.of(PLACEMENTS).list():
+                        self._sync(name, placement)
+                self.history.append(copy.deepcopy(self.pods()))
+
+    # Observing.
+
+    def stored(self, kind: str) -> Object:
+        return self.api.of(KINDS[kind]).stored.get(Key("default", "web"), {})
+
+    def rollout(self, kind: str = "Deployment") -> Object:
+        return self.api.of(PLACEMENTS).stored[placement_key(ref_of(self.stored(kind)))]["spec"]["rollout"]
+
+    def pods(self) -> list[tuple[str, Pod]]:
+        return [(name, pod) for name, one in self.members.items() if one.reachable for pod in one.pods]
+
+    def images(self) -> list[str]:
+        """Return the images in each reachable member, joined with `+`."""
+        return ["+".join(sorted({pod.image for pod in one.pods})) for one in self.members.values() if one.reachable]
+
+    def fewest_available(self) -> int:
+        return min(sum(pod.available for _, pod in pods) for pods in self.history)
+
+    def _sync(self, name: str, placement: Object) -> None:
+        member, ref, part = self.members[name], ref_of_template(placement), cluster_assignment(placement, name)
+        template, found = self.stored(ref.kind), None
+        for one in part.tombstones:
+            member.objects.pop(ref.kind, None)
+            member.pods, found = [] if ref.kind != "ConfigMap" else member.pods, MemberStatus(GONE, one.uid)
+        if part.assignment is not None and template:
+            snapshots = self.api.of(resources.CONFIG_MAPS)
+            released = released_template(template, part.release, lambda one: snapshots.get(Key("default", one)))
+            overrides = overrides_for(template, map(override_policy_of, self.api.of(OVERRIDE_POLICIES).list()))
+            cluster = member_of(self.api.of(CLUSTERS).stored[Key("", name)])
+            if (rendered := render_for_member(released, part, cluster, overrides)) is not None:
+                member.objects[ref.kind] = rendered.obj
+                status = member.run(rendered.obj) if ref.kind != "ConfigMap" else None
+                generation = part.generation if ref.kind != "ConfigMap" else None
+                found = MemberStatus(APPLIED, part.uid, "", 1, generation, status=status, step=part.release.step)
+        stored = self.api.of(PLACEMENTS).stored.get(placement_key(ref))
+        if found is not None and stored is not None:
+            status = status_with(stored, {name: found}, "2026-01-02T00:00:00Z")
+            if status != stored.get("status"):
+                self.api.put(PLACEMENTS, {**stored, "status": status})
+
+
+def simulate(story: Callable[[Simulation], Awaitable[None]], seed: int = 1) -> None:
+    async def run() -> None:
+        world = Simulation(seed)
+        sources = replace(sources_of(world.api), templates=AllTemplates(world.api))
+        placing = PlacementController(world.api, sources, now=world.now, clock=asyncio.get_running_loop().time)
+        statuses = StatusController(
+            world.api, sources.templates, sources.placements, sources.cluster_placements, sources.clusters, sources.rules
+        )
+        tasks = [asyncio.create_task(placing.run()), asyncio.create_task(statuses.run())]
+        try:
+            await asyncio.sleep(1)
+            await story(world)
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
+        runner.run(run())
