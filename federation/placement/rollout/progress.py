@@ -111,12 +111,19 @@ def _through_stages(rollout: Rollout, situation: Situation, entries: Entries) ->
             message = f"stage {rollout.stage} waits for {_names(own)}, which cannot be updated now"
             return replace(rollout, phase=PROGRESSING, message=message, since="", ready_since="")
         if own:
-            available = [one for one in reached if not one.skipped]
-            rollout, passed = _check_stage(rollout, situation, own[0].stage, available, entries)
+            rollout, passed = _check_stage(rollout, situation, own[0].stage, reached, entries)
             if not passed:
                 return rollout
+        elif rollout.approved and changed and (rollout.since or rollout.ready_since or _was_started(rollout, entries)):
+            return _failed(rollout, situation, "the object left its clusters before the stage had passed")
         rollout = _at_stage(rollout, (*rollout.stages, "")[position + 1])
     return replace(rollout, phase=PROGRESSING, message="")
+
+
+def _was_started(rollout: Rollout, entries: Entries) -> bool:
+    """Return whether a cluster of the current stage got the revision and is now being evicted."""
+    evicting = (one for one in rollout.clusters if one.cluster not in entries)
+    return any(one.stage == rollout.stage and one.runs.revision == rollout.target for one in evicting)
 
 
 def _is_changed(copy: Copy, entry: ClusterRollout) -> bool:
@@ -129,12 +136,13 @@ def _check_stage(
 ) -> tuple[Rollout, bool]:
     """Return the rollout and whether the stage has passed. `copies` includes the updated clusters of earlier stages."""
     now, token = situation.now, f"{stage.name}/{rollout.number}"
-    pending = [one for one in copies if entries[one.cluster].runs != one.target]
+    outdated = [one for one in copies if entries[one.cluster].runs != one.target]
     approved = rollout.approved or situation.approval == token or stage.name in situation.approved_stages
-    if stage.approval and not approved and any(one.stage.name == stage.name for one in pending):
+    if stage.approval and not approved and any(one.stage.name == stage.name for one in outdated):
         message = f"stage {stage.name} needs approval: annotate the object with {APPROVE}={token}"
         return replace(rollout, phase=AWAITING_APPROVAL, message=message), False
     rollout = replace(rollout, approved=True, phase=PROGRESSING, message="")
+    copies, pending = ([one for one in some if not one.skipped] for some in (copies, outdated))
     for one in copies:
         if one.failure and one not in pending and one.confirms(entries[one.cluster]):
             return _failed(rollout, situation, f"{one.cluster}: {one.failure}"), False

@@ -159,7 +159,9 @@ class Simulation:
         self.members[name].reachable = phase == "Ready"
         status = {"phase": phase, "nodes": {"total": 1, "ready": 1}}
         metadata = {"name": name, "uid": name}
-        self.api.put(CLUSTERS, {"apiVersion": CLUSTERS.api_version, "kind": "Cluster", "metadata": metadata, "status": status})
+        self.api.put(
+            CLUSTERS, {"apiVersion": CLUSTERS.api_version, "kind": "Cluster", "metadata": metadata, "status": status}
+        )
 
     async def settle(self, seconds: int = 60) -> None:
         """Let time pass. `history` then covers exactly this period."""
@@ -219,7 +221,12 @@ def simulate(story: Callable[[Simulation], Awaitable[None]], seed: int = 1) -> N
         sources = replace(sources_of(world.api), templates=AllTemplates(world.api))
         placing = PlacementController(world.api, sources, now=world.now, clock=asyncio.get_running_loop().time)
         statuses = StatusController(
-            world.api, sources.templates, sources.placements, sources.cluster_placements, sources.clusters, sources.rules
+            world.api,
+            sources.templates,
+            sources.placements,
+            sources.cluster_placements,
+            sources.clusters,
+            sources.rules,
         )
         tasks = [asyncio.create_task(placing.run()), asyncio.create_task(statuses.run())]
         try:

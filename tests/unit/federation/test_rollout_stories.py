@@ -24,7 +24,9 @@ def no_controller_fails(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
     assert [one.getMessage() for one in caplog.get_records("call") if one.levelno >= logging.ERROR] == []
 
 
-async def deploy(world: Simulation, replicas: int = 3, kind: str = "Deployment", image: str = "v1", **spec: Any) -> None:
+async def deploy(
+    world: Simulation, replicas: int = 3, kind: str = "Deployment", image: str = "v1", **spec: Any
+) -> None:
     pod = {"containers": [{"name": "web", "image": image}], "volumes": [{"name": "c", "configMap": {"name": "web"}}]}
     world.put(kind, spec={"replicas": replicas, "template": {"spec": pod}, **spec})
     await world.settle(15 if kind != SET else 8 * replicas)
@@ -42,7 +44,14 @@ def approve(world: Simulation, kind: str = "Deployment") -> None:
 
 @pytest.mark.parametrize(
     ("replicas", "unavailable", "surge", "fewest", "most"),
-    [(3, 1, 0, 2, 3), (3, 0, 1, 3, 4), (6, "25%", "25%", 5, 8), (7, 2, 1, 5, 8), (9, "50%", 0, 5, 9), (2, "10%", 0, 1, 2)],
+    [
+        (3, 1, 0, 2, 3),
+        (3, 0, 1, 3, 4),
+        (6, "25%", "25%", 5, 8),
+        (7, 2, 1, 5, 8),
+        (9, "50%", 0, 5, 9),
+        (2, "10%", 0, 1, 2),
+    ],
 )
 def test_the_budget_holds_for_all_clusters_together(
     replicas: int, unavailable: int | str, surge: int | str, fewest: int, most: int
@@ -132,7 +141,9 @@ def test_stages_soak_and_wait_for_an_approval_that_counts_once() -> None:
     simulate(story)
 
 
-@pytest.mark.parametrize(("on_failure", "phase", "canary"), [("Halt", "Halted", "bad"), ("Rollback", "RolledBack", "v1")])
+@pytest.mark.parametrize(
+    ("on_failure", "phase", "canary"), [("Halt", "Halted", "bad"), ("Rollback", "RolledBack", "v1")]
+)
 def test_a_failing_stage_stops_the_rollout(on_failure: str, phase: str, canary: str) -> None:
     async def story(world: Simulation) -> None:
         drained = {**CANARY, "traffic": {"drain": True, "drainSeconds": 10}}
@@ -186,6 +197,18 @@ def test_the_rollout_waits_while_its_first_stage_is_unreachable() -> None:
         world.set_phase("west", "Ready")
         await world.settle()
         assert world.images() == ["v2"] * 3
+
+    simulate(story)
+
+
+def test_a_stage_fails_if_its_replicas_move_away_because_they_are_not_ready() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY)
+        world.put("PropagationPolicy", spec={"failover": {"unreadySeconds": 8}})
+        await deploy(world, strategy=ONE_AT_A_TIME)
+        world.set_image("bad")
+        await world.settle(40)
+        assert (world.images(), world.rollout()["phase"]) == (["v1", "v1", ""], "Halted")
 
     simulate(story)
 
