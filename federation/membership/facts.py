@@ -34,6 +34,7 @@ class Nodes:
 
     total: int = 0
     ready: int = 0
+    cordoned: int = 0
     zones: set[str] = field(default_factory=set)
     regions: set[str] = field(default_factory=set)
     schedulable: dict[str, NodeSummary] = field(default_factory=dict)
@@ -42,6 +43,7 @@ class Nodes:
     def count(self, nodes: Iterable[Object]) -> None:
         for node in nodes:
             self.total += 1
+            self.cordoned += bool((node.get("spec") or {}).get("unschedulable"))
             labels = node["metadata"].get("labels") or {}
             self.zones.add(labels.get(ZONE) or "")
             self.regions.add(labels.get(REGION) or "")
@@ -116,7 +118,7 @@ def facts_of(version: str, served: Iterable[Resource], nodes: Nodes, pods: Pods)
         "kubernetesVersion": version,
         "zones": sorted(nodes.zones - {""}),
         "region": min(nodes.regions - {""}, default=""),
-        "nodes": {"total": nodes.total, "ready": nodes.ready},
+        "nodes": {"total": nodes.total, "ready": nodes.ready, "cordoned": nodes.cordoned},
         "resources": {
             "allocatable": _as_quantities(allocatable),
             "requested": _as_quantities(requested),

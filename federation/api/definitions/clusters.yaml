@@ -104,6 +104,7 @@ spec:
                 properties:
                   total: {type: integer}
                   ready: {type: integer}
+                  cordoned: {type: integer}
               resources:
                 type: object
                 description: Allocatable and requested resources of the ready nodes.

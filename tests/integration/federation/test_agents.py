@@ -48,7 +48,8 @@ def test_agent_bootstraps_and_member_becomes_ready_with_facts(
     with agent(tmp_path / "agent.log", member.kubeconfig, invited["arguments"]):
         eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready")
         eventually(
-            lambda: world.cluster("one").get("nodes") == {"total": 2, "ready": 2}, "the member reports its nodes"
+            lambda: world.cluster("one").get("nodes") == {"total": 2, "ready": 2, "cordoned": 0},
+            "the member reports its nodes",
         )
         cluster = world.call(lambda client: client.get(CLUSTERS, "one"))
         login = load_kubeconfig(member.kubeconfig)

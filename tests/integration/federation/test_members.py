@@ -51,7 +51,9 @@ def test_member_joins_is_viewed_fails_and_leaves(host: Endpoint) -> None:
         joined = federate(host.home, "join", "one", f"--kubeconfig={member.kubeconfig}")
         assert (joined["cluster"], joined["phase"]) == ("one", "Ready")
         assert cluster(host.home, "one")["phase"] == "Ready"
-        eventually(lambda: cluster(host.home, "one").get("nodes") == {"total": 2, "ready": 2}, "nodes are known")
+        eventually(
+            lambda: cluster(host.home, "one").get("nodes") == {"total": 2, "ready": 2, "cordoned": 0}, "nodes are known"
+        )
         assert "one" in host.did("get", "clusters")
         assert cluster(host.home, "one")["version"].startswith("v1.")
         nodes = host.did("get", "nodes", "-o", "name").split()

@@ -26,7 +26,7 @@ def test_free_capacity_counts_only_schedulable_nodes() -> None:
 
     found = facts_of("v1.36.2", [], nodes, pods)
 
-    assert found["nodes"] == {"total": 4, "ready": 3}
+    assert found["nodes"] == {"total": 4, "ready": 3, "cordoned": 1}
     assert (found["zones"], found["region"]) == (["a", "b"], "north")
     assert found["resources"] == {
         "allocatable": {"cpu": "5500m", "memory": str(2 * 2**30)},
