@@ -7,7 +7,8 @@ from typing import Protocol
 from aiohttp import web
 
 from cluster.apiserver.limits import workers
-from cluster.apiserver.negotiation import TABLE, View, negotiate
+from cluster.apiserver.negotiation import OBJECT, TABLE, WITHOUT_PROTOBUF, View, negotiate, not_acceptable
+from cluster.apiserver.protobuf_encoding import message_for
 from cluster.apiserver.registry.generic import WriteContext, is_large
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.requests import UserInfo
@@ -54,6 +55,9 @@ class Call:
     def view(self) -> View:
         """Negotiate the response format. Raises NotAcceptable, or BadRequest for an invalid `includeObject`."""
         view = negotiate(self.request.headers.get("Accept", ""))
+        resource = self.kind.resource
+        if view.protobuf and view.shape == OBJECT and message_for(resource.api_version, resource.kind) is None:
+            raise not_acceptable(WITHOUT_PROTOBUF)
         if view.shape == TABLE and self.include not in _INCLUDABLE:
             raise BadRequest(
                 f'Unable to convert to Table as requested: includeObject: Invalid value: "{self.include}": '

@@ -1,11 +1,11 @@
 """
 Content negotiation with the Accept header.
 
-Pure functions. Clients that prefer protobuf also list JSON, and are served JSON.
+Pure functions. Objects are cached as JSON, so a client that accepts both protobuf and JSON is served JSON.
 """
 
 import functools
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cluster.machinery.status_errors import NotAcceptable
 
@@ -19,12 +19,19 @@ class View:
     shape: str = OBJECT
     version: str = "v1"
     yaml: bool = False
+    protobuf: bool = False
+    bare_items: bool = False
+    """Whether list items omit kind and apiVersion, as in the protobuf form that the client preferred."""
 
 
+PROTOBUF = "application/vnd.kubernetes.protobuf"
+_MEDIA = frozenset({"application/json", "*/*", "application/*", "application/yaml", PROTOBUF})
 _SHAPES = {"Table": TABLE, "PartialObjectMetadata": PARTIAL, "PartialObjectMetadataList": PARTIAL}
 WATCHED = "application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch"
 """The media types for watches. YAML is not offered, because its documents cannot be delimited in a stream."""
 _AVAILABLE = "application/json, application/yaml, application/vnd.kubernetes.protobuf"
+WITHOUT_PROTOBUF = "application/json, application/yaml"
+"""The media types for custom resources."""
 ACCEPT_LIMIT = 8192
 """The maximum length of an Accept header."""
 
@@ -42,23 +49,29 @@ def negotiate(accept: str, *, transforms: bool = True, available: str = _AVAILAB
         return View()
     if len(accept) > ACCEPT_LIMIT:
         raise NotAcceptable(f"the Accept header is too long: limit is {ACCEPT_LIMIT} bytes", details={})
-    for media, parameters in _clauses(accept):
-        if media not in ("application/json", "*/*", "application/*", "application/yaml"):
-            continue
-        wanted = parameters.get("as")
-        if not wanted:
-            return View(yaml=media == "application/yaml")
-        shape = _SHAPES.get(wanted)
-        version = parameters.get("v", "")
-        if (
-            transforms
-            and shape
-            and parameters.get("g") == "meta.k8s.io"
-            and version in ("v1", "v1beta1")
-            and media != "application/yaml"
-        ):
-            return View(shape, version)
-    raise not_acceptable(available)
+    offered = (_view_of(media, parameters) for media, parameters in _clauses(accept))
+    views = [view for view in offered if view is not None and (transforms or view.shape == OBJECT)]
+    if not views:
+        raise not_acceptable(available)
+    first = views[0]
+    if first.protobuf and first.shape == PARTIAL:
+        as_json = replace(first, protobuf=False)
+        return replace(as_json, bare_items=True) if as_json in views else first
+    return next((view for view in views if not view.protobuf), first)
+
+
+def _view_of(media: str, parameters: dict[str, str]) -> View | None:
+    """Return the format that one clause asks for, or None if it is not supported."""
+    if media not in _MEDIA:
+        return None
+    if not parameters.get("as"):
+        return View(yaml=media == "application/yaml", protobuf=media == PROTOBUF)
+    shape, version = _SHAPES.get(parameters["as"]), parameters.get("v", "")
+    if shape is None or parameters.get("g") != "meta.k8s.io" or version not in ("v1", "v1beta1"):
+        return None
+    if media == "application/yaml" or (media == PROTOBUF and shape == TABLE):
+        return None
+    return View(shape, version, protobuf=media == PROTOBUF)
 
 
 def not_acceptable(available: str) -> NotAcceptable:

@@ -15,7 +15,7 @@ from cluster.apiserver.authentication.impersonation import impersonated
 from cluster.apiserver.authorization.authorizer import forbidden_error
 from cluster.apiserver.call import Call
 from cluster.apiserver.in_flight import InFlight
-from cluster.apiserver.negotiation import negotiate
+from cluster.apiserver.negotiation import View, negotiate, not_acceptable
 from cluster.apiserver.profile import PublicPages, Views
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.request_timeout import seconds_allowed
@@ -98,13 +98,21 @@ class RequestHandler:
             response = responses.error(responses.as_api_error(error))
             if self._audit is not None:
                 self._audit.failed(request, error)
-        if "yaml" in request.headers.get("Accept", "") and _prefers_yaml(request):
+        view = _response_view(request)
+        if view.yaml:
             response = await responses.as_yaml(response, f"address {request.remote}")
+        elif view.protobuf and found is not None and self._encodes(found, response):
+            response = await responses.as_protobuf(response, f"address {request.remote}")
         if found is not None:
             self._in_flight.ended(found, response.status, time.perf_counter() - began)
         if self._in_flight.draining and not response.prepared:
             response.force_close()
         return response
+
+    def _encodes(self, found: Route, response: web.StreamResponse) -> bool:
+        """Return whether this server chooses the response's format. Proxied responses are passed on unchanged."""
+        proxied = found.subresource in _LONG_RUNNING or self._aggregator.find(found) is not None
+        return not proxied and response.status != web.HTTPNotAcceptable.status_code
 
     async def _serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
         if self._public is not None and not found.resource and (page := self._public.find(request)) is not None:
@@ -204,6 +212,8 @@ class RequestHandler:
                 and (found.group, found.resource) in self._viewed
                 and not (kind.custom and "create" in kind.resource.verbs)  # a user's CRD has taken over the group
             ):
+                if found.verb == "watch" and _response_view(request).protobuf:
+                    raise not_acceptable("application/json;stream=watch")
                 return await self._views.serve(call)
             if found.subresource:
                 if self._views is not None and (found.group, found.resource, found.subresource) in self._connected:
@@ -260,11 +270,11 @@ def _send_continue(request: web.BaseRequest) -> None:
         request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
 
-def _prefers_yaml(request: web.BaseRequest) -> bool:
+def _response_view(request: web.BaseRequest) -> View:
     try:
-        return negotiate(request.headers["Accept"]).yaml and request.rel_url.path.startswith("/api")
+        return negotiate(request.headers.get("Accept", "")) if request.rel_url.path.startswith("/api") else View()
     except ApiError:
-        return False  # the NotAcceptable error itself is sent as JSON
+        return View()  # the NotAcceptable error itself is sent as JSON
 
 
 def _name_in_selector(found: Route) -> str:

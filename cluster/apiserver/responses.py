@@ -7,7 +7,9 @@ import orjson
 from aiohttp import web
 
 from cluster.api import resources
+from cluster.apiserver import protobuf_encoding
 from cluster.apiserver.limits import workers
+from cluster.apiserver.negotiation import PROTOBUF
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import (
@@ -72,6 +74,18 @@ async def as_yaml(response: web.StreamResponse, tenant: str) -> web.StreamRespon
     data = response.body
     response.body = await workers.run(tenant, _yaml, data) if workers.is_large(data) else _yaml(data)
     response.headers["Content-Type"] = YAML
+    return response
+
+
+async def as_protobuf(response: web.StreamResponse, tenant: str) -> web.StreamResponse:
+    """Convert a JSON response to protobuf if its kind has that form. Other responses are unchanged."""
+    if not isinstance(response, web.Response) or response.content_type != JSON or not isinstance(response.body, bytes):
+        return response
+    data, encode = response.body, protobuf_encoding.envelope
+    converted = await workers.run(tenant, encode, data) if workers.is_large(data) else encode(data)
+    if converted is not None:
+        response.body = converted
+        response.headers["Content-Type"] = PROTOBUF
     return response
 
 

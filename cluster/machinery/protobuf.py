@@ -1,7 +1,7 @@
 """
 Decode protobuf request bodies, which client-go's typed clients send for built-in kinds, into JSON objects.
 
-Responses are always JSON. The envelope is the four bytes `k8s` and NUL, followed by a runtime.Unknown. The field table
+The envelope is the four bytes `k8s` and NUL, followed by a runtime.Unknown. The field table
 is `cluster.machinery.messages`. Go always writes non-pointer scalars, so a zero value there means absent. Source:
 k8s.io/apimachinery, pkg/runtime/serializer/protobuf.
 """
@@ -20,8 +20,8 @@ from cluster.machinery.objects import Object
 MAGIC = b"k8s\x00"
 _VARINT, _FIXED64, _LENGTH, _FIXED32 = 0, 1, 2, 5
 _UNEXPECTED_END = "unexpected EOF"
-_ITEM_LISTS = ("ExtraValue", "Verbs")
-_RAW_JSON = ("runtime.RawExtension", "meta.v1.FieldsV1", "apiextensions.v1.JSON")
+ITEM_LISTS = ("ExtraValue", "Verbs")
+RAW_JSON = ("runtime.RawExtension", "meta.v1.FieldsV1", "apiextensions.v1.JSON")
 _ABSENT: Any = object()
 
 
@@ -147,7 +147,7 @@ def _zero(kind: str) -> Any:
         case "Quantity":
             return "0"
         case _:
-            return [] if kind.rpartition(".")[2] in _ITEM_LISTS else {}
+            return [] if kind.rpartition(".")[2] in ITEM_LISTS else {}
 
 
 def _decode(kind: str, data: bytes, value: _Value, depth: int) -> Any:
@@ -177,9 +177,9 @@ def _decode_message_value(kind: str, data: bytes, value: _Value, depth: int) -> 
             return _time(data, start, end, micro=kind == "meta.v1.MicroTime")
         case "meta.v1.Duration":
             return _duration(_single_integer(data, start, end))
-        case _ if kind in _RAW_JSON:
+        case _ if kind in RAW_JSON:
             return _raw(data, start, end)
-        case _ if kind.rpartition(".")[2] in _ITEM_LISTS:
+        case _ if kind.rpartition(".")[2] in ITEM_LISTS:
             return [_text(data, inner) for inner in _values(data, start, end) if inner.number == 1]
         case _:
             pass

@@ -114,7 +114,7 @@ def read_headers(block: bytes) -> ParsedHeaders | None:
         view = negotiate(seen.get(b"accept", b"").decode("ascii"))
     except ApiError:
         return None
-    if view.yaml:
+    if view.yaml or view.protobuf:
         return None
     return ParsedHeaders(token, view, {name: seen[key].decode("ascii") for key, name in _KEPT if key in seen})
 

@@ -107,7 +107,7 @@ class NonResourceHandler:
         from cluster.apiserver.discovery import api_groups
 
         accept = request.headers.get("Accept", "")
-        # Clients that accept only protobuf still decode JSON if the response's Content-Type is JSON.
+        # Aggregated discovery has no protobuf form here. Clients that ask for one decode the legacy JSON instead.
         if not api_groups.wants_aggregated(accept) and "protobuf" not in accept:
             negotiate(accept, available="application/json, application/yaml")
         served = self._custom.resources

@@ -101,7 +101,10 @@ def many(kind: Kind, entries: Iterable[Entry], meta: ListMeta, view: View, inclu
     if view.shape == OBJECT:
         return b'%s%s,"items":[%s]}' % (kind.list_head, meta.encode(custom=kind.custom), join(kind, entries))
     if view.shape == PARTIAL:
-        items = [_partial(entry, view.version) for entry in entries]
+        items = [
+            b'{"metadata":%s}' % _metadata(entry) if view.bare_items else _partial(entry, view.version)
+            for entry in entries
+        ]
         return b'{"kind":"PartialObjectMetadataList","apiVersion":"meta.k8s.io/%s","metadata":%s,"items":%s}' % (
             view.version.encode(),
             meta.encode(),

@@ -14,8 +14,9 @@ from typing import Protocol
 import orjson
 from aiohttp import web
 
+from cluster.apiserver import protobuf_encoding
 from cluster.apiserver.limits.watch_budgets import WatchBudget, WatchBudgets
-from cluster.apiserver.negotiation import OBJECT, TABLE, View
+from cluster.apiserver.negotiation import OBJECT, PROTOBUF, TABLE, View
 from cluster.apiserver.reads import representations
 from cluster.apiserver.reads.list import Lister
 from cluster.apiserver.reads.list_options import NOT_OLDER_THAN, ListOptions
@@ -58,6 +59,11 @@ def frame(kind: bytes, obj: bytes) -> bytes:
     return b"%x\r\n%s\r\n" % (len(line), line)
 
 
+def protobuf_frame(kind: bytes, obj: bytes) -> bytes:
+    event = protobuf_encoding.watch_event(kind, obj)
+    return b"%x\r\n%s\r\n" % (len(event), event)
+
+
 class WatchStream:
     """One watch connection. The cache calls its delivery methods synchronously and in order."""
 
@@ -70,7 +76,8 @@ class WatchStream:
         self._view = view
         self._include = include
         self._transport = transport
-        self._form = None if view.shape == OBJECT else (view, include)
+        self._form = None if view.shape == OBJECT and not view.protobuf else (view, include)
+        self._frame = protobuf_frame if view.protobuf else frame
         self._headers_sent = False
         self._pending: list[Change] | None = []
         """Changes that arrived while the initial events were being written."""
@@ -114,14 +121,14 @@ class WatchStream:
         key = (kind, self._kind.resource.api_version, self._form)
         if self._view.shape == TABLE and not self._headers_sent:
             self._headers_sent = True
-            return frame(kind.encode(), representations.one(self._kind, entry, self._view, self._include))
+            return self._frame(kind.encode(), representations.one(self._kind, entry, self._view, self._include))
         found = change.frames.get(key)
         if found is None:
             shown = entry
             if kind == DELETED and change.type != DELETED and change.old is not None:
                 # The object no longer matches: send its last matching state, at the new revision.
                 shown = change.old.at_revision(change.revision)
-            found = frame(
+            found = self._frame(
                 kind.encode(), representations.one(self._kind, shown, self._view, self._include, headers=False)
             )
             change.frames[key] = found
@@ -156,7 +163,7 @@ class WatchStream:
 
     def bookmark(self, revision: int) -> None:
         if self._pending is None:
-            self._write(frame(b"BOOKMARK", representations.bookmark(self._kind, revision, self._view)))
+            self._write(self._frame(b"BOOKMARK", representations.bookmark(self._kind, revision, self._view)))
 
     def end(self) -> None:
         self.done.set()
@@ -171,7 +178,7 @@ class WatchStream:
         for entry in entries:
             headers, self._headers_sent = not self._headers_sent, True
             shown = representations.one(self._kind, entry, self._view, self._include, headers=headers)
-            chunks.append(frame(b"ADDED", shown))
+            chunks.append(self._frame(b"ADDED", shown))
             size += len(shown)
             if len(chunks) == _BATCH or size >= _BATCH_BYTES:
                 self._write(b"".join(chunks))
@@ -195,10 +202,10 @@ class WatchStream:
         return False
 
     def write_initial_end(self, revision: int) -> None:
-        self._write(frame(b"BOOKMARK", representations.bookmark(self._kind, revision, self._view, initial_end=True)))
+        self._write(self._frame(b"BOOKMARK", representations.bookmark(self._kind, revision, self._view, initial_end=True)))
 
     def write_error(self, status: Object) -> None:
-        self._write(frame(b"ERROR", orjson.dumps(status)))
+        self._write(self._frame(b"ERROR", orjson.dumps(status)))
 
     def prepend(self, missed: list[Change]) -> None:
         """Queue changes from before the subscription, to be delivered first."""
@@ -267,7 +274,7 @@ class Watcher:
             await self._lister.fresh(options.resource_version)
         if state:
             kind.cache.check_readable(namespace)
-        response, transport = await _start_response(request)
+        response, transport = await _start_response(request, view)
         form: Callable[..., WatchStream] = self._converting if kind.converts else WatchStream
         stream = form(kind, namespace, matches, view, include, transport)
         stream.batcher, stream.budget = self._batcher, budget
@@ -324,15 +331,16 @@ class Watcher:
         stream.go_live()
 
 
-async def _start_response(request: web.BaseRequest) -> tuple[web.StreamResponse, EventSink]:
+async def _start_response(request: web.BaseRequest, view: View) -> tuple[web.StreamResponse, EventSink]:
     """Send the response headers. Raises ConnectionResetError, or Forbidden for a cross-origin WebSocket."""
     if "Upgrade" in request.headers:
         from cluster.apiserver.reads import watch_websocket  # few clients watch over WebSocket
 
         if watch_websocket.is_requested(request):
             socket = await watch_websocket.accept(request)
-            return socket, watch_websocket.Frames(_transport(request))
-    response = web.StreamResponse(headers={"Content-Type": "application/json", "Cache-Control": "no-cache, private"})
+            return socket, watch_websocket.Frames(_transport(request), binary=view.protobuf)
+    media = f"{PROTOBUF};stream=watch" if view.protobuf else "application/json"
+    response = web.StreamResponse(headers={"Content-Type": media, "Cache-Control": "no-cache, private"})
     response.enable_chunked_encoding()
     writer = await response.prepare(request)
     transport = _transport(request)

@@ -1,5 +1,5 @@
 """
-Watches over WebSocket, with one text frame per event.
+Watches over WebSocket, with one frame per event: text for JSON, binary for protobuf.
 
 Browsers use this because each HTTP/1.1 watch would occupy one of their six connections per server.
 Source: k8s.io/apiserver, pkg/endpoints/handlers/watch.go (HandleWS).
@@ -15,7 +15,9 @@ from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFI
 from cluster.machinery.status_errors import Forbidden
 
 _LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
-_TEXT_FRAME = 0x81  # final fragment of a text message
+_TEXT_FRAME, _BINARY_FRAME = 0x81, 0x82  # the final fragment of a message
+_LENGTH_PREFIX = 4
+"""Bytes before each protobuf event in an HTTP stream. A WebSocket frame has its own length."""
 _CLIENT_MESSAGE_LIMIT = 64 << 10
 """Bytes. Clients are not expected to send messages."""
 _HEARTBEAT = 30.0
@@ -68,11 +70,12 @@ async def read(response: web.WebSocketResponse, gone: asyncio.Event) -> None:
 class Frames:
     """An event sink that converts HTTP chunks to WebSocket frames."""
 
-    def __init__(self, transport: asyncio.Transport) -> None:
+    def __init__(self, transport: asyncio.Transport, *, binary: bool = False) -> None:
         self._transport = transport
+        self._binary = binary
 
     def write(self, data: bytes) -> None:
-        self._transport.write(reframed(data))
+        self._transport.write(reframed(data, binary=self._binary))
 
     def is_closing(self) -> bool:
         return self._transport.is_closing()
@@ -84,21 +87,22 @@ class Frames:
         self._transport.abort()
 
 
-def reframed(chunks: bytes) -> bytes:
+def reframed(chunks: bytes, *, binary: bool = False) -> bytes:
     """Convert complete HTTP chunks to unmasked (server-to-client) WebSocket frames."""
     frames: list[bytes] = []
+    opcode, skipped = (_BINARY_FRAME, _LENGTH_PREFIX) if binary else (_TEXT_FRAME, 0)
     at = 0
     while at < len(chunks):
         end = chunks.index(b"\r\n", at)
         size = int(chunks[at:end], 16)
         at = end + 2 + size + 2
-        frames += (_head(size), chunks[end + 2 : end + 2 + size])
+        frames += (_head(opcode, size - skipped), chunks[end + 2 + skipped : end + 2 + size])
     return b"".join(frames)
 
 
-def _head(size: int) -> bytes:
+def _head(opcode: int, size: int) -> bytes:
     if size < 126:
-        return struct.pack("!BB", _TEXT_FRAME, size)
+        return struct.pack("!BB", opcode, size)
     if size < 1 << 16:
-        return struct.pack("!BBH", _TEXT_FRAME, 126, size)
-    return struct.pack("!BBQ", _TEXT_FRAME, 127, size)
+        return struct.pack("!BBH", opcode, 126, size)
+    return struct.pack("!BBQ", opcode, 127, size)

@@ -180,10 +180,9 @@ class Writer:
         await workers.run_if(context.large, context.user, _apply_defaults, kind, obj, None, context)
         strategy.reset_for_create(obj)
         strategy.set_requester(obj, context.user)
+        version = metadata.get("resourceVersion") if context.check_creation is None else None
+        versioned = bool(version and version != "0" and version.isdigit())
         for name in ("resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"):
-            version = metadata.get(name) if name == "resourceVersion" and context.check_creation is None else None
-            if version and version != "0" and version.isdigit():
-                raise ApiError("resourceVersion should not be set on objects to be created", code=500, reason="")
             metadata.pop(name, None)
         if context.track_fields:
             await workers.run_if(context.large, context.user, self._track, kind, None, obj, context, "")
@@ -219,7 +218,7 @@ class Writer:
                 obj["metadata"]["name"] = generated_name(generate)
             strategy.prepare_for_create(obj)  # inside the loop, because a Job's labels contain its name
             try:
-                entry = await self._store_new(kind, namespace, obj, request, context)
+                entry = await self._store_new(kind, namespace, obj, request, context, versioned=versioned)
                 return await kind.converted_entry(entry) if kind.converts else entry
             except KeyExistsError:
                 if not generate or attempt == _NAME_TRIES - 1:
@@ -227,8 +226,9 @@ class Writer:
         raise AssertionError("unreachable")
 
     async def _store_new(
-        self, kind: Kind, namespace: str, obj: Object, request: AdmissionRequest, context: WriteContext
+        self, kind: Kind, namespace: str, obj: Object, request: AdmissionRequest, context: WriteContext, *, versioned: bool
     ) -> Entry:
+        """`versioned` means that the request had a resourceVersion, which upstream rejects only after admission."""
         name = obj["metadata"].get("name", "")
         undo = await kind.strategy.begin_create(obj, dry_run=context.dry_run)
         try:
@@ -241,7 +241,9 @@ class Writer:
             if context.dry_run:
                 if await self.store.get(kind.place, namespace, name) is not None:
                     raise KeyExistsError(name)
-                return unstored(obj)
+                return unstored(await kind.stored(obj) if kind.converts else obj)
+            if versioned:
+                raise ApiError("resourceVersion should not be set on objects to be created", code=500, reason="")
             stored = await kind.stored(obj) if kind.converts else kind.to_storage(obj)
             return await self.store.create(kind.place, namespace, name, stored, kind.ttl)
         except Exception as error:
@@ -330,7 +332,7 @@ class Writer:
                 if deletion.grace_is_over(old) and was_held and not held(new):
                     raise _FinishDelete(new, entry.revision)
             if context.dry_run:
-                result = unstored(new, entry.revision)
+                result = unstored(await kind.stored(new) if kind.converts else new, entry.revision)
                 return entry.decode()
             last = new, old
             return await kind.stored(new) if kind.converts else kind.to_storage(new)
@@ -345,7 +347,8 @@ class Writer:
                     await release()
                 elif last is not None:
                     await kind.strategy.after_update(*last)
-                return result or (await kind.converted_entry(entry) if kind.converts else entry)
+                entry = result or entry
+                return await kind.converted_entry(entry) if kind.converts else entry
             except KeyMissingError:
                 await release()
                 raise not_found(resource.group, resource.plural, name) from None
