@@ -34,6 +34,7 @@ from cluster.apiserver.flags.options import Options
 from cluster.apiserver.flow_control.controller import FlowControl
 from cluster.apiserver.in_flight import InFlight
 from cluster.apiserver.monitoring.connection import Prometheus
+from cluster.apiserver.monitoring.control_plane import ControlPlaneMetrics
 from cluster.apiserver.monitoring.custom_metrics import CustomMetricsApi
 from cluster.apiserver.monitoring.pages import PrometheusPages
 from cluster.apiserver.monitoring.targets import NODES_PATH, PODS_PATH, node_targets, pod_targets
@@ -41,7 +42,7 @@ from cluster.apiserver.non_resource import health
 from cluster.apiserver.non_resource.health_checks import own_checks
 from cluster.apiserver.non_resource.metrics import RequestMetrics
 from cluster.apiserver.non_resource.routes import NonResourceHandler
-from cluster.apiserver.profile import CLUSTER, Profile
+from cluster.apiserver.profile import CLUSTER, Pages, Profile
 from cluster.apiserver.reads.list import Lister
 from cluster.apiserver.reads.watch import Watcher, WatchStream
 from cluster.apiserver.registry.allocation import Allocator
@@ -223,7 +224,9 @@ class Apiserver:
             )
         checks = health.Health(own_checks(self.cache, self.background.booted, lambda: self.in_flight.draining))
         tokens, prometheus = self.security.token_pages, self._prometheus_pages()
-        more = self.views.pages if self.views is not None else None
+        more: list[Pages] = [self.views.pages] if self.views is not None and self.views.pages is not None else []
+        if all(client) and authority:
+            more.append(ControlPlaneMetrics(self.kubelets.context))
         pages = NonResourceHandler(
             checks, metrics, tokens, self.advertised, self.custom, self.aggregator, prometheus, more
         )

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import uvloop
 
 from cluster.apiserver.flags import options
+from cluster.process import open_files
 
 if TYPE_CHECKING:
     from cluster.apiserver.profile import Profile
@@ -34,6 +35,7 @@ def run(
     from cluster.apiserver.profile import CLUSTER
 
     memory_release.use_one_heap()
+    open_files.raise_limit()
     selected = profile() if profile is not None else CLUSTER
     # Objects here are long-lived and not cyclic, so frequent full collections would only cost time.
     gc.freeze()

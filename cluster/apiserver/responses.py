@@ -1,7 +1,8 @@
 """Builds aiohttp responses from encoded bodies, Status objects and errors."""
 
+import asyncio
 import logging
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 
 import orjson
 from aiohttp import web
@@ -63,6 +64,21 @@ def pieces(data: list[bytes], *, always_join: bool = False) -> web.Response:
             yield data.pop()
 
     response = body(b"")
+    response.body = in_turn()
+    return response
+
+
+def streamed(
+    data: Iterable[bytes], *, headers: Mapping[str, str] | None = None, content_type: str = JSON
+) -> web.Response:
+    """Return a response that lets other requests run between the parts of its body."""
+
+    async def in_turn() -> AsyncIterator[bytes]:
+        for part in data:
+            yield part
+            await asyncio.sleep(0)
+
+    response = body(b"", headers=headers, content_type=content_type)
     response.body = in_turn()
     return response
 

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 
 from cluster.client.delegated_auth import DelegatedAuth
-from cluster.client.health_server import HealthServer, Page, server_context, serving
+from cluster.client.health_server import Check, HealthServer, Page, server_context, serving
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.leader_election import ElectionSettings, LeaderElector, LeadershipLost
 from cluster.client.metrics import Gauge
@@ -27,6 +27,8 @@ from cluster.process.service import run_service, run_until_signal, start_logging
 from cluster.process.systemd import notify_ready
 
 log = logging.getLogger(__name__)
+
+Checks = Callable[[], Mapping[str, Check]]
 
 LEADING = Gauge("leader_election_master_status", "1 while this instance leads.", ("name",))
 _DURATION = re.compile(r"([0-9.]+)(h|ms|m|s)")
@@ -99,6 +101,7 @@ def run_component(
     *,
     elected: Callable[[int], None] = lambda transitions: None,
     pages: Mapping[str, Page] | None = None,
+    checks: Checks = dict,
 ) -> int:
     """
     Run the component and return its exit status.
@@ -108,10 +111,11 @@ def run_component(
     Args:
         elected: With leader election, called before `lead` with a number that increases with every new leader.
         pages: Extra plain-text pages for the health port, by path.
+        checks: Returns the current health checks, by name.
     """
     start_logging(options.v)
     try:
-        run_service(run_until_signal(_run(options, name, lead, elected, pages), name))
+        run_service(run_until_signal(_run(options, name, lead, elected, pages, checks), name))
     except (LeadershipLost, KubeconfigError) as error:
         log.error("%s", error)
         return 1
@@ -124,6 +128,7 @@ async def _run(
     lead: Callable[[ApiClient], Awaitable[None]],
     elected: Callable[[int], None],
     pages: Mapping[str, Page] | None,
+    checks: Checks,
 ) -> None:
     settings = ElectionSettings(
         options.leader_elect_lease_duration, options.leader_elect_renew_deadline, options.leader_elect_retry_period
@@ -132,7 +137,7 @@ async def _run(
         ApiClient.from_kubeconfig(options.kubeconfig, user_agent=f"kube-{name}") as client,
         # Lease renewals use separate connections so that they never queue behind a burst of controller writes.
         ApiClient.from_kubeconfig(options.kubeconfig, user_agent=f"kube-{name}/leader-election", connections=2) as own,
-        _serving(options, client, pages),
+        _serving(options, client, pages, checks),
     ):
         notify_ready()
         if not options.leader_elect:
@@ -155,11 +160,11 @@ async def _run(
 
 
 def _serving(
-    options: argparse.Namespace, client: ApiClient, pages: Mapping[str, Page] | None
+    options: argparse.Namespace, client: ApiClient, pages: Mapping[str, Page] | None, checks: Checks
 ) -> contextlib.AbstractAsyncContextManager[int | None]:
     if not options.secure_port:
         return contextlib.nullcontext(None)
-    server = HealthServer({"ping": lambda: True}, allow=DelegatedAuth(client).allow, pages=pages)
+    server = HealthServer({"ping": lambda: True}, allow=DelegatedAuth(client).allow, pages=pages, more_checks=checks)
     if options.tls_cert_file is None:
         return serving(server, host="127.0.0.1", port=options.secure_port, context=None)
     context = server_context(options.tls_cert_file, options.tls_private_key_file, options.client_ca_file)

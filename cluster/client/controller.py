@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from cluster.client.metrics import Counter, Gauge, Histogram
+from cluster.client.progress import Progress, tracked
 from cluster.client.workqueue import ShutDown, WorkQueue
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
@@ -21,6 +22,9 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 log = logging.getLogger(__name__)
 
 K = TypeVar("K", bound=Hashable)
+
+_NOT_SERVED = frozenset({401, 429, 503, 504})
+"""Status codes that are unrelated to the object. A request without a response counts as 503."""
 
 RECONCILES = Counter("workqueue_adds_total", "Number of keys processed.", ("name",))
 RETRIES = Counter("workqueue_retries_total", "Number of keys requeued after a failure.", ("name",))
@@ -70,48 +74,39 @@ async def run_workers(
 
     Use this for a controller with its own queue or key type. `name` appears in logs and metrics.
     """
-    running: dict[K, float] = {}
-
-    def elapsed() -> list[float]:
-        now = time.perf_counter()
-        return [now - began for began in running.values()] or [0.0]
-
-    DEPTH.set_function(lambda: len(queue), name)
-    UNFINISHED.set_function(lambda: sum(elapsed()), name)
-    LONGEST.set_function(lambda: max(elapsed()), name)
-    try:
-        async with asyncio.TaskGroup() as tasks:
-            for number in range(workers):
-                tasks.create_task(_work(name, queue, reconcile, running), name=f"{name} worker {number}")
-    finally:
-        queue.shut_down()
+    with tracked(name) as progress:
+        DEPTH.set_function(lambda: len(queue), name)
+        UNFINISHED.set_function(lambda: sum(progress.elapsed()), name)
+        LONGEST.set_function(lambda: max(progress.elapsed(), default=0.0), name)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for number in range(workers):
+                    tasks.create_task(_work(name, queue, reconcile, progress), name=f"{name} worker {number}")
+        finally:
+            queue.shut_down()
 
 
 async def _work(
-    name: str,
-    queue: WorkQueue[K],
-    reconcile: Callable[[K], Awaitable[Requeue | None]],
-    running: dict[K, float],
+    name: str, queue: WorkQueue[K], reconcile: Callable[[K], Awaitable[Requeue | None]], progress: Progress
 ) -> None:
-    """Run one worker. `running` maps each key in progress to its start time."""
+    """Run one worker."""
     while True:
         try:
             key = await queue.get()
         except ShutDown:
             return
         WAITED.observe(queue.waited(key), name)
-        running[key] = time.perf_counter()
         try:
-            await _reconcile_once(name, queue, reconcile, key)
+            with progress.working():
+                progress.attempted(served=await _reconcile_once(name, queue, reconcile, key))
         finally:
-            del running[key]
             queue.done(key)
 
 
 async def _reconcile_once(
     name: str, queue: WorkQueue[K], reconcile: Callable[[K], Awaitable[Requeue | None]], key: K
-) -> None:
-    """Reconcile one key, and requeue it with exponential backoff on failure."""
+) -> bool:
+    """Reconcile one key, and requeue it with backoff on failure. Return whether the API server served its requests."""
 
     def retry() -> None:
         RETRIES.inc(name)
@@ -128,9 +123,10 @@ async def _reconcile_once(
         if is_being_emptied(error):  # no retry: the object is deleted with its namespace
             log.debug("%s: %s: %s", name, key, error)
             queue.forget(key)
-            return
+            return True
         log.warning("%s: %s failed, retrying: %s", name, key, error)
         retry()
+        return error.http_code not in _NOT_SERVED
     except Exception:
         log.exception("%s: %s failed, retrying", name, key)
         retry()
@@ -140,3 +136,4 @@ async def _reconcile_once(
             queue.add_after(key, requeue.after)
     finally:
         DURATION.observe(time.perf_counter() - started, name)
+    return True

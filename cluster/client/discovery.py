@@ -6,6 +6,7 @@ Takes two requests with aggregated discovery (Kubernetes 1.30), otherwise one pe
 """
 
 import asyncio
+from collections.abc import Iterable
 
 import orjson
 
@@ -23,11 +24,28 @@ async def preferred_resources(client: ApiClient) -> tuple[list[Resource], list[s
 
     Raises ApiError if the list of groups cannot be fetched.
     """
-    found: dict[tuple[str, str], Resource] = {}
     served, missing = await served_resources(client)
+    return _first_versions(served), missing
+
+
+async def preferred_resources_of(client: ApiClient, groups: Iterable[str]) -> tuple[list[Resource], list[str]]:
+    """Like `preferred_resources`, for only some API groups. Its cost does not depend on the other groups."""
+    versions = []
+    for name in groups:
+        try:
+            group = await _document(client, f"/apis/{name}") if name else {"versions": [{"version": "v1"}]}
+        except NotFound:
+            continue
+        versions += [(name, version["version"]) for version in _versions_by_preference(group)]
+    served, missing = await _resources_in(client, versions)
+    return _first_versions(served), missing
+
+
+def _first_versions(served: list[Resource]) -> list[Resource]:
+    found: dict[tuple[str, str], Resource] = {}
     for resource in served:
         found.setdefault((resource.group, resource.plural), resource)
-    return list(found.values()), missing
+    return list(found.values())
 
 
 async def served_resources(client: ApiClient) -> tuple[list[Resource], list[str]]:
@@ -48,6 +66,10 @@ async def served_resources(client: ApiClient) -> tuple[list[Resource], list[str]
         for group in groups.get("groups") or ()
         for version in _versions_by_preference(group)
     ]
+    return await _resources_in(client, versions)
+
+
+async def _resources_in(client: ApiClient, versions: list[tuple[str, str]]) -> tuple[list[Resource], list[str]]:
     responses = await asyncio.gather(*(_resources(client, *version) for version in versions), return_exceptions=True)
     found: list[Resource] = []
     missing = []

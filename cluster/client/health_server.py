@@ -1,5 +1,5 @@
 """
-The HTTPS port of a service: /healthz, /livez, /readyz and /metrics.
+The HTTPS port of a service: /healthz, /livez, /readyz, /metrics and /metrics/slis.
 
 As upstream, the health endpoints need no authentication. Metrics do; the caller supplies the authorizer.
 """
@@ -23,6 +23,7 @@ Page = str | Callable[[], str]
 Allow = Callable[[web.BaseRequest], Awaitable[bool]]
 
 OPEN_PATHS = frozenset({"/healthz", "/livez", "/readyz"})
+_STATE = "kubernetes_healthcheck"
 
 
 async def deny_all(_request: web.BaseRequest) -> bool:
@@ -40,13 +41,20 @@ class HealthServer:
     Args:
         checks: The /healthz checks, by name.
         allow: The authorizer for the metrics and `pages`.
+        more_checks: Returns additional checks, which can come and go.
         pages: Extra plain-text pages by path, as strings or as functions called per request.
     """
 
     def __init__(
-        self, checks: Mapping[str, Check], *, allow: Allow = deny_all, pages: Mapping[str, Page] | None = None
+        self,
+        checks: Mapping[str, Check],
+        *,
+        allow: Allow = deny_all,
+        pages: Mapping[str, Page] | None = None,
+        more_checks: Callable[[], Mapping[str, Check]] = dict,
     ) -> None:
         self._checks = checks
+        self._more_checks = more_checks
         self._allow = allow
         self._pages = pages or {}
 
@@ -58,13 +66,27 @@ class HealthServer:
             return web.Response(status=403, text=f"Forbidden: not authorized to get {path}\n")
         if path == "/metrics":
             return web.Response(body=exposition().encode(), headers={"Content-Type": prometheus_text.CONTENT_TYPE})
+        if path == "/metrics/slis":
+            return web.Response(
+                body=self._indicators().encode(), headers={"Content-Type": prometheus_text.CONTENT_TYPE}
+            )
         if path in self._pages:
             page = self._pages[path]
             return web.Response(text=page if isinstance(page, str) else page())
         return web.Response(status=404, text="404 page not found\n")
 
+    def _results(self) -> dict[str, bool]:
+        return {name: check() for name, check in {**self._checks, **self._more_checks()}.items()}
+
+    def _indicators(self) -> str:
+        states = [
+            prometheus_text.sample(_STATE, {"name": name, "type": "healthz"}, int(good))
+            for name, good in self._results().items()
+        ]
+        return prometheus_text.page(prometheus_text.family(_STATE, "gauge", states, "The result of a health check."))
+
     def _health(self, verbose: bool) -> web.Response:
-        results = {name: check() for name, check in self._checks.items()}
+        results = self._results()
         lines = [f"[{'+' if good else '-'}]{name} {'ok' if good else 'failed'}" for name, good in results.items()]
         if not all(results.values()):
             return web.Response(status=500, text="\n".join([*lines, "healthz check failed", ""]))

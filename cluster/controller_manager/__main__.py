@@ -10,6 +10,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from cluster.client import progress
 from cluster.client.component import add_bool, add_component_flags, go_duration, parse_flags, run_component
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.context import ManagerSettings
@@ -98,6 +99,7 @@ def settings_of(options: argparse.Namespace) -> ManagerSettings:
         # Environment variables rather than flags, so that an older release still starts.
         cloud=os.environ.get("HANSE_CLOUD", ""),
         cloud_cluster_id=os.environ.get("HANSE_CLOUD_CLUSTER_ID", ""),
+        api_virtual_address=os.environ.get("HANSE_API_VIRTUAL_ADDRESS", ""),
         addons_dir=options.addons_dir,
     )
 
@@ -118,7 +120,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             series=series,
         )
 
-    return run_component(options, "controller-manager", lead, pages={PATH: series.text})
+    return run_component(options, "controller-manager", lead, pages={PATH: series.text}, checks=progress.checks)
 
 
 if __name__ == "__main__":

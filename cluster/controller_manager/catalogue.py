@@ -6,6 +6,7 @@ from typing import Protocol
 from cluster.controller_manager.addons.manager import AddonManager
 from cluster.controller_manager.autoscaling.horizontal import HorizontalPodAutoscalerController
 from cluster.controller_manager.certificates.cleaner import CertificateCleaner
+from cluster.controller_manager.certificates.cluster_info import ClusterInfoPublisher
 from cluster.controller_manager.certificates.root_ca_publisher import RootCaPublisher
 from cluster.controller_manager.certificates.signing import CertificateSigningController
 from cluster.controller_manager.cloud.load_balancers import CloudLoadBalancerController
@@ -63,6 +64,7 @@ CONTROLLERS: Mapping[str, ControllerFactory] = {
     "serviceaccount-token-controller": ServiceAccountTokenController,
     "serviceaccount-controller": ServiceAccountController,
     "root-ca-certificate-publisher-controller": RootCaPublisher,
+    "cluster-info-publisher-controller": ClusterInfoPublisher,
     "namespace-controller": NamespaceController,
     "ttl-controller": NodeTtlController,
     "bootstrap-signer-controller": BootstrapSigner,
@@ -139,7 +141,7 @@ def chosen_controllers(chosen: str, settings: ManagerSettings) -> dict[str, Cont
     if settings.service_account_key_file is None:
         unconfigured.add("serviceaccount-token-controller")
     if settings.root_ca_file is None:
-        unconfigured.add("root-ca-certificate-publisher-controller")
+        unconfigured |= {"root-ca-certificate-publisher-controller", "cluster-info-publisher-controller"}
     if not settings.cloud:
         unconfigured |= {"cloud-node-lifecycle-controller", "cloud-load-balancer-controller"}
     if settings.addons_dir is None:

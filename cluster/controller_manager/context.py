@@ -55,6 +55,10 @@ class ManagerSettings:
     """The cluster ID in the tags of the cluster's cloud resources."""
     signing_duration: float = 90 * 86400.0
     """Maximum lifetime of a signed certificate, in seconds."""
+    api_virtual_address: str = ""
+    """The virtual IP of the API servers, if they have one."""
+    namespace_deletion_delay: float = 5.0
+    """Seconds until a terminating Namespace is emptied."""
     addons_dir: Path | None = None
     """Directory of addon manifests to keep applied."""
 

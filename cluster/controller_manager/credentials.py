@@ -33,6 +33,7 @@ ACCOUNTS: Mapping[str, str] = {
     "addon-manager-controller": "addon-manager",
     "serviceaccount-controller": "service-account-controller",
     "root-ca-certificate-publisher-controller": "root-ca-cert-publisher",
+    "cluster-info-publisher-controller": "root-ca-cert-publisher",
     "node-ipam-controller": "node-controller",
     "node-lifecycle-controller": "node-controller",
     "taint-eviction-controller": "node-controller",

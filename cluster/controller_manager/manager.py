@@ -5,6 +5,7 @@ import dataclasses
 import logging
 from contextlib import AsyncExitStack
 
+from cluster.client import progress
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.catalogue import chosen_controllers
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
@@ -38,7 +39,8 @@ async def run_controllers(
         tasks.create_task(context.informers.run(), name="informers")
         for recorder in context.recorders():
             tasks.create_task(recorder.run(), name="events")
-        await context.informers.wait_synced()
+        with progress.tracked("informer-sync") as syncing, syncing.working():
+            await context.informers.wait_synced()
         if series is not None:
             series.follow(context.informers)
         log.info("running %s", ", ".join(controllers))

@@ -6,6 +6,7 @@ Used by the addon manager, and by `provision` before it uploads manifests to hos
 
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from cluster import text_file
@@ -24,6 +25,28 @@ _NAME = re.compile(r"[^\s/%?#\\]{1,253}")
 
 class ManifestError(ValueError):
     """The manifest file is invalid."""
+
+
+def manifest_files(directory: Path, *, recursive: bool = True) -> list[Path]:
+    """
+    List the manifests in a directory, sorted, without dotfiles (partial writes and editor files).
+
+    Raises OSError if a directory is unreadable. Broken links are listed, so that they do not count as removed files.
+    """
+    found: list[Path] = []
+
+    def visit(folder: Path, parents: frozenset[Path]) -> None:
+        for path in folder.iterdir():
+            if path.name.startswith("."):
+                continue
+            if path.is_dir():
+                if recursive and (real := path.resolve()) not in parents:
+                    visit(path, parents | {real})
+            elif path.suffix in SUFFIXES and (path.is_file() or not path.exists()):
+                found.append(path)
+
+    visit(directory, frozenset({directory.resolve()}))
+    return sorted(found)
 
 
 def read_manifests(content: bytes) -> list[Object]:

@@ -10,6 +10,7 @@ import logging
 import signal
 from collections.abc import Coroutine
 
+from cluster.process import open_files
 from cluster.process.stopping import enforce_shutdown
 from cluster.process.systemd import notify_stopping
 
@@ -28,6 +29,7 @@ def run_service(work: Coroutine[object, object, None]) -> None:
     """Run `work` to completion on uvloop. Its exceptions propagate."""
     import uvloop  # imported lazily to keep --help fast
 
+    open_files.raise_limit()
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(work)
 

@@ -1,11 +1,15 @@
 """The manifests that masters keep applied: those of enabled features and those supplied by the operator."""
 
-from collections.abc import Callable, Mapping
+import contextlib
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
+from cluster.api.addon_objects import PRUNE_ANNOTATION, AddonKey, is_protected, key_of
+from cluster.machinery.manifests import MODE_LABEL, RECONCILE, ManifestError, read_manifests
+from cluster.machinery.objects import Object
 from inventory.model import ClusterSpec, Role
 from provisioner.ansible_runs import PLAYBOOKS
-from provisioner.phases.operator_files import ADDONS, kept_operator_files
+from provisioner.phases.operator_files import ADDONS, BUILT_IN, kept_operator_files
 
 FEATURES: Mapping[str, Callable[[ClusterSpec], bool]] = {
     "gateway-api.yaml": lambda spec: bool(spec.with_role(Role.INGRESS)),
@@ -20,5 +24,41 @@ disabled, except objects labelled `addonmanager.kubernetes.io/mode: EnsureExists
 
 def addon_files(spec: ClusterSpec, kept: Path) -> dict[str, Path]:
     """Return path in the masters' addon directory -> local file. `kept` is the directory of the operator's files."""
-    built_in = {f"hanse/{name}": PLAYBOOKS / "addons" / name for name, wanted in FEATURES.items() if wanted(spec)}
-    return built_in | kept_operator_files(kept, ADDONS)
+    return _built_in(spec) | kept_operator_files(kept, ADDONS)
+
+
+def _built_in(spec: ClusterSpec) -> dict[str, Path]:
+    return {f"{BUILT_IN}/{name}": PLAYBOOKS / "addons" / name for name, wanted in FEATURES.items() if wanted(spec)}
+
+
+def pending_prunes(
+    previous: ClusterSpec, spec: ClusterSpec, kept: Path, given: Mapping[str, bytes] | None
+) -> list[str]:
+    """
+    Describe what the masters will do with each object that is no longer in any manifest.
+
+    Args:
+        given: The operator's files as just read, or None if the files in `kept` stay.
+    """
+    before = {path.read_bytes() for path in addon_files(previous, kept).values()}
+    after = {path.read_bytes() for path in (addon_files(spec, kept) if given is None else _built_in(spec)).values()}
+    after |= {text for name, text in (given or {}).items() if name.startswith(f"{ADDONS}/")}
+    if before <= after:
+        return []
+    defined, lines = _objects(after), []
+    for key, obj in sorted(_objects(before - after).items()):
+        if key in defined or obj["metadata"]["labels"][MODE_LABEL] != RECONCILE:
+            continue
+        if is_protected(key, obj):
+            lines.append(f'keep {key}, which may hold data, unless it has the annotation {PRUNE_ANNOTATION}: "true"')
+        else:
+            lines.append(f"delete {key}, which is no longer in any addon")
+    return lines
+
+
+def _objects(files: Iterable[bytes]) -> dict[AddonKey, Object]:
+    found: dict[AddonKey, Object] = {}
+    for text in files:
+        with contextlib.suppress(ManifestError):  # an older version stored files without objects
+            found |= {key_of(obj): obj for obj in read_manifests(text)}
+    return found

@@ -9,18 +9,22 @@ Files that the operator supplies for a cluster's hosts, by their names under `Cl
 `provision cluster` reads and stores them, so later commands do not need the originals.
 """
 
+import contextlib
 from collections.abc import Mapping
 from pathlib import Path
 
 from cluster.machinery.log_receiver import ReceiverError, read_receiver
-from cluster.machinery.manifests import SUFFIXES, ManifestError, read_manifests
+from cluster.machinery.manifests import SUFFIXES, ManifestError, manifest_files, read_manifests
 from cluster.process.atomic_file import write_atomically
 from inventory.model import ClusterSpec
+from inventory.settings import defaults
 from provisioner.errors import InventoryError
 from provisioner.phases.settings.files import read_settings_files, runtime_classes
 from provisioner.phases.settings.images import wanted_archives
 
 ADDONS, LOGS = "addons", "logs"
+BUILT_IN = "hanse"
+"""The subdirectory of the masters' addon directory that holds the manifests of Hanse's own features."""
 
 
 def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
@@ -30,8 +34,11 @@ def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
     if manifest := runtime_classes(spec):
         found[f"{ADDONS}/hanse-runtime-classes.yaml"] = manifest
     # The command line and the inventory may list the same file.
-    for path in {path.resolve(): path for named in spec.addons for path in _manifests(Path(named))}.values():
-        name = f"{ADDONS}/{path.name}"
+    listed = [one for named in spec.addons for one in _manifests(Path(named), recursive=_reads_subfolders(spec))]
+    for path, relative in {path.resolve(): (path, relative) for path, relative in listed}.values():
+        name = f"{ADDONS}/{relative}"
+        if relative.parts[0] == BUILT_IN:
+            raise _unusable(path, f"the directory name {BUILT_IN} is reserved for built-in addons", "Rename it")
         if not _is_manifest(path):
             raise _unusable(path, f"an addon file must be named NAME{' or NAME'.join(SUFFIXES)}", "Rename it")
         if name in found:
@@ -54,10 +61,33 @@ def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
     return found
 
 
-def _manifests(path: Path) -> list[Path]:
+def skipped_addons(spec: ClusterSpec) -> list[str]:
+    """Return a warning for each subdirectory with manifests that an older cluster does not apply."""
+    if _reads_subfolders(spec):
+        return []
+    named = [Path(one) for one in spec.addons]
+    applied = {path.resolve() for one in named for path, _ in _manifests(one, recursive=False)}
+    skipped = set()
+    for one in named:
+        with contextlib.suppress(InventoryError):  # an unreadable subdirectory is not applied either
+            skipped |= {path.parent for path, _ in _manifests(one, recursive=True) if path.resolve() not in applied}
+    return [
+        f"the manifests in {folder} are not applied; add that directory to the addons" for folder in sorted(skipped)
+    ]
+
+
+def _reads_subfolders(spec: ClusterSpec) -> bool:
+    return spec.defaults_version >= defaults.ADDON_SUBFOLDERS
+
+
+def _manifests(path: Path, *, recursive: bool) -> list[tuple[Path, Path]]:
+    """Return each file with its path in the masters' addon directory."""
     if not path.is_dir():
-        return [path]
-    return sorted(p for p in path.iterdir() if _is_manifest(p) and p.is_file())
+        return [(path, Path(path.name))]
+    try:
+        return [(file, file.relative_to(path)) for file in manifest_files(path, recursive=recursive)]
+    except OSError as error:
+        raise _unusable(Path(error.filename), str(error.strerror), "Check the path and its mode") from error
 
 
 def _is_manifest(path: Path) -> bool:

@@ -2,11 +2,14 @@
 Store encrypted snapshots in an S3 or S3-compatible bucket.
 
 boto3 finds the credentials and endpoint (environment, ~/.aws, instance role); they never pass through this module.
-Uploads are already encrypted, so the bucket's owner sees only names and sizes. Checksums are sent only to Amazon,
-because Wasabi, R2, B2 and others reject them or the trailers that carry them.
+Uploads are already encrypted, so the bucket's owner sees only names and sizes. SHA-256 checksums are sent only to
+Amazon, because Wasabi, R2, B2 and others reject them or the trailers that carry them. Those servers get Content-MD5,
+without which buckets with Object Lock reject uploads.
 """
 
+import base64
 import contextlib
+import hashlib
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -125,4 +128,21 @@ def s3_client(endpoint: str) -> Any:
         request_checksum_calculation="when_required",
         response_checksum_validation="when_required",
     )
-    return boto3.client("s3", endpoint_url=endpoint or None, config=config)
+    client = boto3.client("s3", endpoint_url=endpoint or None, config=config)
+    if not is_amazon(client.meta.endpoint_url):
+        for operation in ("PutObject", "UploadPart"):
+            client.meta.events.register(f"before-call.s3.{operation}", _add_content_md5)
+    return client
+
+
+def _add_content_md5(params: dict[str, Any], **_: Any) -> None:
+    """Add the header to a botocore request, whose body is bytes or a seekable file."""
+    body, digest = params["body"], hashlib.md5(usedforsecurity=False)
+    if isinstance(body, bytes | bytearray):
+        digest.update(body)
+    else:
+        start = body.tell()
+        while block := body.read(1 << 20):
+            digest.update(block)
+        body.seek(start)
+    params["headers"]["Content-MD5"] = base64.b64encode(digest.digest()).decode()

@@ -15,7 +15,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.bench import limit_cases
 from tests.bench.control_plane import NAMESPACE, Server, apiserver, etcd
 from tests.bench.figures import Figures, resident_memory
 from tests.bench.limit_cases import CASES, BenchClient, Work
@@ -34,31 +33,19 @@ class Cost:
 
 
 def measure(figures: Figures, names: Sequence[str] = ()) -> None:
-    with _server() as (server, url):
+    with limited_server() as (server, url):
         for name in names or CASES:
             prepare, usual = CASES[name]
             for size in (usual, 10 * usual):
                 with contextlib.ExitStack() as connections:
-                    _report(
-                        figures, f"{name}, {size}", _cost(server, prepare(BenchClient(server, url, connections), size))
+                    report(
+                        figures,
+                        f"{name}, {size}",
+                        cost_of(server, prepare(BenchClient(server, url, connections), size)),
                     )
 
 
-def measure_definitions(figures: Figures) -> None:
-    """Measure one more CRD and the OpenAPI documents beside 10 and 200 large CRDs (1,000 in the long form)."""
-    with _server() as (server, url), contextlib.ExitStack() as connections:
-        client, installed = BenchClient(server, url, connections), 0
-        for count in (10, 1000 if figures.full else 200):
-            for at in range(installed, count):
-                limit_cases.define(client, limit_cases.large_schema(), f"group{at % 100}.example.com")
-            installed = count
-            changes = [_cost(server, lambda: limit_cases.define(client, {"type": "string"})[0]) for _ in range(3)]
-            _report(figures, f"one more CRD beside {count}", min(changes, key=lambda cost: cost.cpu))
-            for path in ("/apis", "/openapi/v3", "/openapi/v3/apis/example.com/v1", "/openapi/v2"):
-                _report(figures, f"{path} with {count} CRDs", _cost(server, client.prepare("GET", path)))
-
-
-def _report(figures: Figures, name: str, cost: Cost) -> None:
+def report(figures: Figures, name: str, cost: Cost) -> None:
     figures.add(f"{name}: status", cost.status, "")
     figures.add(f"{name}: CPU", cost.cpu, "s")
     figures.add(f"{name}: wait", cost.wait, "s")
@@ -66,7 +53,7 @@ def _report(figures: Figures, name: str, cost: Cost) -> None:
 
 
 @contextlib.contextmanager
-def _server() -> Iterator[tuple[Server, str]]:
+def limited_server() -> Iterator[tuple[Server, str]]:
     with etcd() as url, apiserver(url) as server:
         resource.prlimit(server.pid, resource.RLIMIT_AS, (ADDRESS_SPACE, ADDRESS_SPACE))
         rules = [{"apiGroups": ["example.com"], "resources": ["*"], "verbs": ["*"]}]
@@ -81,7 +68,7 @@ def _server() -> Iterator[tuple[Server, str]]:
         yield server, url
 
 
-def _cpu(pid: int) -> float:
+def cpu_seconds(pid: int) -> float:
     total = 0
     for task in Path(f"/proc/{pid}/task").iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has just ended
@@ -93,21 +80,21 @@ def _peak_memory(pid: int) -> float:
     return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
 
 
-def _cost(server: Server, work: Work) -> Cost:
+def cost_of(server: Server, work: Work) -> Cost:
     waits, done = [0.0], threading.Event()
     with server.connection() as get:
 
         def probe() -> None:
             while True:
-                before = _cpu(server.pid)
+                before = cpu_seconds(server.pid)
                 get("/api/v1/namespaces/default")
-                waits.append(_cpu(server.pid) - before)
+                waits.append(cpu_seconds(server.pid) - before)
                 if done.wait(0.02):
                     return
 
         get("/api/v1/namespaces/default")
         Path(f"/proc/{server.pid}/clear_refs").write_text("5")  # resets the peak
-        memory, began = resident_memory(server.pid), _cpu(server.pid)
+        memory, began = resident_memory(server.pid), cpu_seconds(server.pid)
         thread = threading.Thread(target=probe)
         thread.start()
         try:
@@ -115,7 +102,7 @@ def _cost(server: Server, work: Work) -> Cost:
         finally:
             done.set()
             thread.join()
-    return Cost(status, _cpu(server.pid) - began, max(waits), max(_peak_memory(server.pid) - memory, 0))
+    return Cost(status, cpu_seconds(server.pid) - began, max(waits), max(_peak_memory(server.pid) - memory, 0))
 
 
 if __name__ == "__main__":

@@ -73,6 +73,8 @@ DATABASE = "etcd_mvcc_db_total_size_in_bytes", "etcd_server_quota_backend_bytes"
 CLAIM = 'job="kubelet",metrics_path="/metrics",namespace="a",persistentvolumeclaim="b"'
 VOLUME = "kubelet_volume_stats_available_bytes", "kubelet_volume_stats_capacity_bytes", CLAIM
 CERTIFICATE = 'hanse_certificate_expiration_timestamp_seconds{certificate="kubelet-server",instance="n1"}'
+STUCK = 'hanse_controller_stuck{job="kube-controller-manager",instance="m1",name="garbage-collector"}'
+ADDONS = 'hanse_addons_failing{job="kube-controller-manager"}'
 LEADER = 'etcd_server_has_leader{job="etcd",instance="m1"}'
 NODE = f'kube_node_status_condition{{{STATE},node="n1",condition="Ready",status="true"}}'
 ROLLOUT = f'{STATE},namespace="a",deployment="b",condition="Progressing",status="false"'
@@ -88,6 +90,18 @@ STORIES = {
         {"job": "etcd"},
     ),
     "KubeAPIErrorBudgetBurn": AlertCase(requests(200), requests(5), "20% of API requests fail", {}),
+    "KubeControllerStuck": AlertCase(
+        {STUCK: always(1)},
+        {STUCK: always(0)},
+        "controller garbage-collector on m1 makes no progress",
+        {"job": "kube-controller-manager", "instance": "m1", "name": "garbage-collector"},
+    ),
+    "AddonNotApplied": AlertCase(
+        {ADDONS: always(2)},
+        {ADDONS: always(0)},
+        "2 addon files or objects cannot be applied",
+        {"job": "kube-controller-manager"},
+    ),
     "CertificateExpiration": AlertCase(
         {CERTIFICATE: always(6 * 86400)},
         {CERTIFICATE: always(30 * 86400)},

@@ -1,6 +1,8 @@
 """Encrypted snapshots in an S3 bucket simulated by moto: upload, list, download, prune, and errors."""
 
+import base64
 import datetime as dt
+import hashlib
 import os
 import pathlib
 from collections.abc import Callable, Iterator, Sequence
@@ -156,3 +158,21 @@ async def test_host_snapshots_are_fetched_and_uploaded_once(bucket: S3Folder, tm
     assert list(done.stored) == [one.name for one in bucket.snapshots("c")] == [first, third, newest]
     again = await collect_snapshots(run, keep=4, bucket=bucket)
     assert (again.fetched, again.stored, list(again.wrong)) == ((), (), [damaged])
+
+
+@pytest.mark.parametrize("size", [100, 9 << 20], ids=["one request", "multipart"])
+def test_uploads_to_other_servers_have_a_content_md5(bucket: S3Folder, tmp_path: pathlib.Path, size: int) -> None:
+    sent = []
+
+    def record(request, **_):
+        if request.method == "PUT":
+            digest = base64.b64encode(hashlib.md5(request.body.read(), usedforsecurity=False).digest())
+            request.body.seek(0)
+            sent.append(request.headers["Content-MD5"] == digest)
+
+    bucket._client.meta.events.register("before-send.s3", record)
+    path = tmp_path / "locked"
+    path.write_bytes(b"x" * size)
+    bucket.put(path)
+
+    assert sent == [True] * (1 if size == 100 else 2)

@@ -285,7 +285,9 @@ def namespace(person: Operator) -> Iterator[str]:
     name = f"people-{uuid.uuid4().hex[:6]}"
     person.kubectl("create", "namespace", name)
     yield name
-    person.kubectl("delete", "namespace", name, "--timeout=60s", timeout=90)
+    # Waiting for the Namespace itself would take five seconds longer.
+    person.kubectl("delete", "namespace", name, "--wait=false")
+    person.kubectl("delete", "all", "--all", "-n", name, "--ignore-not-found", "--timeout=60s", timeout=90)
 
 
 def pod_names(person: Operator, namespace: str, label: str = "app=web") -> list[str]:

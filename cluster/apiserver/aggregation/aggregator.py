@@ -66,7 +66,9 @@ class Aggregator:
     # APIService tracking.
 
     def _on_change(self, change: Change) -> None:
-        self._sync()
+        # Most APIServices belong to CRDs, and do not affect the table.
+        if any(entry and (entry.shared.get("spec") or {}).get("service") for entry in (change.entry, change.old)):
+            self._sync()
 
     def _on_reset(self) -> None:
         # Deferred, because the cache is still loading.

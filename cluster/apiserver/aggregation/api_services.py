@@ -20,8 +20,8 @@ OWN_GROUP = API_SERVICES.group
 
 ON_START, ALWAYS = "onstart", "true"
 _CUSTOM_PRIORITIES = {"groupPriorityMinimum": 1000, "versionPriority": 100}
-_REPLACEABLE = {"metrics.k8s.io": {"groupPriorityMinimum": 100, "versionPriority": 100}}
-"""Groups that an extension API server can take over. Changes to their APIServices are not reverted."""
+_REPLACEABLE = frozenset({"metrics.k8s.io"})
+"""Groups that are served without an APIService, so that the chart of an extension API server can create its own."""
 _DEFAULT_PORT = 443
 
 GroupVersion = tuple[str, str]
@@ -86,15 +86,12 @@ def desired_api_services(definitions: Iterable[Object], built_in: Iterable[Group
         spec = definition.get("spec") or {}
         for version in spec.get("versions") or ():
             group, name = spec.get("group") or "", version.get("name") or ""
-            if version.get("served") and (group, name) not in own:
-                metadata: Object = {"name": f"{name}.{group}"}
-                if group not in _REPLACEABLE:
-                    metadata["labels"] = {AUTOMANAGED: ALWAYS}
+            if version.get("served") and (group, name) not in own and group not in _REPLACEABLE:
                 found[f"{name}.{group}"] = {
                     "apiVersion": API_SERVICES.api_version,
                     "kind": API_SERVICES.kind,
-                    "metadata": metadata,
-                    "spec": {"group": group, "version": name, **_REPLACEABLE.get(group, _CUSTOM_PRIORITIES)},
+                    "metadata": {"name": f"{name}.{group}", "labels": {AUTOMANAGED: ALWAYS}},
+                    "spec": {"group": group, "version": name, **_CUSTOM_PRIORITIES},
                 }
     return found
 
@@ -120,6 +117,10 @@ def next_changes(
     changes = Changes([wanted[name] for name in wanted if name not in present], [], [])
     for name, obj in present.items():
         managed = (obj["metadata"].get("labels") or {}).get(AUTOMANAGED)
+        if name in old and _is_placeholder(obj):
+            # Only at startup, because an older server that is still running creates it again.
+            changes.delete.append(name)
+            continue
         if managed not in (ON_START, ALWAYS) or name in keep:
             continue
         if managed == ON_START and name not in old:
@@ -131,6 +132,11 @@ def next_changes(
             changed["spec"] = copy_object(wanted[name]["spec"])
             changes.update.append(changed)
     return changes
+
+
+def _is_placeholder(api_service: Object) -> bool:
+    """Return whether this is the local APIService that older releases stored for a replaceable group."""
+    return group_version(api_service)[0] in _REPLACEABLE and not api_service["spec"].get("service")
 
 
 # Status.

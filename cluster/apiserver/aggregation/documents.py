@@ -11,6 +11,7 @@ from typing import Any
 import orjson
 
 from cluster.apiserver.discovery.api_groups import Document
+from cluster.apiserver.discovery.swagger import Swagger, encoded
 from cluster.machinery.objects import Object
 
 AGGREGATED_ACCEPT = (
@@ -165,24 +166,22 @@ def _references(node: Any) -> Iterator[str]:
             waiting.extend(one)
 
 
-def merge_version_2(own: Document, parts: Iterable[bytes]) -> Document:
+def merge_version_2(own: Swagger, parts: Iterable[bytes]) -> Swagger:
     """Merge the parts into the local document, renaming definitions that conflict with an existing one."""
-    content = orjson.loads(own.body)
-    paths, definitions = content["paths"], content["definitions"]
+    paths, definitions = dict(own.paths), dict(own.definitions)
     for part in parts:
         foreign = _parse_object(part)
         renamed = {name: _free_name(name, one, definitions) for name, one in foreign.get("definitions", {}).items()}
         for name, one in foreign.get("definitions", {}).items():
-            definitions.setdefault(renamed[name], _with_names(one, renamed))
+            definitions.setdefault(renamed[name], encoded(_with_names(one, renamed)))
         for path, one in foreign.get("paths", {}).items():
-            paths.setdefault(path, _with_names(one, renamed))
-    content["paths"], content["definitions"] = dict(sorted(paths.items())), dict(sorted(definitions.items()))
-    return Document.of(content)
+            paths.setdefault(path, encoded(_with_names(one, renamed)))
+    return Swagger(own.head, paths, definitions)
 
 
-def _free_name(name: str, definition: Any, taken: Mapping[str, Any]) -> str:
+def _free_name(name: str, definition: Any, taken: Mapping[str, bytes]) -> str:
     """Return a name that does not conflict. For apimachinery types, the local definition is always used."""
-    if name not in taken or taken[name] == definition or name.startswith("io.k8s.apimachinery."):
+    if name not in taken or orjson.loads(taken[name]) == definition or name.startswith("io.k8s.apimachinery."):
         return name
     return next(f"{name}_v{number}" for number in range(2, 1 << 30) if f"{name}_v{number}" not in taken)
 

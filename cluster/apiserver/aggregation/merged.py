@@ -7,6 +7,7 @@ from cluster.apiserver.aggregation.availability import ExtensionServer
 from cluster.apiserver.aggregation.documents import merge_index, merge_version_2
 from cluster.apiserver.discovery.api_groups import AggregatedGroupVersion, Discovery, Document
 from cluster.apiserver.discovery.openapi import OpenApi, built_in_documents
+from cluster.apiserver.discovery.swagger import Swagger
 
 
 class MergedDiscovery:
@@ -27,7 +28,8 @@ class MergedOpenApi:
     """Caches one merged document per OpenAPI version. The documents are large, and clients cache them by ETag."""
 
     def __init__(self) -> None:
-        self._cached: dict[str, tuple[object, Document]] = {}
+        self._index: tuple[object, Document] | None = None
+        self._version_2: tuple[object, Swagger] | None = None
 
     def index(
         self, own: OpenApi | None, resources: tuple[Resource, ...], servers: Iterable[ExtensionServer]
@@ -37,17 +39,17 @@ class MergedOpenApi:
         entries = [server.openapi_index for server in servers]
         replaced = {f"apis/{one.group}/{one.version}" if one.group else f"api/{one.version}" for one in servers}
         key = base.etag, entries
-        if self._cached.get("index", (None,))[0] != key:
-            self._cached["index"] = key, merge_index(base, entries, replaced)
-        return self._cached["index"][1]
+        if self._index is None or self._index[0] != key:
+            self._index = key, merge_index(base, entries, replaced)
+        return self._index[1]
 
     def version_2(
         self, own: OpenApi | None, resources: tuple[Resource, ...], servers: Iterable[ExtensionServer]
-    ) -> Document:
+    ) -> Swagger:
         """GET /openapi/v2"""
         base = (own or built_in_documents(resources)).version_2
         parts = [server.openapi_part for server in servers]
         key = base.etag, parts
-        if self._cached.get("version_2", (None,))[0] != key:
-            self._cached["version_2"] = key, merge_version_2(base, parts)
-        return self._cached["version_2"][1]
+        if self._version_2 is None or self._version_2[0] != key:
+            self._version_2 = key, merge_version_2(base, parts)
+        return self._version_2[1]

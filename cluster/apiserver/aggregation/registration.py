@@ -2,15 +2,17 @@
 Maintains an APIService for each locally served group version, so that clients can list all of them.
 
 Built-in APIServices are created at bootstrap; the others are created and deleted with their CRDs. Every apiserver runs
-this controller, and one that loses a race finds the work done on its next sync.
+this controller, and one that loses a race finds the work done on its next sync. Only changed API groups are synced.
 """
 
 import asyncio
 import datetime as dt
+import functools
 import logging
-from collections.abc import Awaitable, Iterable, Sequence
+from collections.abc import Awaitable, Collection, Sequence
 
 from cluster.api import resources
+from cluster.api.resources import Resource
 from cluster.apiserver.aggregation.api_services import (
     API_SERVICES,
     LOCAL,
@@ -25,6 +27,7 @@ from cluster.apiserver.registry.registry import Registry
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.store.backend import StoreError
+from cluster.store.watch_cache import Change
 
 log = logging.getLogger(__name__)
 
@@ -39,36 +42,76 @@ class Registration:
         self._definitions = definitions
         self._work = asyncio.Event()
         self.queue = QueueMetrics("APIServiceRegistrationController")
+        self._names: dict[str, set[tuple[Resource, str]]] = {}
+        """The CRDs and APIServices of each API group. Deleted ones are removed when the group is synced."""
+        self._changed: set[str] = set()
+        self._reloaded = True
         for resource in (_DEFINITIONS, API_SERVICES):
-            registry.kind(resource).cache.subscribe(lambda _: self._add(), self._add)
+            registry.kind(resource).cache.subscribe(functools.partial(self._on_change, resource), self._on_reset)
 
-    def _add(self) -> None:
+    def _on_change(self, resource: Resource, change: Change) -> None:
+        self._note(resource, change.entry.name)
+        self._wake()
+
+    def _on_reset(self) -> None:
+        self._reloaded = True
+        self._wake()
+
+    def _wake(self) -> None:
         self.queue.add()
         self._work.set()
+
+    def _note(self, resource: Resource, name: str) -> None:
+        group = name.partition(".")[2]  # of PLURAL.GROUP or VERSION.GROUP
+        self._names.setdefault(group, set()).add((resource, name))
+        self._changed.add(group)
 
     async def run(self) -> None:
         """Sync until cancelled, retrying failures. Must start after bootstrap."""
         built_in = {obj["metadata"]["name"] for obj in api_services()}
-        at_start = {obj["metadata"]["name"] for obj in self._registry.list(API_SERVICES)}
+        at_start = {entry.name for entry in self._registry.kind(API_SERVICES).cache.entries()}
         while True:
             self._work.clear()
             self.queue.take()
-            try:
-                done = await self._sync(built_in, at_start)
-            except Exception:
-                # One malformed object must not crash the server.
-                log.exception("cannot sync APIServices; retrying when they change")
-                done = True
-            if not done:
+            failed = set()
+            for group in self._take_changed():
+                try:
+                    if not await self._sync(group, built_in, at_start):
+                        failed.add(group)
+                except Exception:
+                    # One malformed object must not crash the server.
+                    log.exception("cannot sync the APIServices of %s; retrying when they change", group)
+                await asyncio.sleep(0)
+            if failed:
+                self._changed |= failed
                 await asyncio.sleep(_RETRY_SECONDS)
                 continue
             at_start = set()
             await self._work.wait()
 
-    async def _sync(self, built_in: Iterable[str], at_start: Iterable[str]) -> bool:
-        present = {obj["metadata"]["name"]: obj for obj in self._registry.list(API_SERVICES)}
-        served = ((resource.group, resource.version) for resource in resources.ALL)
-        wanted = desired_api_services([*self._definitions, *self._registry.list(_DEFINITIONS)], served)
+    def _take_changed(self) -> list[str]:
+        if self._reloaded:
+            self._reloaded = False
+            self._changed |= {*self._names, *(definition["spec"]["group"] for definition in self._definitions)}
+            for resource in (_DEFINITIONS, API_SERVICES):
+                for entry in self._registry.kind(resource).cache.entries():
+                    self._note(resource, entry.name)
+        changed, self._changed = self._changed, set()
+        return sorted(changed)
+
+    def _stored(self, group: str) -> dict[tuple[Resource, str], Object]:
+        """Return the group's CRDs and APIServices, and forget those that were deleted."""
+        found = {key: obj for key in self._names.pop(group, ()) if (obj := self._registry.get(key[0], "", key[1]))}
+        if found:
+            self._names[group] = set(found)
+        return found
+
+    async def _sync(self, group: str, built_in: Collection[str], at_start: Collection[str]) -> bool:
+        stored = self._stored(group)
+        present = {name: obj for (resource, name), obj in stored.items() if resource is API_SERVICES}
+        definitions = [obj for (resource, _), obj in stored.items() if resource is _DEFINITIONS]
+        definitions += [definition for definition in self._definitions if definition["spec"]["group"] == group]
+        wanted = desired_api_services(definitions, ((resource.group, resource.version) for resource in resources.ALL))
         changes = next_changes(present, wanted, built_in, at_start)
         done = True
         for obj in changes.create:
@@ -76,7 +119,8 @@ class Registration:
         for obj in changes.update:
             done &= await self._try_write(obj["metadata"]["name"], self._registry.update(API_SERVICES, obj))
         for name in changes.delete:
-            done &= await self._try_write(name, self._registry.delete(API_SERVICES, "", name))
+            version = present[name]["metadata"]["resourceVersion"]
+            done &= await self._try_write(name, self._registry.delete(API_SERVICES, "", name, version=version))
         for name, obj in present.items():
             changed = None if backend_of(obj) else with_availability(obj, LOCAL, dt.datetime.now(dt.UTC))
             if changed is not None and name not in changes.delete:

@@ -65,7 +65,9 @@ class EndpointReconciler:
         await self._publish()
 
     async def _publish(self) -> None:
-        alive = sorted(await self._store.names(LEASE_PREFIX), key=ipaddress.ip_address)
+        addresses = sorted(map(ipaddress.ip_address, await self._store.names(LEASE_PREFIX)))
+        # A machine without a network advertises its loopback address, which is not a valid endpoint.
+        alive = [str(address) for address in addresses if not address.is_loopback]
         if alive:
             await self._ensure(resources.ENDPOINTS, self._endpoints(alive), ())
             await self._ensure(resources.ENDPOINT_SLICES, self._slice(alive), ())

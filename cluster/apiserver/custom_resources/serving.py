@@ -108,6 +108,14 @@ class CustomResources:
             self._resources = (*self._others_served, *custom)
         return self._resources
 
+    def resources_in(self, group: str) -> tuple[Resource, ...]:
+        """Return the served resources of an API group that has stored CRDs, and none for other groups."""
+        if group not in self._groups:
+            return ()
+        definitions = {*self._groups[group], *(name for name in self._built_in if name.partition(".")[2] == group)}
+        custom = [one for name in sorted(definitions) for one in self._serving.get(name, (b"", []))[1]]
+        return (*(one for one in self._others_served if one.group == group), *custom)
+
     @property
     def openapi(self) -> "OpenApi | None":
         """The OpenAPI documents including custom resources, or None if there are no custom resources."""

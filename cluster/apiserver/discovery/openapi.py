@@ -19,6 +19,7 @@ from cluster.api.resources import Resource
 from cluster.apiserver.discovery import openapi_paths
 from cluster.apiserver.discovery.api_groups import Document
 from cluster.apiserver.discovery.openapi_paths import STATUS, Names
+from cluster.apiserver.discovery.swagger import Swagger, encoded
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotAcceptable
 
@@ -73,28 +74,23 @@ class OpenApi:
         return found
 
     @functools.cached_property
-    def version_2(self) -> Document:
-        """GET /openapi/v2, as JSON."""
+    def version_2(self) -> Swagger:
+        """GET /openapi/v2"""
         definitions = _load()
         # The lists need only the selectable fields. The definitions of the kinds themselves are replaced below.
         names = _add_custom(definitions, {kind: _selectable(schema) for kind, schema in self._custom.items()})
-        paths: Object = {}
+        paths: dict[str, bytes] = {}
         for resources in self._by_path.values():
             for resource in resources:
+                items: Object = {}
                 for operation in openapi_paths.operations(resource, names, custom=self._is_custom(resource)):
-                    paths.setdefault(operation.path, {})[operation.method] = openapi_paths.version_2(operation)
-        shown: Object = {name: _for_version_2(one) for name, one in definitions.items()}
+                    items.setdefault(operation.path, {})[operation.method] = openapi_paths.version_2(operation)
+                paths |= {path: encoded(item) for path, item in items.items()}
+        shown = {name: encoded(_for_version_2(one)) for name, one in definitions.items()}
         for kind, schema in self._custom.items():
-            shown[_custom_name(*kind)] = orjson.Fragment(orjson.dumps(_custom_definition_2(kind, schema)))
-        content = {
-            "swagger": "2.0",
-            "info": _INFO,
-            "paths": {path: orjson.Fragment(orjson.dumps(paths[path])) for path in sorted(paths)},
-            "definitions": dict(sorted(shown.items())),
-            "securityDefinitions": _SECURITY,
-            "security": [{"BearerToken": []}],
-        }
-        return Document.of(content)
+            shown[_custom_name(*kind)] = encoded(_custom_definition_2(kind, schema))
+        head = {"swagger": "2.0", "info": _INFO, "securityDefinitions": _SECURITY, "security": [{"BearerToken": []}]}
+        return Swagger(head, paths, shown)
 
     def _is_custom(self, resource: Resource) -> bool:
         return (resource.group, resource.version, resource.kind) in self._custom
@@ -114,8 +110,8 @@ class OpenApi:
             return b"null"
         known = self._digests.get(kind)
         if known is None or known[0] is not schema:
-            encoded = orjson.dumps(schema, option=orjson.OPT_SORT_KEYS)
-            known = self._digests[kind] = schema, hashlib.sha256(encoded).digest()
+            text = orjson.dumps(schema, option=orjson.OPT_SORT_KEYS)
+            known = self._digests[kind] = schema, hashlib.sha256(text).digest()
         return known[1]
 
     def _version_3(self, path: str) -> Object:
@@ -329,7 +325,9 @@ def built_in_documents(resources: tuple[Resource, ...]) -> OpenApi:
     return OpenApi(resources)
 
 
-def serve(path: str, accept: str, resources: tuple[Resource, ...], documents: OpenApi | None = None) -> Document | None:
+def serve(
+    path: str, accept: str, resources: tuple[Resource, ...], documents: OpenApi | None = None
+) -> Document | Swagger | None:
     """
     Return the document for a GET of `/openapi/…`, or None if there is none.
 

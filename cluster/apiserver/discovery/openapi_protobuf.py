@@ -10,6 +10,8 @@ from typing import Any
 
 import orjson
 
+from cluster.apiserver.discovery.swagger import Swagger
+
 CONTENT_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 ACCEPTED = frozenset({CONTENT_TYPE, "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"})
 
@@ -168,16 +170,18 @@ def _strings(content: Iterable[str]) -> bytes:
 _DOCUMENT: Fields = {
     "swagger": (1, _text),
     "info": (2, lambda content: _message(content, _INFO, 7)),
-    "paths": (8, lambda content: _map(2, content, _path_item)),
-    "definitions": (9, lambda content: _map(1, content, _schema)),
     "security": (12, lambda content: _map(1, content, _strings)),
     "securityDefinitions": (13, lambda content: _map(1, content, lambda key: _field(2, _message(key, _API_KEY, 5)))),
 }
 
 
-def encode(document: bytes) -> bytes:
-    """Encode the JSON document as `openapi.v2.Document`."""
-    return _message(orjson.loads(document), _DOCUMENT, 16)
+def encode(document: Swagger) -> list[bytes]:
+    """Encode the document as `openapi.v2.Document`, in pieces."""
+    pieces = [_message(document.head, _DOCUMENT, 16)]
+    for number, entry, section, item in ((8, 2, document.paths, _path_item), (9, 1, document.definitions, _schema)):
+        entries = [_map(entry, {name: orjson.loads(section[name])}, item) for name in sorted(section)]
+        pieces += [_varint(number << 3 | 2) + _varint(sum(map(len, entries))), *entries]
+    return pieces
 
 
 def is_wanted(accept: str) -> bool:

@@ -3,8 +3,7 @@
 import hashlib
 import json
 import platform
-from collections.abc import Mapping
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 from typing import TYPE_CHECKING, Any
@@ -29,7 +28,9 @@ from cluster.machinery.status_errors import method_not_allowed
 if TYPE_CHECKING:
     from cluster.apiserver.aggregation.merged import MergedDiscovery, MergedOpenApi
     from cluster.apiserver.discovery.api_groups import Document
+    from cluster.apiserver.discovery.swagger import Swagger
 
+_VERSION_2 = "OpenAPI v2"
 _MAJOR, _MINOR = settings.KUBERNETES_MINOR.split(".")
 
 VERSION: Mapping[str, Any] = {
@@ -59,14 +60,14 @@ class NonResourceHandler:
         custom: CustomResources,
         aggregator: Aggregator,
         prometheus: PrometheusPages | None = None,
-        more: Pages | None = None,
+        more: Sequence[Pages] = (),
     ) -> None:
         self._more = more
         self._aggregator = aggregator
         self._prometheus = prometheus
         self._merged: tuple[MergedDiscovery, MergedOpenApi] | None = None
-        self._protobuf: Document | None = None
-        """The most recent protobuf document, reused while its ETag matches."""
+        self._protobuf: tuple[str, list[bytes]] = "", []
+        """The ETag and pieces of the most recent protobuf document."""
         self._custom = custom
         self._advertised = advertised
         """The host:port that discovery reports."""
@@ -79,8 +80,9 @@ class NonResourceHandler:
         path = found.path.rstrip("/") or "/"
         if self._prometheus is not None and self._prometheus.serves(path):
             return await self._prometheus.serve(request, found)
-        if self._more is not None and self._more.serves(path):
-            return await self._more.serve(request, found)
+        for pages in self._more:
+            if pages.serves(path):
+                return await pages.serve(request, found)
         if found.method not in ("GET", "HEAD"):
             if path == "/version":
                 raise method_not_allowed()
@@ -110,7 +112,6 @@ class NonResourceHandler:
         # Aggregated discovery has no protobuf form here. Clients that ask for one decode the legacy JSON instead.
         if not api_groups.wants_aggregated(accept) and "protobuf" not in accept:
             negotiate(accept, available="application/json, application/yaml")
-        served = self._custom.resources
         aggregated = [server.served for server in self._aggregator.remote.values()]
         if self._prometheus is not None:
             taken = {one.group for one in aggregated}
@@ -122,12 +123,19 @@ class NonResourceHandler:
                 for group, version in custom_metrics.VERSIONS.items()
                 if group not in taken
             ]
-        merged = self._merge()[0].get(served, self._advertised, tuple(aggregated)) if aggregated else None
+        # The documents of a CRD's group are built alone, so that their cost does not depend on the other CRDs.
+        served = self._custom.resources_in(path.split("/")[2]) if path.startswith("/apis/") else ()
+        merged: api_groups.Discovery | None
+        if served:
+            merged = api_groups.Discovery(served, self._advertised, aggregated)
+        else:
+            served = self._custom.resources
+            merged = self._merge()[0].get(served, self._advertised, tuple(aggregated)) if aggregated else None
         page = api_groups.serve(path, accept, served, self._advertised, merged)
         return responses.no_such_page(path) if page is None else _page(request, page)
 
     async def _openapi(self, request: web.BaseRequest, path: str) -> web.StreamResponse:
-        from cluster.apiserver.discovery import openapi, openapi_protobuf
+        from cluster.apiserver.discovery import openapi, openapi_protobuf, swagger
 
         accept = request.headers.get("Accept", "")
         own, served = self._custom.openapi, self._custom.resources
@@ -135,17 +143,19 @@ class NonResourceHandler:
         others = list(self._aggregator.remote.values())
         merged = self._merge()[1] if others else None
 
-        def build() -> "Document | None":
+        def build() -> "Document | Swagger | None":
             found = openapi.serve(path, "" if as_protobuf else accept, served, own)
             if found is not None and merged is not None:
                 if path == "/openapi/v3":
                     found = merged.index(own, served, others)
                 elif path == "/openapi/v2":
                     found = merged.version_2(own, served, others)
-            return self._as_protobuf(found) if as_protobuf and found is not None else found
+            return found
 
         # The v2 document contains all CRDs and takes long to build, so v3 documents do not queue behind it.
-        found = await workers.run("OpenAPI v2" if path == "/openapi/v2" else "OpenAPI v3", build)
+        found = await workers.run(_VERSION_2 if path == "/openapi/v2" else "OpenAPI v3", build)
+        if isinstance(found, swagger.Swagger):
+            return await self._swagger(request, found, as_protobuf=as_protobuf)
         response = _page(request, found)
         given = request.rel_url.query.get("hash")
         if found is None or given is None:
@@ -158,14 +168,23 @@ class NonResourceHandler:
         response.headers["Expires"] = format_datetime(year, usegmt=True)
         return response
 
-    def _as_protobuf(self, document: "Document") -> "Document":
+    async def _swagger(self, request: web.BaseRequest, document: "Swagger", *, as_protobuf: bool) -> web.Response:
         from cluster.apiserver.discovery import openapi_protobuf
 
-        etag = f'{document.etag[:-1]}-protobuf"'
-        if self._protobuf is None or self._protobuf.etag != etag:
-            body, kind = openapi_protobuf.encode(document.body), openapi_protobuf.CONTENT_TYPE
-            self._protobuf = replace(document, body=body, etag=etag, content_type=kind)
-        return self._protobuf
+        etag = await workers.run(_VERSION_2, lambda: document.etag)
+        headers = {"Vary": "Accept", "ETag": f'{etag[:-1]}-protobuf"' if as_protobuf else etag}
+        if request.headers.get("If-None-Match") == headers["ETag"]:
+            return web.Response(status=304, headers=headers)
+        if not as_protobuf:
+            return responses.streamed(document.chunks(), headers=headers)
+
+        def pieces() -> list[bytes]:
+            if self._protobuf[0] != etag:
+                self._protobuf = etag, openapi_protobuf.encode(document)
+            return self._protobuf[1]
+
+        content = await workers.run(_VERSION_2, pieces)
+        return responses.streamed(content, headers=headers, content_type=openapi_protobuf.CONTENT_TYPE)
 
     def _merge(self) -> "tuple[MergedDiscovery, MergedOpenApi]":
         if self._merged is None:

@@ -202,7 +202,9 @@ class WatchStream:
         return False
 
     def write_initial_end(self, revision: int) -> None:
-        self._write(self._frame(b"BOOKMARK", representations.bookmark(self._kind, revision, self._view, initial_end=True)))
+        self._write(
+            self._frame(b"BOOKMARK", representations.bookmark(self._kind, revision, self._view, initial_end=True))
+        )
 
     def write_error(self, status: Object) -> None:
         self._write(self._frame(b"ERROR", orjson.dumps(status)))

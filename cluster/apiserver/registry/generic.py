@@ -167,6 +167,11 @@ def unstored(obj: Object, revision: int = 0) -> Entry:
     return Entry(encode_stored(obj), revision)
 
 
+async def _dry_run_result(kind: Kind, obj: Object, revision: int = 0) -> Entry:
+    """Convert to the storage version and back, so that a dry run fails if the conversion webhook does."""
+    return unstored(await kind.to_version(await kind.stored(obj)) if kind.converts else obj, revision)
+
+
 class Writer:
     def __init__(self, store: ObjectStore, admission: Admission | None = None) -> None:
         self.store = store
@@ -226,7 +231,14 @@ class Writer:
         raise AssertionError("unreachable")
 
     async def _store_new(
-        self, kind: Kind, namespace: str, obj: Object, request: AdmissionRequest, context: WriteContext, *, versioned: bool
+        self,
+        kind: Kind,
+        namespace: str,
+        obj: Object,
+        request: AdmissionRequest,
+        context: WriteContext,
+        *,
+        versioned: bool,
     ) -> Entry:
         """`versioned` means that the request had a resourceVersion, which upstream rejects only after admission."""
         name = obj["metadata"].get("name", "")
@@ -241,7 +253,7 @@ class Writer:
             if context.dry_run:
                 if await self.store.get(kind.place, namespace, name) is not None:
                     raise KeyExistsError(name)
-                return unstored(await kind.stored(obj) if kind.converts else obj)
+                return await _dry_run_result(kind, obj)
             if versioned:
                 raise ApiError("resourceVersion should not be set on objects to be created", code=500, reason="")
             stored = await kind.stored(obj) if kind.converts else kind.to_storage(obj)
@@ -332,7 +344,7 @@ class Writer:
                 if deletion.grace_is_over(old) and was_held and not held(new):
                     raise _FinishDelete(new, entry.revision)
             if context.dry_run:
-                result = unstored(await kind.stored(new) if kind.converts else new, entry.revision)
+                result = await _dry_run_result(kind, new, entry.revision)
                 return entry.decode()
             last = new, old
             return await kind.stored(new) if kind.converts else kind.to_storage(new)
@@ -347,8 +359,7 @@ class Writer:
                     await release()
                 elif last is not None:
                     await kind.strategy.after_update(*last)
-                entry = result or entry
-                return await kind.converted_entry(entry) if kind.converts else entry
+                return result or (await kind.converted_entry(entry) if kind.converts else entry)
             except KeyMissingError:
                 await release()
                 raise not_found(resource.group, resource.plural, name) from None

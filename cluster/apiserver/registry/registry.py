@@ -150,12 +150,13 @@ class Registry:
         entry = await self._writer.update(kind, namespace, name, make, internal_context(), subresource=subresource)
         return kind.decode(entry)
 
-    async def delete(self, resource: Resource, namespace: str, name: str) -> bool:
-        """Delete an object without a grace period. Return whether it existed."""
+    async def delete(self, resource: Resource, namespace: str, name: str, *, version: str = "") -> bool:
+        """Delete an object without a grace period. Return whether it existed. Raises Conflict if `version` is old."""
+        options: Object = {"gracePeriodSeconds": 0}
+        if version:
+            options["preconditions"] = {"resourceVersion": version}
         try:
-            await self._writer.delete(
-                self.kind(resource), namespace, name, {"gracePeriodSeconds": 0}, internal_context()
-            )
+            await self._writer.delete(self.kind(resource), namespace, name, options, internal_context())
         except NotFound:
             return False
         return True

@@ -18,6 +18,7 @@ from collections.abc import Iterable, Mapping
 import orjson
 
 from cluster.api import resources
+from cluster.api.addon_objects import AddonKey, is_protected
 from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
 from cluster.client.discovery import served_resources
@@ -25,7 +26,6 @@ from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.addons.folder import (
     Addon,
-    AddonKey,
     Folder,
     Signature,
     read_folder,
@@ -46,13 +46,6 @@ RESYNC_INTERVAL = 60.0
 """Seconds between checks of the live objects (upstream's value)."""
 RETRY_DELAY = 2.0
 """Initial retry delay in seconds; doubles up to RESYNC_INTERVAL."""
-
-PRUNE_ANNOTATION = "hanse.io/prune"
-HOLDS_DATA = frozenset(
-    {("", "Namespace"), ("", "PersistentVolumeClaim"), ("", "PersistentVolume")}
-    | {("apiextensions.k8s.io", "CustomResourceDefinition")}
-)
-"""Kinds whose deletion destroys data that no manifest has. They are pruned only if PRUNE_ANNOTATION is "true"."""
 
 FAILING = Gauge("hanse_addons_failing", "Number of addon files and objects that could not be applied.")
 
@@ -109,7 +102,8 @@ class AddonManager:
             return False
         wanted = {key: addon.file for key, addon in folder.addons.items()}
         # The contents of an invalid file are unknown, so keep the objects it last defined.
-        gone = [key for key, file in record.files.items() if key not in wanted and file not in folder.broken]
+        defined = wanted.keys() | folder.held
+        gone = [key for key, file in record.files.items() if key not in defined and file not in folder.broken]
         await record.save({**record.files, **wanted})
         failed, waiting = await self._apply(folder.addons)
         left = {key: why for key in reversed(gone) if (why := await self._prune(key, record))}
@@ -187,8 +181,7 @@ class AddonManager:
             live = await self._client.get(resource, key.name, namespace=key.namespace)
             if (live["metadata"].get("labels") or {}).get(MODE_LABEL) != RECONCILE:
                 return ""
-            requested = (live["metadata"].get("annotations") or {}).get(PRUNE_ANNOTATION) == "true"
-            if (key.group, key.kind) in HOLDS_DATA and not requested:
+            if is_protected(key, live):
                 text = (
                     f"{key} is no longer in any manifest. It is kept because it may hold data; delete it with kubectl"
                 )

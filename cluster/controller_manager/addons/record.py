@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cluster.api import resources
+from cluster.api.addon_objects import AddonKey
 from cluster.client.rest import ApiClient
-from cluster.controller_manager.addons.folder import AddonKey
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 

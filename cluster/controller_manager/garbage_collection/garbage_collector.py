@@ -11,12 +11,12 @@ import contextlib
 import dataclasses
 import logging
 from collections import OrderedDict
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from cluster.api.resources import Resource
-from cluster.client.controller import Requeue
-from cluster.client.discovery import preferred_resources
+from cluster.client.controller import Requeue, run_workers
+from cluster.client.discovery import preferred_resources, preferred_resources_of
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.client.workqueue import WorkQueue
@@ -37,6 +37,9 @@ log = logging.getLogger(__name__)
 DISCOVERY_PERIOD = 30.0  # seconds
 DISCOVERY_DELAY = 1.0
 """Seconds between a CRD or APIService change and rediscovery, so that related changes are batched."""
+GROUP_LIMIT = 10
+"""Up to this many changed API groups are rediscovered one by one, instead of with all other groups."""
+SYNC_TIMEOUT = 30.0  # seconds
 WORKERS = 20
 ABSENT_CACHE_SIZE = 500
 """Size of the cache of deleted owners, which saves one request per dependent."""
@@ -81,36 +84,50 @@ class GarbageCollector:
         """UIDs of objects with an owner whose kind is not served."""
         self._served = asyncio.Event()
         """Set when the served kinds may have changed."""
+        self._changed_groups: set[str] = set()
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
             await self._sync_resources(tasks)
-            for informer, _ in list(self._watched.values()):
-                # A resource that cannot be listed must not block collection of the others.
-                try:
-                    async with asyncio.timeout(30):
-                        await informer.wait_synced()
-                except TimeoutError:
-                    log.warning("%s could not be listed yet; collecting without it", informer.resource.qualified)
-            for number in range(WORKERS):
-                tasks.create_task(self._work(), name=f"garbage collector {number}")
+            await self._wait_synced()
+            working = run_workers("garbage-collector", self._queue, self._collect, workers=WORKERS)
+            tasks.create_task(working, name="garbage collector")
+            loop = asyncio.get_running_loop()
             while True:
-                await self._wait_served()
+                due = loop.time() + DISCOVERY_PERIOD
+                while 0 < len(groups := await self._wait_changed_groups(due)) <= GROUP_LIMIT and loop.time() < due:
+                    await self._sync_resources(tasks, groups)
                 await self._sync_resources(tasks)
 
     # --- discovery and watches ---
 
-    async def _wait_served(self) -> None:
-        """Wait until the served kinds may have changed."""
+    async def _wait_synced(self) -> None:
+        """Wait for the first lists. A resource that cannot be listed must not block collection of the others."""
+        informers = [informer for informer, _ in self._watched.values()]
+        try:
+            async with asyncio.timeout(SYNC_TIMEOUT):
+                for informer in informers:
+                    await informer.wait_synced()
+        except TimeoutError:
+            late = ", ".join(informer.resource.qualified for informer in informers if not informer.has_synced)
+            log.warning("collecting without the resources that could not be listed yet: %s", late)
+
+    async def _wait_changed_groups(self, deadline: float) -> set[str]:
+        """Return the API groups whose kinds may have changed, or none at the deadline."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(DISCOVERY_PERIOD):
+            async with asyncio.timeout_at(deadline):
                 await self._served.wait()
         await asyncio.sleep(DISCOVERY_DELAY)
         self._served.clear()
+        groups, self._changed_groups = self._changed_groups, set()
+        return groups
 
-    async def _sync_resources(self, tasks: asyncio.TaskGroup) -> None:
+    async def _sync_resources(self, tasks: asyncio.TaskGroup, groups: Collection[str] = ()) -> None:
+        """Start and stop the watches of some API groups, or of all."""
         try:
-            found, missing = await preferred_resources(self._client)
+            found, missing = await (
+                preferred_resources_of(self._client, groups) if groups else preferred_resources(self._client)
+            )
         except ApiError as error:
             log.warning("discovery failed, continuing garbage collection with the known resources: %s", error)
             return
@@ -125,7 +142,7 @@ class GarbageCollector:
             for uid in self._kept:
                 self._queue.add(uid)
             self._kept.clear()
-        for key in self._watched.keys() - wanted.keys():
+        for key in [key for key in self._watched if (not groups or key[0] in groups) and key not in wanted]:
             if f"{key[0]}/{key[1]}" in missing:
                 continue  # discovery failed for this group, which may still exist
             informer, task = self._watched.pop(key)
@@ -147,8 +164,6 @@ class GarbageCollector:
         resource = informer.resource
 
         def changed(obj: Object) -> None:
-            if resource.qualified in SERVING:
-                self._served.set()
             before = self._graph.get(obj["metadata"]["uid"])
             node = self._graph.put(resource, obj)
             if node.owners or node.waits_for_dependents or node.orphans_dependents:
@@ -162,6 +177,13 @@ class GarbageCollector:
                     self._queue.add(dependent.uid)
 
         informer.add_handler(changed, lambda _, new: changed(new), self._on_delete)
+        if resource.qualified in SERVING:
+            informer.add_handler(self._note_group, lambda _, new: self._note_group(new), self._note_group)
+
+    def _note_group(self, definition: Object) -> None:
+        # A CRD is named PLURAL.GROUP, and an APIService VERSION.GROUP.
+        self._changed_groups.add(definition["metadata"]["name"].partition(".")[2])
+        self._served.set()
 
     def _on_delete(self, obj: Object) -> None:
         self._forget(obj["metadata"]["uid"])
@@ -187,26 +209,6 @@ class GarbageCollector:
             self._absent.popitem(last=False)
 
     # --- deciding ------------------------------------------------------------------------------------------
-
-    async def _work(self) -> None:
-        while True:
-            uid = await self._queue.get()
-            try:
-                requeue = await self._collect(uid)
-                self._queue.forget(uid)
-                if requeue is not None:
-                    self._queue.add_after(uid, requeue.after)
-            except (Conflict, NotFound) as stale:
-                log.debug("garbage collector: %s", stale)
-                self._queue.add_rate_limited(uid)
-            except ApiError as error:
-                log.warning("garbage collector: %s", error)
-                self._queue.add_rate_limited(uid)
-            except Exception:
-                log.exception("garbage collector: object %s", uid)
-                self._queue.add_rate_limited(uid)
-            finally:
-                self._queue.done(uid)
 
     async def _collect(self, uid: str) -> Requeue | None:
         node = self._graph.get(uid)

@@ -4,8 +4,8 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
 from cluster.client.namespace_deletion import EmptyNamespaces
-from cluster.controller_manager.context import Context, enqueue_all
-from cluster.machinery.objects import Key
+from cluster.controller_manager.context import Context
+from cluster.machinery.objects import Key, Object, key_of
 
 RETRY = 5.0  # seconds between checks for remaining objects
 SHORT_RETRY = 1.0  # seconds, when only SELF_TERMINATING resources remain
@@ -18,7 +18,14 @@ class NamespaceController:
         self._emptying = EmptyNamespaces(context.client, pods_first)
         self._namespaces = context.informers.of(resources.NAMESPACES)
         self.controller = Controller("namespace", self.reconcile, workers=10)
-        enqueue_all(self.controller, self._namespaces)
+        self._delay = context.settings.namespace_deletion_delay
+        self._namespaces.add_handler(self._on_change, lambda _, new: self._on_change(new))
+
+    def _on_change(self, namespace: Object) -> None:
+        # As upstream, wait first: `kubectl delete -f` deletes the Namespace and then each of the objects in it, and
+        # fails if they are already gone. The other API servers also need time to start rejecting new objects.
+        if namespace["metadata"].get("deletionTimestamp"):
+            self.controller.queue.add_after(key_of(namespace), self._delay)
 
     async def run(self) -> None:
         await self.controller.run()

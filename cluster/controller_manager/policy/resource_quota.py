@@ -8,13 +8,14 @@ Source: kube-controller-manager, pkg/controller/resourcequota.
 
 import asyncio
 import datetime
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from cluster.api import quota, resources
 from cluster.api.quota_scopes import scopes_match
 from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
-from cluster.client.discovery import preferred_resources
+from cluster.client.discovery import preferred_resources_of
 from cluster.controller_manager.context import Context
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.quantity import Quantity
@@ -26,6 +27,7 @@ DEVICE_CLAIMS = "resourceclaims.resource.k8s.io"
 WATCHED = (resources.PODS, resources.SERVICES, CLAIMS)
 """Changes to these resources trigger a recount. Other resources are recounted every RECOUNT seconds."""
 RECOUNT, RECOUNT_WATCHED = 30.0, 300.0  # seconds; the second is upstream's --resource-quota-sync-period
+_GROUP = re.compile(r"[a-z0-9][a-z0-9.-]*")
 _SETTLE = 0.2  # seconds, to batch related changes
 
 
@@ -149,8 +151,9 @@ class ResourceQuotaController:
 
     async def _resources(self, kinds: set[str]) -> list[Resource]:
         known = {resource.qualified: resource for resource in resources.ALL}
-        if not kinds <= known.keys():
-            found, _ = await preferred_resources(self._client)
+        groups = {kind.partition(".")[2] for kind in kinds - known.keys()}
+        if groups := {group for group in groups if _GROUP.fullmatch(group)}:
+            found, _ = await preferred_resources_of(self._client, groups)
             known |= {resource.qualified: resource for resource in found}
         return [known[kind] for kind in sorted(kinds & known.keys())]
 

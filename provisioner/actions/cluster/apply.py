@@ -31,6 +31,7 @@ from provisioner.execution.ledger import Ledger, read_entries
 from provisioner.execution.logged_phases import LoggedPhases
 from provisioner.facts.host_facts import units_of
 from provisioner.machines.base import MachineState
+from provisioner.phases.addon_files import pending_prunes
 from provisioner.phases.apply_addons import apply_addons, pending_addons
 from provisioner.phases.configure_hosts import (
     configure_hosts,
@@ -52,7 +53,7 @@ from provisioner.phases.join_nodes import (
     start_runtime,
     wait_nodes_ready,
 )
-from provisioner.phases.operator_files import keep_operator_files, pending_operator_files
+from provisioner.phases.operator_files import keep_operator_files, pending_operator_files, skipped_addons
 from provisioner.phases.push_bundle import architectures_of, push_bundle, share_bundle
 from provisioner.phases.served_certificates import record_served_certificates
 from provisioner.phases.settings.images import pending_images
@@ -139,6 +140,8 @@ async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
     running = [host for host in run.spec.hosts if machines[host.name] is MachineState.RUNNING]
     if dry:
         run.progress.line(_dry_run_notice(run, running))
+    for warning in skipped_addons(run.spec) if run.operator_files is not None else ():
+        run.progress.line(warning)
     with run.progress.phase("Inspect the current state"):
         async with asyncio.TaskGroup() as tasks:
             finding = tasks.create_task(asyncio.to_thread(_find_bundle, run))
@@ -160,10 +163,17 @@ async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
             ],
             wanted_inputs=wanted_inputs(run, bundle.digest),
             recorded=read_recorded(run.home),
-            api=await _observe_api(run),
+            api=[*await _observe_api(run), *_pending_prunes(run)],
             images=await pending_images(run),
         )
     return observed, bundle
+
+
+def _pending_prunes(run: Run) -> list[str]:
+    known = run.home.read_record()
+    if known is None or not known.quorum_formed:
+        return []
+    return pending_prunes(describe_record(run.home, known), run.spec, run.home.files, run.operator_files)
 
 
 def _dry_run_notice(run: Run, running: Sequence[HostSpec]) -> str:

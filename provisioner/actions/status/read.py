@@ -12,6 +12,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.validity import read_validity
 from inventory.model import HostSpec, Role
+from provisioner.actions.status.controllers import read_stuck_controllers
 from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import Unfinished, unfinished_work
 from provisioner.actions.upgrade.state import UpgradeState, upgrade_state
@@ -63,6 +64,8 @@ class HostStatus:
     """A message for each certificate whose renewal is overdue."""
     sandboxes: str = ""
     """The reason why the node cannot create Pod sandboxes; empty if no Pod is waiting for that reason."""
+    stuck_controllers: list[str] = field(default_factory=list)
+    """The controllers of the host's controller manager that make no progress."""
 
 
 @dataclass(slots=True)
@@ -112,6 +115,7 @@ async def read_status(run: Run) -> ClusterStatus:
         not s.reachable
         and not s.idle_units
         and not s.sandboxes
+        and not s.stuck_controllers
         and s.etcd in ("", "healthy")
         and s.apiserver in ("", "ready")
         and s.node in ("", "Ready")
@@ -149,6 +153,8 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
                 if host.has(Role.ETCD):
                     status.etcd = "healthy" if await etcd.is_healthy(transport) else "unhealthy"
                     taken[host.name] = await read_host_snapshots(transport, run.spec.name)
+                if host.has(Role.CONTROL_PLANE):
+                    status.stuck_controllers = await read_stuck_controllers(transport)
         except ProvisionError as error:
             status.reachable = f"{error.what}: {error.why}"
         except TimeoutError:

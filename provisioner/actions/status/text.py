@@ -113,6 +113,11 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
         remarks.append(f"node{since}: {host.node}. {_diagnosis_advice(status)}")
     if host.sandboxes:
         remarks.append(f"cannot create Pod sandboxes: {host.sandboxes}. Check /etc/cni/net.d and /opt/cni/bin.")
+    if host.stuck_controllers:
+        remarks.append(
+            f"stuck controllers: {', '.join(host.stuck_controllers)}. "
+            "See `journalctl -u kube-controller-manager` on the host for the cause."
+        )
     if host.takes_no_pods and not status.unfinished:
         remarks.append(f"the Node is cordoned. Run `kubectl uncordon {host.name}` to schedule Pods on it again.")
     return remarks

@@ -347,3 +347,16 @@ async def test_admission_webhooks_receive_custom_resources_in_the_rule_version(a
     assert (asked["kind"]["version"], asked["requestKind"]["version"]) == ("v1", "v2")
     await api.call("DELETE", f"{path}/{group}")
     await api.call("DELETE", f"{CRDS}/gates.{group}")
+
+
+async def test_dry_runs_are_converted_to_the_storage_version(api: "Api", hook: WebhookServer) -> None:
+    group = "dry.gates.example.com"
+    await define(api, definition(group, hook))
+    v2 = base(group, "v2")
+    await api.call("POST", v2, gate(group, "a", "v2", host="db", port="1"))
+    _, patched = await api.call("PATCH", f"{v2}/a?dryRun=All", {"spec": {"port": "2"}}, MERGE)
+    assert (patched["spec"]["port"], (await api.call("GET", f"{v2}/a"))[1]["spec"]["port"]) == ("2", "1")
+
+    hook.handlers["/convert"] = lambda _: {"result": {"status": "Failure", "message": "down"}}
+    assert (await api.call("POST", f"{v2}?dryRun=All", gate(group, "b", "v2", host="db", port="1")))[0] == 500
+    assert (await api.call("PATCH", f"{v2}/a?dryRun=All", {"spec": {"port": "2"}}, MERGE))[0] == 500

@@ -195,3 +195,10 @@ async def test_health_lists_its_checks_and_honors_exclude(api: "Api") -> None:
         assert (status, lines[0], lines[-1]) == (200, "[+]ping ok", f"{endpoint} check passed")
         assert "[+]etcd excluded: ok" in lines
         assert lines[-2] == 'warn: some health checks cannot be excluded: no matches for "aa","zz"'
+
+
+async def test_health_checks_have_upstream_names(api: "Api") -> None:
+    for endpoint in ("healthz", "livez", "readyz"):
+        lines = (await api.call("GET", f"/{endpoint}?verbose=1"))[1].splitlines()
+        assert {"[+]poststarthook/crd-informer-synced ok", "[+]autoregister-completion ok"} <= set(lines)
+    assert await api.call("GET", "/readyz/poststarthook/rbac/bootstrap-roles") == (200, "ok")

@@ -220,3 +220,10 @@ async def test_single_stack_cluster_rejects_dual_stack_service(api: "Api") -> No
     made = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec}
     status, rejection = await api.call("POST", f"{base}/services", made)
     assert (status, rejection["details"]["causes"][0]["field"]) == (422, "spec.ipFamilyPolicy")
+
+
+async def test_create_with_a_resource_version_passes_admission_first(api: "Api") -> None:
+    versioned = {"metadata": {"name": "versioned", "resourceVersion": "5"}}
+    assert (await api.call("POST", "/api/v1/namespaces/missing/configmaps", versioned))[0] == 404
+    status, refused = await api.call("POST", "/api/v1/namespaces/default/configmaps", versioned)
+    assert (status, refused["message"]) == (500, "resourceVersion should not be set on objects to be created")

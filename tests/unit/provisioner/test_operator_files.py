@@ -9,8 +9,13 @@ from inventory.model import ClusterSpec
 from provisioner.actions.describe import ClusterOptions, describe_options
 from provisioner.actions.inventory_file import InventoryFile
 from provisioner.errors import InventoryError
-from provisioner.phases.addon_files import addon_files
-from provisioner.phases.operator_files import keep_operator_files, pending_operator_files, read_operator_files
+from provisioner.phases.addon_files import addon_files, pending_prunes
+from provisioner.phases.operator_files import (
+    keep_operator_files,
+    pending_operator_files,
+    read_operator_files,
+    skipped_addons,
+)
 from provisioner.state import ClusterHome
 
 MANIFEST = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
@@ -88,3 +93,49 @@ def test_file_name_that_masters_ignore_is_rejected(home: ClusterHome, tmp_path: 
     (tmp_path / name).write_text(MANIFEST)
     with pytest.raises(InventoryError, match="Rename it"):
         read_operator_files(described(home, tmp_path, HOSTS, str(tmp_path / name)))
+
+
+def test_subdirectories_are_applied_and_older_clusters_get_a_warning(home: ClusterHome, tmp_path: Path) -> None:
+    (tmp_path / "web/db").mkdir(parents=True)
+    for name in ("web/a.yaml", "web/db/a.yaml"):
+        (tmp_path / name).write_text(MANIFEST)
+    spec = described(home, tmp_path, HOSTS + "addons: [web]\n")
+    assert read_operator_files(spec).keys() == {"addons/a.yaml", "addons/db/a.yaml"}
+    assert skipped_addons(spec) == []
+
+    older = dataclasses.replace(spec, defaults_version=1)
+    assert read_operator_files(older).keys() == {"addons/a.yaml"}
+    assert skipped_addons(older) == [
+        f"the manifests in {tmp_path}/web/db are not applied; add that directory to the addons"
+    ]
+
+    (tmp_path / "web/db").rename(tmp_path / "web/hanse")
+    with pytest.raises(InventoryError, match="reserved"):
+        read_operator_files(spec)
+
+
+def test_plan_names_the_objects_that_are_deleted_or_kept(home: ClusterHome, tmp_path: Path) -> None:
+    def objects(*entries: tuple[str, str]) -> bytes:
+        return "".join(
+            f"---\n{{apiVersion: v1, kind: {kind}, metadata: {{{meta}}}}}\n" for kind, meta in entries
+        ).encode()
+
+    moved = ("ConfigMap", "name: moved")
+    stored = objects(
+        moved,
+        ("ConfigMap", "name: removed"),
+        ("ConfigMap", "name: unmanaged, labels: {addonmanager.kubernetes.io/mode: EnsureExists}"),
+        ("Namespace", "name: data"),
+        ("Namespace", "name: scratch, annotations: {hanse.io/prune: 'true'}"),
+    )
+    spec = described(home, tmp_path, HOSTS)
+    keep_operator_files({"addons/a.yaml": stored, "addons/empty.yaml": b""}, home.files)
+
+    assert pending_prunes(spec, spec, home.files, None) == []
+    assert [
+        line.partition(",")[0] for line in pending_prunes(spec, spec, home.files, {"addons/b.yaml": objects(moved)})
+    ] == [
+        "delete ConfigMap default/removed",
+        "keep Namespace data",
+        "delete Namespace scratch",
+    ]

@@ -20,6 +20,16 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "{{ $value | humanizePercentage }} of API requests fail"}
+      - alert: KubeControllerStuck
+        expr: hanse_controller_stuck{job="kube-controller-manager"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "controller {{ $labels.name }} on {{ $labels.instance }} makes no progress"}
+      - alert: AddonNotApplied
+        expr: hanse_addons_failing{job="kube-controller-manager"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} addon files or objects cannot be applied"}
       - alert: CertificateExpiration
         expr: hanse_certificate_expiration_timestamp_seconds - time() < 7 * 86400
         for: 1h

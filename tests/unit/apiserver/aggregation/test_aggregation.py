@@ -17,7 +17,8 @@ from cluster.apiserver.aggregation.api_services import (
     next_changes,
     with_availability,
 )
-from cluster.apiserver.discovery.api_groups import AggregatedGroupVersion, Discovery, Document
+from cluster.apiserver.discovery.api_groups import AggregatedGroupVersion, Discovery
+from cluster.apiserver.discovery.swagger import Swagger
 from cluster.apiserver.metrics_api import kinds as metrics
 
 NOW = dt.datetime(2026, 1, 2, tzinfo=dt.UTC)
@@ -62,17 +63,15 @@ def test_served_crd_versions_get_an_api_service_unless_built_in() -> None:
     assert list(desired_api_services(definitions, [("apps", "v1")])) == ["v1.g"]
 
 
-def test_extension_server_can_take_over_and_release_the_metrics_api() -> None:
-    wanted = desired_api_services(metrics.definitions(), [])
-    name = "v1beta1.metrics.k8s.io"
-    built_in = wanted[name]
-    assert built_in["spec"]["groupPriorityMinimum"] == 100
-    service = {"namespace": "kube-system", "name": "metrics-server"}
-    replaced = {**built_in, "spec": {**built_in["spec"], "service": service}}  # as after `kubectl apply`
-    taken = next_changes({name: replaced}, wanted, [], [name])
-    assert not taken.update
-    assert not taken.delete
-    assert next_changes({}, wanted, [], []).create == [built_in]
+def test_metrics_api_has_no_api_service_and_that_of_older_releases_is_deleted_at_startup() -> None:
+    assert desired_api_services(metrics.definitions(), []) == {}
+    name, spec = "v1beta1.metrics.k8s.io", {"group": "metrics.k8s.io", "version": "v1beta1"}
+    placeholder = {"metadata": {"name": name}, "spec": spec}
+    replaced = {**placeholder, "spec": {**spec, "service": {"namespace": "kube-system", "name": "metrics-server"}}}
+
+    assert next_changes({name: placeholder}, {}, [], [name]).delete == [name]
+    assert not next_changes({name: placeholder}, {}, [], []).delete  # an older server has created it again
+    assert not next_changes({name: replaced}, {}, [], [name]).delete
 
 
 def test_condition_keeps_its_transition_time_while_status_is_unchanged() -> None:
@@ -132,7 +131,7 @@ def test_too_deeply_nested_document_is_ignored() -> None:
 
 
 def test_conflicting_definitions_are_renamed() -> None:
-    own = Document.of({"paths": {"/a": {}}, "definitions": {"Ship": {"type": "string"}, "io.k8s.apimachinery.M": {}}})
+    own = Swagger({}, {"/a": b"{}"}, {"Ship": b'{"type":"string"}', "io.k8s.apimachinery.M": b"{}"})
     replaced = {
         "paths": {"/apis/g/v1/ships": {"$ref": "#/definitions/Ship"}},
         "definitions": {
@@ -142,7 +141,7 @@ def test_conflicting_definitions_are_renamed() -> None:
     }
     part = documents.version_2_part(orjson.dumps(replaced), "g", "v1")
 
-    merged = orjson.loads(documents.merge_version_2(own, [part]).body)
+    merged = orjson.loads(b"".join(documents.merge_version_2(own, [part]).chunks()))
 
     assert merged["definitions"]["Ship"] == {"type": "string"}
     assert merged["definitions"]["Ship_v2"]["items"] == {"$ref": "#/definitions/Ship_v2"}

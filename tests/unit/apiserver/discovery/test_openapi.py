@@ -110,14 +110,14 @@ def test_custom_resources_are_described_and_have_no_strategic_merge(with_ships: 
 
 def test_standard_fields_of_custom_resources_have_the_built_in_descriptions(with_ships: OpenApi) -> None:
     """Tools search for these phrases in the output of `kubectl explain`."""
-    ship = json.loads(with_ships.version_2.body)["definitions"]["com.example.g.v1.Ship"]["properties"]
+    ship = json.loads(b"".join(with_ships.version_2.chunks()))["definitions"]["com.example.g.v1.Ship"]["properties"]
     assert ship["apiVersion"]["description"].startswith("APIVersion defines ")
     assert ship["kind"]["description"].startswith("Kind is ")
     assert ship["metadata"]["description"].startswith("Standard object's metadata")
 
 
 def test_version_2_has_everything_in_one_document(with_ships: OpenApi) -> None:
-    described = json.loads(with_ships.version_2.body)
+    described = json.loads(b"".join(with_ships.version_2.chunks()))
 
     assert described["swagger"] == "2.0"
     assert "/api/v1/namespaces/{namespace}/pods/{name}" in described["paths"]

@@ -45,5 +45,21 @@ def test_a_changed_file_changes_the_signature(tmp_path: Path) -> None:
 
 
 def test_missing_directory_is_an_error(tmp_path: Path) -> None:
-    with pytest.raises(OSError, match=r"directory .*nowhere does not exist"):
+    with pytest.raises(OSError, match=r"No such file or directory: .*nowhere"):
         read_folder(tmp_path / "nowhere")
+
+
+def test_objects_of_a_file_with_a_duplicate_are_held(tmp_path: Path) -> None:
+    write(
+        tmp_path, a=CONFIG_MAP.format(name="a"), b=CONFIG_MAP.format(name="a") + "---\n" + CONFIG_MAP.format(name="b")
+    )
+    assert "ConfigMap default/b" in map(str, read_folder(tmp_path).held)
+
+
+def test_broken_link_is_an_invalid_file_and_a_link_to_a_parent_is_not_followed(tmp_path: Path) -> None:
+    (tmp_path / "sub").mkdir()
+    write(tmp_path / "sub", b=CONFIG_MAP.format(name="b"))
+    (tmp_path / "sub" / "up").symlink_to(tmp_path)
+    (tmp_path / "a.yaml").symlink_to("missing")
+    assert [entry[0] for entry in signature_of(tmp_path)] == ["a.yaml", "sub/b.yaml"]
+    assert read_folder(tmp_path).broken.keys() == {"a.yaml"}
