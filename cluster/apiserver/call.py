@@ -6,9 +6,9 @@ from typing import Protocol
 
 from aiohttp import web
 
+from cluster.api.protobuf_encoding import message_for
 from cluster.apiserver.limits import workers
 from cluster.apiserver.negotiation import OBJECT, TABLE, WITHOUT_PROTOBUF, View, negotiate, not_acceptable
-from cluster.apiserver.protobuf_encoding import message_for
 from cluster.apiserver.registry.generic import WriteContext, is_large
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.requests import UserInfo

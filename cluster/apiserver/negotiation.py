@@ -7,6 +7,7 @@ Pure functions. Objects are cached as JSON, so a client that accepts both protob
 import functools
 from dataclasses import dataclass, replace
 
+from cluster.machinery.decode import PROTOBUF
 from cluster.machinery.status_errors import NotAcceptable
 
 OBJECT, TABLE, PARTIAL = "object", "table", "partial"
@@ -24,7 +25,6 @@ class View:
     """Whether list items omit kind and apiVersion, as in the protobuf form that the client preferred."""
 
 
-PROTOBUF = "application/vnd.kubernetes.protobuf"
 _MEDIA = frozenset({"application/json", "*/*", "application/*", "application/yaml", PROTOBUF})
 _SHAPES = {"Table": TABLE, "PartialObjectMetadata": PARTIAL, "PartialObjectMetadataList": PARTIAL}
 WATCHED = "application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch"

@@ -7,10 +7,9 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 import orjson
 from aiohttp import web
 
-from cluster.api import resources
-from cluster.apiserver import protobuf_encoding
+from cluster.api import protobuf_encoding, resources
 from cluster.apiserver.limits import workers
-from cluster.apiserver.negotiation import PROTOBUF
+from cluster.machinery.decode import PROTOBUF
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import (

@@ -14,9 +14,9 @@ from typing import Protocol
 import orjson
 from aiohttp import web
 
-from cluster.apiserver import protobuf_encoding
+from cluster.api import protobuf_encoding
 from cluster.apiserver.limits.watch_budgets import WatchBudget, WatchBudgets
-from cluster.apiserver.negotiation import OBJECT, PROTOBUF, TABLE, View
+from cluster.apiserver.negotiation import OBJECT, TABLE, View
 from cluster.apiserver.reads import representations
 from cluster.apiserver.reads.list import Lister
 from cluster.apiserver.reads.list_options import NOT_OLDER_THAN, ListOptions
@@ -24,6 +24,7 @@ from cluster.apiserver.reads.selection import Matches, everything
 from cluster.apiserver.reads.watch_batches import WatchBatcher
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.requests import UserInfo
+from cluster.machinery.decode import PROTOBUF
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Gone
 from cluster.store.cacher import Cacher

@@ -33,7 +33,7 @@ async def test_every_kind_is_created_read_and_listed(api: Api) -> None:
     await api.call("POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
     for obj in valid_objects():
         if obj["apiVersion"] in ("autoscaling/v1", "events.k8s.io/v1"):  # another version has the same name
-            obj = {**obj, "metadata": {**obj["metadata"], "name": "other"}}  # noqa: PLW2901
+            obj = {**obj, "metadata": {**obj["metadata"], "name": "other"}}
         status, created = await call(api, "POST", collection(obj), obj)
         assert (status, created["kind"]) == (201, obj["kind"]), created
         if obj["kind"].endswith("Review"):

@@ -13,7 +13,6 @@ from typing import Any
 import orjson
 
 from cluster.api import resources
-from cluster.apiserver.configuration.durations import duration
 from cluster.machinery import messages, timestamps
 from cluster.machinery.objects import Object
 from cluster.machinery.protobuf import ITEM_LISTS, MAGIC, RAW_JSON, ProtobufError, message_of
@@ -124,6 +123,12 @@ def _time(text: str) -> bytes:
     return _integer(1, int(moment.replace(microsecond=0).timestamp())) + _integer(2, moment.microsecond * 1000)
 
 
+def _duration(text: str) -> bytes:
+    from cluster.api.cel.times import read_duration  # only the metrics API has durations
+
+    return _integer(1, read_duration(text).nanos)
+
+
 _SPECIAL: Mapping[str, _Encode] = {
     "string": str.encode,
     "bytes": base64.b64decode,
@@ -131,7 +136,7 @@ _SPECIAL: Mapping[str, _Encode] = {
     "IntOrString": _int_or_string,
     "meta.v1.Time": _time,
     "meta.v1.MicroTime": _time,
-    "meta.v1.Duration": lambda text: _integer(1, round(duration(text) * 1e9)),
+    "meta.v1.Duration": _duration,
 }
 
 
