@@ -20,6 +20,7 @@ from cluster.kubelet.csi.service import CsiService
 from cluster.kubelet.images.credential_provider_config import load_providers
 from cluster.kubelet.images.credential_providers import CredentialProviders
 from cluster.kubelet.images.manager import ImagePuller
+from cluster.kubelet.network import pod_range
 from cluster.kubelet.node.certificates import CertificateManager
 from cluster.kubelet.node.eviction import EvictionLoop, pressure_refusal
 from cluster.kubelet.node.garbage_collection import ImageCollector, rotate_logs
@@ -47,6 +48,7 @@ from cluster.kubelet.resources.requests_and_limits import amounts
 from cluster.kubelet.resources.resize_admission import PodResizes
 from cluster.kubelet.runtime.events import RuntimeWatch
 from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError
+from cluster.kubelet.server.pod_resources import PodResourcesServer
 from cluster.kubelet.volumes.image_volumes import image_references
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.kubelet.volumes.manager import Volumes
@@ -147,6 +149,13 @@ class Kubelet:
         if self._csi is not None:
             plugins["CSIPlugin"] = self._csi.drivers
         self._plugins = PluginRegistry(Path(settings.root_dir) / "plugins_registry", plugins)
+        self._pod_resources = PodResourcesServer(
+            Path(settings.root_dir) / "pod-resources",
+            self._active_pods,
+            self.devices,
+            self.node.exclusive,
+            self.node.claims,
+        )
         self._static: dict[str, Object] = {}
         self._static_read = not settings.pod_manifest_path
         self._orphans: set[str] = set()
@@ -174,6 +183,7 @@ class Kubelet:
                 tasks.create_task(self.devices.run(), name="device plugins")
                 tasks.create_task(self.node.claims.run(), name="dynamic resources")
                 tasks.create_task(self._plugins.run(), name="plugin registry")
+                tasks.create_task(self._pod_resources.run(), name="pod resources API")
                 if self._csi is not None:
                     csi = self._csi.run(self.registration.registered, lambda: self.registration.node)
                     tasks.create_task(csi, name="CSI")
@@ -322,6 +332,7 @@ class Kubelet:
             turn += 1
             await self._for_each_pod("rotate the logs and remove the old containers", self._prune)
             try:
+                await self._replace_unreachable_sandboxes()
                 alive = {run.log_path for worker in self.workers.values() for run in worker.observed.containers}
                 await asyncio.to_thread(remove_dead_links, self.settings.log_dir, alive)
                 if self.sources_ready:
@@ -332,6 +343,18 @@ class Kubelet:
                     await self._free_images()
             except (ContainerRuntimeError, OSError) as error:
                 log.warning("housekeeping failed, will retry: %s", error)
+
+    async def _replace_unreachable_sandboxes(self) -> None:
+        """Give the pods whose address is outside the node's Pod range a new sandbox. Raises OSError."""
+        cidrs = self.registration.known_node()["spec"].get("podCIDRs") or ()
+        current = await asyncio.to_thread(pod_range.range_in_effect, pod_range.CNI_DIRECTORY, cidrs)
+        if current is None:
+            return
+        for worker in self.workers.values():
+            sandbox = worker.observed.sandbox
+            if sandbox is not None and current.excludes(sandbox):
+                why = f"Pod IP {', '.join(sandbox.ips)} is outside the node's Pod range {', '.join(current.cidrs)}"
+                worker.replace_sandbox(sandbox.id, why)
 
     async def _prune(self, worker: PodWorker) -> None:
         await rotate_logs(self.runtime, worker.observed.containers, self.settings)

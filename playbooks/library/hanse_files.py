@@ -44,7 +44,12 @@ options:
   role: {description: Name of the role that owns the files., type: str}
   users: {description: System users to create., type: list, elements: dict}
   directories: {description: Directories with mode, owner and group., type: list, elements: dict}
-  files: {description: Files with content, mode, owner and group., type: list, elements: dict}
+  files:
+    description:
+      - Files with content, mode, owner and group.
+      - A file with C(optional) is left out if the host has its own file at that path, or the directory is read-only.
+    type: list
+    elements: dict
   copies: {description: Path below O(copies_root) to a file on the operator's machine. Secret., type: dict}
   copies_root: {description: The target directory of O(copies)., type: str}
   copies_owners: {description: Patterns of names in O(copies), and their owners., type: list, elements: dict}
@@ -273,10 +278,16 @@ def read_record(record: Path) -> list[str]:
     return list(json.loads(record.read_text())["paths"]) if record.exists() else []
 
 
+def is_free(path: str, recorded: list[str]) -> bool:
+    """Return whether a role can write a file without replacing one that it did not create."""
+    return path in recorded or (not os.path.lexists(path) and os.access(os.path.dirname(path), os.W_OK))
+
+
 def write_files(params: dict[str, Any], installer: Installer) -> None:
     record = RECORDS / f"{params['role']}.json"
-    wanted = desired_paths(params)
     earlier = read_record(record)
+    params = {**params, "files": [f for f in params["files"] if not f.get("optional") or is_free(f["path"], earlier)]}
+    wanted = desired_paths(params)
     if not wanted and not earlier:
         return  # a role without files needs no record
     if set(wanted) - set(earlier) and not installer.check:

@@ -23,6 +23,7 @@ class NodeDisks:
         """Volumes that Pods have mounted."""
         self.copied: dict[str, str] = {}
         """The source of each copied volume or snapshot."""
+        self.resizes_online = True
         self.has_quotas = False
         """Whether size limits are enforced for directories."""
         self.silent: set[str] = set()
@@ -44,6 +45,8 @@ class NodeDisks:
         if source := params.get("from"):
             return self._copy(existing, name, source, params)
         wanted = int(params["bytes"])
+        if name in self.used and name in self.images and not self.resizes_online:
+            raise ApiError("this host cannot resize a mounted file system", code=409)
         if wanted > existing.get(name, 0) + free:
             raise ApiError(f"{wanted} bytes are wanted and {free} are free", code=507)
         as_image = params.get("backing") == "image"

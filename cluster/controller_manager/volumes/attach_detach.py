@@ -11,7 +11,7 @@ import asyncio
 import datetime
 import logging
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from cluster.api import resources
 from cluster.api.storage.attachments import attachment_name, name_on_node
@@ -19,6 +19,7 @@ from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.garbage_collection.pod_garbage_collector import OUT_OF_SERVICE
 from cluster.controller_manager.pods import is_ready
+from cluster.controller_manager.volumes import metrics
 from cluster.controller_manager.volumes.attachable import BY_VOLUME, AttachableVolumes, source_of, volume_of
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.machinery.objects import Key, Object, key_of
@@ -97,11 +98,27 @@ class AttachDetachController:
         self._drivers.add_handler(self._driver_set, lambda _, new: self._driver_set(new), self._driver_set)
         self._attachments.add_handler(self._attachment_set, self._attachment_updated, self._attachment_deleted)
         self._nodes.add_handler(self._node_set, self._node_updated, self._node_set)
+        self._attaches, self._detaches = metrics.Operations("volume_attach"), metrics.Operations("volume_detach")
+        metrics.IN_USE.rows, metrics.ATTACHMENTS.rows = self._desired, self._desired_and_actual
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._by_volume.run())
             tasks.create_task(self._by_node.run())
+
+    # --- metrics ---
+
+    def _desired(self) -> Iterator[tuple[str, str]]:
+        """Yield the Node and plugin of each attachment that Pods need."""
+        for name in self._volumes.in_use():
+            if (volume := self._volumes.find(name)) is not None and self._requires_attach(volume):
+                yield from ((node, metrics.plugin_of(volume)) for node in self._volumes.users(name))
+
+    def _desired_and_actual(self) -> Iterator[tuple[str, str]]:
+        yield from ((plugin, "desired_state_of_world") for _, plugin in self._desired())
+        for attachment in self._attachments.list():
+            if (attachment.get("status") or {}).get("attached"):
+                yield f"kubernetes.io/csi:{attachment['spec']['attacher']}", "actual_state_of_world"
 
     # --- event handlers ---
 
@@ -127,6 +144,7 @@ class AttachDetachController:
         before, after = old.get("status") or {}, new.get("status") or {}
         error = after.get("attachError") or {}
         if after.get("attached") and not before.get("attached"):
+            self._attaches.end(new["metadata"]["name"])
             self._record_pod_events(new, "Normal", "SuccessfulAttachVolume", "AttachVolume.Attach succeeded", "")
         elif error and error != before.get("attachError"):
             self._report_attach_failure(new, error.get("message") or "")
@@ -143,6 +161,8 @@ class AttachDetachController:
 
     def _attachment_deleted(self, attachment: Object) -> None:
         name = attachment["metadata"]["name"]
+        self._attaches.abandon(name)
+        self._detaches.end(name)
         self._unwanted_since.pop(name, None)
         self._detaching.discard(name)
         self._attachment_set(attachment)
@@ -215,8 +235,10 @@ class AttachDetachController:
 
     async def _attach(self, name: str, volume: Object, node_name: str) -> None:
         csi = volume["spec"]["csi"]
+        own_name = attachment_name(csi["volumeHandle"], csi["driver"], node_name)
+        self._attaches.begin(own_name, metrics.plugin_of(volume))
         attachment = {
-            "metadata": {"name": attachment_name(csi["volumeHandle"], csi["driver"], node_name)},
+            "metadata": {"name": own_name},
             "spec": {
                 "attacher": csi["driver"],
                 "nodeName": node_name,
@@ -257,10 +279,13 @@ class AttachDetachController:
             return None
         if forced:
             log.warning("force detaching %s from %s, which may still have it mounted", key_of(volume), node_name)
+            metrics.FORCED_DETACHES.inc("out-of-service" if node is not None and is_out_of_service(node) else "timeout")
+        self._detaches.begin(name, metrics.plugin_of(volume))
         try:
             uid = attachment["metadata"]["uid"]
             await self._client.delete(ATTACHMENTS, name, options={"preconditions": {"uid": uid}})
         except (NotFound, Conflict):
+            self._detaches.abandon(name)
             return None
         return None
 

@@ -67,6 +67,10 @@ class AttachableVolumes:
         bound = {str(claim["spec"].get("volumeName") or "") for claim in claims if claim is not None}
         return {*bound, *_disks(pod)} - {""}
 
+    def in_use(self) -> set[str]:
+        """Return the volumes that any Pod refers to."""
+        return {name for pod in self._pods.list() if pod["spec"].get("volumes") for name in self.of_pod(pod)}
+
     def of_driver(self, driver: str) -> set[str]:
         volumes = {volume["metadata"]["name"]: as_csi(volume) for volume in self._volumes.list()}
         volumes |= {name: disk for pod in self._pods.list() for name, disk in _disks(pod).items()}

@@ -19,7 +19,7 @@ from cluster.client.written_versions import WrittenVersions
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import is_terminal
-from cluster.controller_manager.volumes import bound_objects
+from cluster.controller_manager.volumes import bound_objects, metrics
 from cluster.controller_manager.volumes.binding import (
     BindingContext,
     ClaimStep,
@@ -29,6 +29,7 @@ from cluster.controller_manager.volumes.binding import (
     plan_volume,
 )
 from cluster.controller_manager.volumes.protection import CLAIMS, PODS_BY_CLAIM, VOLUMES, claim_index
+from cluster.controller_manager.volumes.recycler import Recycler
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.status_errors import NotFound
 
@@ -77,11 +78,15 @@ class VolumeBinder:
         self._claims.add_handler(self._claim_changed, lambda _, new: self._claim_changed(new), self._claim_deleted)
         self._volumes.add_handler(self._volume_changed, lambda _, new: self._volume_changed(new), self._volume_deleted)
         self._classes.add_handler(self._class_changed, lambda _, new: self._class_changed(new))
+        self._recycler = Recycler(context)
+        self._provisions, self._deletions = metrics.Operations("provision"), metrics.Operations("delete")
+        metrics.count_bindings(self._volumes, self._claims)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.claims.run())
             tasks.create_task(self.volumes.run())
+            tasks.create_task(self._recycler.run())
 
     # --- event handlers ---
 
@@ -93,6 +98,7 @@ class VolumeBinder:
         uid = claim["metadata"]["uid"]
         self._written.forget(uid)
         self._last_events.pop(uid, None)
+        self._provisions.abandon(uid)
         self._claim_changed(claim)
 
     def _volume_changed(self, volume: Object) -> None:
@@ -107,6 +113,7 @@ class VolumeBinder:
     def _volume_deleted(self, volume: Object) -> None:
         self._written.forget(volume["metadata"]["name"])
         self._last_events.pop(volume["metadata"]["uid"], None)
+        self._deletions.end(volume["metadata"]["uid"])
         self._volume_changed(volume)
 
     def _class_changed(self, storage_class: Object) -> None:
@@ -171,8 +178,10 @@ class VolumeBinder:
             changed = copy_object(claim)
             changed["spec"]["storageClassName"] = step.class_name
             await self._write_claim(changed)
+            metrics.DEFAULTED_CLAIMS.inc()
             return None  # the update requeues the claim
         if step.provisioner:
+            self._provisions.begin(claim["metadata"]["uid"], step.provisioner)
             annotated = bound_objects.provisioned_claim(claim, step.provisioner)
             if annotated is not None:
                 claim = await self._write_claim(annotated)
@@ -209,6 +218,7 @@ class VolumeBinder:
                 await self._write_claim(updated, "status")
         finally:
             self._binding.discard(name)
+        self._provisions.end(claim["metadata"]["uid"])
         self._last_events.pop(claim["metadata"]["uid"], None)
         return None
 
@@ -235,6 +245,9 @@ class VolumeBinder:
             return Requeue(CATCH_UP)
         claim = await self._holder(volume)
         step = plan_volume(volume, claim)
+        if step.phase == "Released" and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
+            deleter = annotation(volume, annotations.PROVISIONED_BY) or metrics.plugin_of(volume)
+            self._deletions.begin(volume["metadata"]["uid"], deleter)
         if step.requeue_claim and claim is not None:
             self.claims.enqueue(claim)
         if step.misfit and claim is not None:

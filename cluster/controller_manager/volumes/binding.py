@@ -18,6 +18,7 @@ from cluster.api.storage.matching import (
     is_claimed_by,
     volume_mismatch,
 )
+from cluster.controller_manager.volumes.recycling import NO_RECYCLER, is_recyclable
 from cluster.machinery.objects import Object
 
 
@@ -186,8 +187,8 @@ def _plan_released(volume: Object) -> VolumeStep:
         name = volume["metadata"]["name"]
         none = f'error getting deleter volume plugin for volume "{name}": no deletable volume plugin matched'
         failure = Note("Warning", "VolumeFailedDelete", none)
-    elif policy == "Recycle":
-        failure = Note("Warning", "VolumeFailedRecycle", "No recycler plugin found for the volume!")
+    elif policy == "Recycle" and not is_recyclable(volume):
+        failure = Note("Warning", "VolumeFailedRecycle", NO_RECYCLER)
     phase = (volume.get("status") or {}).get("phase")
     if phase not in ("Released", "Failed"):
         return VolumeStep(phase="Released")  # the update requeues the volume for reclaiming

@@ -5,6 +5,8 @@ The directory is created before the PersistentVolume, and deleted before it. Eve
 """
 
 import asyncio
+import datetime as dt
+from http import HTTPStatus
 
 from cluster.api import resources
 from cluster.api.storage import annotations
@@ -20,7 +22,8 @@ from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, STORAGE_
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.ownership import is_being_deleted
-from cluster.controller_manager.volumes.local_sources import LocalSources, NoSource
+from cluster.controller_manager.volumes import metrics
+from cluster.controller_manager.volumes.local_sources import LocalSources, NoSource, SourceInUse
 from cluster.controller_manager.volumes.local_volumes import (
     DIRECTORY,
     FINALIZER,
@@ -29,6 +32,7 @@ from cluster.controller_manager.volumes.local_volumes import (
     has_kubelet,
     host_of_volume,
     hostname_of,
+    ignored_parameters,
     is_image,
     is_local,
     is_ready,
@@ -42,6 +46,7 @@ from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
+from cluster.machinery.timestamps import format_time
 
 RECHECK_INTERVAL = 60.0
 """Seconds between checks of a volume whose Node is not ready. The Node's recovery also triggers a check."""
@@ -51,6 +56,8 @@ COPY_RETRY_DELAY, COPY_POLL_INTERVAL = 10.0, 1.0
 """Seconds before a failed copy is retried, and between polls of a running copy."""
 INSUFFICIENT_STORAGE = 507
 
+_IN_PROGRESS = "ControllerResizeInProgress"
+_RESIZE_CONDITIONS = ("Resizing", "FileSystemResizePending", "ControllerResizeError")
 _BY_HOST, _BY_HOME = "by-hostname", "by-home"
 
 
@@ -96,8 +103,7 @@ class LocalProvisioner:
         if claim is None or is_being_deleted(claim):
             return None
         if is_fully_bound(claim):
-            await self._expand(claim)
-            return None
+            return await self._expand(claim)
         storage_class = self._classes.get(Key("", class_of_claim(claim)))
         if claim["spec"].get("volumeName") or (storage_class or {}).get("provisioner") != LOCAL_PROVISIONER:
             return None
@@ -123,7 +129,11 @@ class LocalProvisioner:
             if node is None:
                 raise NoSource(f"the source is on node {source.host}, which is no longer in the cluster")
             location = await source.copied(self._disks, node, volume_name(claim), requested_bytes(claim))
+        except SourceInUse as waiting:
+            self._events.record(claim, "Normal", "WaitingForSource", str(waiting))
+            return Requeue(COPY_RETRY_DELAY)
         except (NoSource, ApiError) as error:
+            metrics.ERRORS.inc(LOCAL_PROVISIONER, "provision")
             self._events.record(claim, "Warning", "ProvisioningFailed", str(error))
             return Requeue(COPY_RETRY_DELAY)
         if location is None:
@@ -143,6 +153,7 @@ class LocalProvisioner:
                 location = await self._disks.make(node_name, name, requested_bytes(claim), as_image=as_image)
             except ApiError as error:
                 why = f"node {node_name}: {error}"
+                metrics.ERRORS.inc(LOCAL_PROVISIONER, "provision")
                 if error.http_code == INSUFFICIENT_STORAGE or not is_ready(node):
                     await self._reschedule(claim, why)
                     return
@@ -156,6 +167,9 @@ class LocalProvisioner:
         except AlreadyExists:
             return  # created before a restart
         self._events.record(claim, "Normal", "ProvisioningSucceeded", provisioned(volume))
+        storage_class = self._classes.get(Key("", class_of_claim(claim)))
+        if storage_class is not None and (warning := ignored_parameters(storage_class)):
+            self._events.record(claim, "Warning", "IgnoredParameters", warning)
 
     async def _reschedule(self, claim: Object, why: str) -> None:
         """Clear the selected Node, so that the scheduler selects another."""
@@ -164,40 +178,68 @@ class LocalProvisioner:
         del changed["metadata"]["annotations"][annotations.SELECTED_NODE]
         await self._client.update(CLAIMS, changed)
 
-    async def _expand(self, claim: Object) -> None:
+    async def _expand(self, claim: Object) -> Requeue | None:
         """Expand a volume: first the reservation on the Node, then the volume's capacity, then the claim's."""
         volume = self._volumes.get(Key("", claim["spec"]["volumeName"]))
         if volume is None or not is_local(volume) or not is_bound_to(volume, claim):
-            return
+            return None
         size, capacity = requested_bytes(claim), (claim.get("status") or {}).get("capacity") or {}
         if not capacity or size <= Quantity.parse(capacity.get("storage") or 0).value:
-            return
+            return None
         grown = {"storage": str(Quantity(size * 10**9, BINARY_SI))}
         if (claim["status"].get("allocatedResources") or {}).get("storage") != grown["storage"]:
-            claim = copy_object(claim)
-            claim["status"]["allocatedResources"] = {**(claim["status"].get("allocatedResources") or {}), **grown}
-            claim = await self._client.update(CLAIMS, claim, subresource="status")
+            claim = await self._write_resize(claim, {"allocatedResources": grown}, _IN_PROGRESS, "Resizing")
         if capacity_bytes(volume) < size:
             node = self._node_of(volume)
             if node is None:
-                return
-            if has_kubelet(node):
-                as_image = is_image(volume["spec"]["local"]["path"])
-                try:
-                    await self._disks.make(
-                        node["metadata"]["name"], volume["metadata"]["name"], size, as_image=as_image
-                    )
-                except ApiError as error:
-                    why = f"node {node['metadata']['name']}: {error}"
-                    self._events.record(claim, "Warning", "VolumeResizeFailed", why)
-                    raise
+                return None
+            if has_kubelet(node) and not await self._grow(claim, volume, node["metadata"]["name"]):
+                return Requeue(COPY_RETRY_DELAY)
             larger = copy_object(volume)
             larger["spec"]["capacity"] = grown
             await self._client.update(VOLUMES, larger)
-        updated = copy_object(claim)
-        updated["status"]["capacity"] = {**capacity, **grown}
-        await self._client.update(CLAIMS, updated, subresource="status")
+        await self._write_resize(claim, {"capacity": {**capacity, **grown}})
         self._events.record(claim, "Normal", "VolumeResizeSuccessful", f"expanded the volume to {grown['storage']}")
+        return None
+
+    async def _grow(self, claim: Object, volume: Object, node: str) -> bool:
+        """Grow the volume on its Node. Return False if that has to wait until no Pod uses it. Raises ApiError."""
+        as_image = is_image(volume["spec"]["local"]["path"])
+        try:
+            await self._disks.make(node, volume["metadata"]["name"], requested_bytes(claim), as_image=as_image)
+        except ApiError as error:
+            if error.http_code == HTTPStatus.CONFLICT:
+                why = f"node {node} cannot resize a mounted file system; the volume grows when its Pods are restarted"
+                self._events.record(claim, "Normal", "FileSystemResizeRequired", why)
+                await self._write_resize(claim, {}, "NodeResizePending", "FileSystemResizePending", why)
+                return False
+            why = f"node {node}: {error}"
+            self._events.record(claim, "Warning", "VolumeResizeFailed", why)
+            await self._write_resize(claim, {}, _IN_PROGRESS, "ControllerResizeError", why)
+            raise
+        return True
+
+    async def _write_resize(
+        self, claim: Object, fields: Object, state: str = "", condition: str = "", message: str = ""
+    ) -> Object:
+        """Write status fields with the state of the expansion and its condition. Without a state, it has ended."""
+        status = {**claim["status"], **fields}
+        old = status.pop("conditions", None) or ()
+        status.pop("allocatedResourceStatuses", None)
+        conditions = [one for one in old if one["type"] not in _RESIZE_CONDITIONS or one["type"] == condition]
+        if state:
+            status["allocatedResourceStatuses"] = {"storage": state}
+            if not any(one["type"] == condition for one in conditions):
+                begun = {
+                    "type": condition,
+                    "status": "True",
+                    "lastTransitionTime": format_time(dt.datetime.now(dt.UTC)),
+                }
+                conditions.append(begun | ({"message": message} if message else {}))
+        status |= {"conditions": conditions} if conditions else {}
+        if status == claim["status"]:
+            return claim
+        return await self._client.update(CLAIMS, {**claim, "status": status}, subresource="status")
 
     # --- volumes ---------------------------------------------------------------------------------------------
 
@@ -232,6 +274,7 @@ class LocalProvisioner:
             except ApiError as error:
                 why = f"node {node['metadata']['name']}: {error}"
                 self._events.record(volume, "Warning", "VolumeFailedDelete", why)
+                metrics.ERRORS.inc(LOCAL_PROVISIONER, "delete")
                 raise
         await self._delete_volume(volume)
         return None

@@ -1,6 +1,7 @@
 """Resolve the dataSource of a `local` claim: a snapshot of a local volume, or another claim."""
 
 from dataclasses import dataclass
+from http import HTTPStatus
 
 from cluster.api.storage import snapshots as kinds
 from cluster.api.storage.claims import capacity_bytes, is_bound_to, is_fully_bound, requested_bytes, volume_mode
@@ -18,11 +19,15 @@ from cluster.controller_manager.volumes.local_volumes import (
 )
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import ApiError, NotFound
 
 
 class NoSource(Exception):
     """The data source is missing, not ready or incompatible. The message says why; the controller retries."""
+
+
+class SourceInUse(NoSource):
+    """The copy waits for the Pods that use its source."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,11 +50,17 @@ class LocalSource:
     async def copied(
         self, disks: NodeDisks, node: Object, name: str, size: int, *, live: bool = False
     ) -> VolumeLocation | None:
-        """Start or poll a copy. Return its location, or None while it is running. Raises ApiError."""
+        """Start or poll a copy. Return its location, or None while it is running. Raises SourceInUse or ApiError."""
         if not has_kubelet(node):
             return VolumeLocation(f"/{name}")
         host = node["metadata"]["name"]
-        return await disks.copy(host, name, size, self.name, as_image=self.is_image, live=live)
+        try:
+            return await disks.copy(host, name, size, self.name, as_image=self.is_image, live=live)
+        except ApiError as error:
+            if error.http_code != HTTPStatus.CONFLICT:
+                raise
+            text = f"waiting for node {host}: a pod of this node uses volume {self.name}; the copy starts when it ends"
+            raise SourceInUse(text) from error
 
 
 def of_volume(volume: Object) -> LocalSource:

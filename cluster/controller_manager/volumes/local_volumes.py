@@ -51,6 +51,8 @@ def unsupported_reason(claim: Object, storage_class: Object) -> str:
         return f"class {name} has the parameter {BACKING}: {backing}, which is neither directory nor image"
     if volume_mode(claim) == "Block" and backing != "image":
         return f"volumes of class {name} are directories: volumeMode Block needs a class with {BACKING}: image"
+    if spec.get("volumeAttributesClassName"):
+        return f"volumes of class {name} have no attributes to set: remove volumeAttributesClassName"
     if spec.get("selector"):
         return "claim Selector is not supported"
     if spec.get("dataSourceRef") and not spec.get("dataSource"):
@@ -58,6 +60,13 @@ def unsupported_reason(claim: Object, storage_class: Object) -> str:
     if not binds_late(storage_class):
         return f"class {name} needs volumeBindingMode WaitForFirstConsumer: volumes are created on the Pod's Node"
     return ""
+
+
+def ignored_parameters(storage_class: Object) -> str:
+    """Return a warning about the class's parameters that have no effect, or "" if there are none."""
+    names = sorted((storage_class.get("parameters") or {}).keys() - {BACKING})
+    text = f"class {storage_class['metadata']['name']} has parameters that have no effect: {', '.join(names)}"
+    return f"{text}; the only parameter is {BACKING}" if names else ""
 
 
 def wants_image(storage_class: Object) -> bool:
@@ -101,6 +110,7 @@ def volume_for(claim: Object, storage_class: Object, node: Object, location: Vol
             "storageClassName": class_of_claim(claim),
             "volumeMode": volume_mode(claim),
             "local": {"path": location.path},
+            **({"mountOptions": options} if (options := storage_class.get("mountOptions")) else {}),
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
             "claimRef": {
                 "kind": "PersistentVolumeClaim",

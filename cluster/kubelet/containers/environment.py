@@ -51,6 +51,11 @@ def expand_all(words: Iterable[str], variables: Mapping[str, str]) -> list[str]:
     return [expand(word, variables, budget) for word in words]
 
 
+def referenced_names(text: str) -> set[str]:
+    """Return the names in the $(NAME) references of a text."""
+    return {body[1:-1] for body in _REFERENCE.findall(text) if body.endswith(")")}
+
+
 def expand(text: str, variables: Mapping[str, str], budget: SizeBudget | None = None) -> str:
     """
     Expand $(NAME) references. $$ is a literal dollar sign, and unknown names are left unchanged.

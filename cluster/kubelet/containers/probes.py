@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 
 from cluster.kubelet.containers.handlers import HandlerFailed, HandlerNotRun, Handlers
+from cluster.kubelet.containers.probe_metrics import ProbeCounts
 from cluster.kubelet.pods.accessors import PodContainer, all_containers
 from cluster.kubelet.pods.plan import Observation, ProbeResults
 from cluster.kubelet.runtime.interface import Container, ContainerState
@@ -34,6 +35,8 @@ class PodProbes:
         self._ready: set[str] = set()
         self._failed: dict[str, str] = {}
         self._is_ending = False
+        self.counts: dict[tuple[str, str], ProbeCounts] = {}
+        """By container name and probe type."""
 
     def results(self) -> ProbeResults:
         return ProbeResults(frozenset(self._started), frozenset(self._ready), dict(self._failed))
@@ -153,6 +156,12 @@ class PodProbes:
 
     async def _once(self, kind: str, probe: Object, item: PodContainer, run: Container, ip: str) -> bool | None:
         """Run a probe once. Return None if it could not be run, which counts as neither success nor failure."""
+        began = time.monotonic()
+        result = await self._run(kind, probe, item, run, ip)
+        self.counts.setdefault((item.name, kind), ProbeCounts()).add(result, time.monotonic() - began)
+        return result
+
+    async def _run(self, kind: str, probe: Object, item: PodContainer, run: Container, ip: str) -> bool | None:
         seconds = int(probe.get("timeoutSeconds") or 1)
         try:
             # The runtime enforces the exec timeout itself. The extra second lets it report that.

@@ -177,7 +177,13 @@ def sandbox_spec(
 
 
 def security(
-    pod: Object, container: Object, image: Image, node: NodeView, users: IdRange | None = None, target_id: str = ""
+    pod: Object,
+    container: Object,
+    image: Image,
+    node: NodeView,
+    users: IdRange | None = None,
+    target_id: str = "",
+    volume_groups: Sequence[int] = (),
 ) -> ContainerSecurity:
     """Build the container's security settings. Raises ConfigurationError if runAsNonRoot is violated."""
     outer = pod["spec"].get("securityContext") or {}
@@ -206,7 +212,7 @@ def security(
         run_as_user=user if isinstance(user, int) else None,
         run_as_username=username,
         run_as_group=group if isinstance(group, int) else None,
-        supplemental_groups=supplemental_groups(pod),
+        supplemental_groups=supplemental_groups(pod, volume_groups),
         strict_groups=outer.get("supplementalGroupsPolicy") == "Strict",
         selinux=_selinux(own if own.get("seLinuxOptions") else outer),
         add_capabilities=tuple(capabilities.get("add") or ()),
@@ -247,6 +253,8 @@ class ContainerInputs:
     env: Mapping[str, str]
     mounts: tuple[Mount, ...]
     given: ContainerDevices = field(default_factory=ContainerDevices)
+    volume_groups: tuple[int, ...] = ()
+    """Supplemental groups from the annotations of the pod's PersistentVolumes."""
     target_id: str = ""
     users: IdRange | None = None
     placement: tuple[str, str] = ("", "")
@@ -286,7 +294,7 @@ def container_spec(pod: Object, item: PodContainer, inputs: ContainerInputs, nod
             cpuset_cpus=inputs.placement[0],
             cpuset_mems=inputs.placement[1],
         ),
-        security=security(pod, container, inputs.image, node, inputs.users, inputs.target_id),
+        security=security(pod, container, inputs.image, node, inputs.users, inputs.target_id, inputs.volume_groups),
         stdin=bool(container.get("stdin")),
         stdin_once=bool(container.get("stdinOnce")),
         tty=bool(container.get("tty")),

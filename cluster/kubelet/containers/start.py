@@ -131,6 +131,7 @@ class ContainerStart:
                 target_id=self._target(container, observed),
                 users=self.pod_resources.sandbox.namespaces.users,
                 placement=self.node.exclusive.placement(uid_of(self.pod), start.container.name),
+                volume_groups=tuple(v.group for v in self.pod_resources.volumes.values() if v.group is not None),
             )
             spec = container_spec(self.pod, start.container, inputs, self.node.view)
         except ImageError as error:

@@ -111,7 +111,6 @@ class CsiVolumes:
             source.read_only,
             is_block=source.is_block,
             is_own_disk=True,
-            is_measured=not source.is_block,
             has_driver=True,
         )
 

@@ -204,6 +204,9 @@ def _container_status(pod: Object, container: PodContainer, observed: Observatio
     }
     if run is not None and run.id:
         entry["containerID"] = f"containerd://{run.id}"
+    if run is not None and run.user is not None:
+        groups = {"supplementalGroups": list(run.user.groups)} if run.user.groups else {}
+        entry["user"] = {"linux": {"uid": run.user.uid, "gid": run.user.gid, **groups}}
     if mounts := container.spec.get("volumeMounts"):
         entry["volumeMounts"] = [_mount_status(mount, inputs.recursive_read_only) for mount in mounts]
     if container.kind is not ContainerKind.EPHEMERAL:

@@ -24,6 +24,7 @@ from cluster.kubelet.pods.accessors import (
     is_being_deleted,
     is_static,
     is_terminal,
+    restart_policy,
     uid_of,
 )
 from cluster.kubelet.pods.observed_state import PodView
@@ -80,6 +81,8 @@ class PodWorker:
         self._replacements = Replacements()
         self._failures = 0
         self._files_changed = False
+        self._unusable_sandboxes: dict[str, str] = {}
+        """Sandbox ID -> why it must be replaced."""
         self._retry_at: dict[str, float] = {}
         self.probes = PodProbes(node.handlers, self.wake, self._record)
         if is_being_deleted(pod) or is_terminal(pod):
@@ -118,6 +121,11 @@ class PodWorker:
             self.wake()
         if not rejection:
             self.node.on_resources_freed()
+
+    def replace_sandbox(self, sandbox_id: str, why: str) -> None:
+        """Stop a sandbox at the next sync. The restart policy decides whether the pod gets a new one."""
+        self._unusable_sandboxes = {sandbox_id: why}
+        self.wake()
 
     def remove(self) -> None:
         """Handle deletion of the pod from the API by terminating whatever is left."""
@@ -280,6 +288,8 @@ class PodWorker:
             self._verdict = ("DeadlineExceeded", message)
             self._end()
             return 0.0
+        if await self._stop_unusable_sandbox():
+            return 0.0
         results, actuated = self.probes.results(), self.resize.resources.actuated
         plan = plan_pod(self.pod, self.observed, results, self._backoff, now, actuated)
         if plan.finished:
@@ -300,6 +310,19 @@ class PodWorker:
         if changed and not self._retry_at:
             return 0.0 if self._has_more(plan) else _until(times, self.node.clock())
         return _until(times, self.node.clock())
+
+    async def _stop_unusable_sandbox(self) -> bool:
+        sandbox = self.observed.sandbox
+        if sandbox is None or not sandbox.ready or sandbox.id not in self._unusable_sandboxes:
+            return False
+        why = self._unusable_sandboxes[sandbox.id]
+        self._event("Warning", "SandboxChanged", why)
+        if restart_policy(self.pod) == "Always":  # other pods are killed, because a clean exit would count as success
+            await stop_pod(self.node, self.pod, self._view, GracePeriod(), self._record)
+        else:
+            await self.node.runtime.stop_sandbox(sandbox.id)
+        self._unusable_sandboxes = {}
+        return True
 
     def _has_more(self, plan: PodPlan) -> bool:
         """Return whether the plan needs an immediate follow-up sync, as after a kill or a new sandbox."""

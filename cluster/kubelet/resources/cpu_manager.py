@@ -73,7 +73,10 @@ class CpuManager:
         return NO_CPUS.union(*(cpus for containers in self._assignments.values() for cpus in containers.values()))
 
     def of(self, uid: str, container: str) -> CpuSet:
-        return self._assignments.get(uid, {}).get(container) or self.shared
+        return self.exclusive(uid, container) or self.shared
+
+    def exclusive(self, uid: str, container: str) -> CpuSet:
+        return self._assignments.get(uid, {}).get(container, NO_CPUS)
 
     def _reusable(self, pod: Object) -> CpuSet:
         """Return the CPUs of the pod's init containers that no sidecar or app container holds."""

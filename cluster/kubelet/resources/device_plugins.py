@@ -159,6 +159,20 @@ class DevicePlugins:
             for resource in self._allocations.resources
         }
 
+    def healthy(self) -> list[tuple[str, str, Nodes]]:
+        """Return the resource, ID and NUMA nodes of every healthy device, including allocated ones."""
+        plugins = self._plugins.values()
+        return [self._located(plugin.resource, device) for plugin in plugins for device in sorted(plugin.healthy)]
+
+    def assigned(self, uid: str, container: str) -> list[tuple[str, str, Nodes]]:
+        """Return the resource, ID and NUMA nodes of each device of a container."""
+        allocations = self._allocations.of(uid, container)
+        return [self._located(held.resource, device) for held in allocations for device in sorted(held.devices)]
+
+    def _located(self, resource: str, device: str) -> tuple[str, str, Nodes]:
+        plugin = self._plugins.get(resource)
+        return resource, device, plugin.places.get(device, NOWHERE) if plugin is not None else NOWHERE
+
     def holds(self, pod: Object) -> set[str]:
         """Return the resources of which the pod has devices."""
         return {held.resource for held in self._allocations.held if held.pod == uid_of(pod)}

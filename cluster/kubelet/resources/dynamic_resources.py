@@ -26,6 +26,7 @@ from cluster.kubelet.resources.resource_claims import (
     cdi_devices,
     claim_names,
     drivers_of,
+    used_devices,
 )
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
@@ -174,7 +175,9 @@ class DynamicResources:
                 reported = await self._driver(name).call("NodePrepareResources", driver_claims, api.PrepareResponse)
                 for claim in driver_claims:
                     devices[claim.uid] += [
-                        PreparedDevice(tuple(d.request_names), tuple(d.cdi_device_ids))
+                        PreparedDevice(
+                            tuple(d.request_names), tuple(d.cdi_device_ids), name, d.pool_name, d.device_name
+                        )
                         for d in reported.claims[claim.uid].devices
                     ]
             for claim in waiting:
@@ -206,6 +209,14 @@ class DynamicResources:
         claims = [claim for claim in self._claims.values() if uid_of(pod) in claim.pods]
         return cdi_devices(container, pod, claims)
 
+    def prepared_for(self, pod: Object, container: Object) -> list[tuple[PreparedClaim, list[PreparedDevice]]]:
+        """Return the container's claims and devices, or nothing while the pod's claims are not prepared."""
+        claims = [claim for claim in self._claims.values() if uid_of(pod) in claim.pods]
+        try:
+            return list(used_devices(container, pod, claims))
+        except DevicesMissing:
+            return []
+
     async def release(self, uid: str) -> None:
         """Release a terminated pod's claims, unpreparing those no other pod uses. Raises DevicesMissing or OSError."""
         if not any(uid in claim.pods for claim in self._claims.values()):
@@ -233,7 +244,8 @@ class DynamicResources:
             claims = [
                 PreparedClaim(
                     row["namespace"], row["name"], row["uid"], set(row["drivers"]), set(row["pods"]),
-                    [PreparedDevice(d["requests"], d["cdi"]) for d in row["devices"]], row["prepared"],
+                    [PreparedDevice(d["requests"], d["cdi"], *d.get("id", ())) for d in row["devices"]],
+                    row["prepared"],
                 )
                 for row in rows
             ]  # fmt: skip
@@ -248,7 +260,8 @@ class DynamicResources:
         rows = [
             {"namespace": c.namespace, "name": c.name, "uid": c.uid, "drivers": sorted(c.drivers),
              "pods": sorted(c.pods), "prepared": c.is_prepared,
-             "devices": [{"requests": list(d.requests), "cdi": list(d.cdi)} for d in c.devices]}
+             "devices": [{"requests": list(d.requests), "cdi": list(d.cdi), "id": [d.driver, d.pool, d.name]}
+                         for d in c.devices]}
             for c in self._claims.values()
         ]  # fmt: skip
         self._state.parent.mkdir(parents=True, exist_ok=True)

@@ -17,6 +17,8 @@ from cluster.kubelet.pods.accessors import ContainerKind, PodContainer, uid_of
 from cluster.kubelet.resources.cpu_assignment import take
 from cluster.kubelet.resources.cpu_manager import CpuManager, ResourcesRefused, containers_in_order, exclusive_cpu_count
 from cluster.kubelet.resources.cpu_topology import (
+    NO_CPUS,
+    CpuSet,
     Topology,
     cpu_list,
     numa_nodes,
@@ -24,7 +26,7 @@ from cluster.kubelet.resources.cpu_topology import (
     read_numa_memory,
     read_topology,
 )
-from cluster.kubelet.resources.memory_manager import MemoryManager
+from cluster.kubelet.resources.memory_manager import Block, MemoryManager
 from cluster.kubelet.resources.numa_hints import NONE, NOWHERE, Hint, Nodes, merge
 from cluster.kubelet.resources.requests_and_limits import amounts, is_extended, pod_requests
 from cluster.machinery.objects import Object
@@ -163,6 +165,16 @@ class ExclusiveResources:
         if not allowed:
             raise ResourcesRefused("TopologyAffinityError", "Resources cannot be allocated with Topology locality")
         return nodes
+
+    def assigned(self, uid: str, container: str) -> tuple[CpuSet, Block | None]:
+        """Return the container's exclusive CPUs and pinned memory."""
+        cpus = self._cpus.exclusive(uid, container) if self._cpus is not None else NO_CPUS
+        return cpus, self._memory.block(uid, container) if self._memory is not None else None
+
+    def allocatable(self) -> tuple[CpuSet, Mapping[int, int]]:
+        """Return the CPUs, and the bytes by NUMA node, that the managers can assign, including assigned ones."""
+        cpus = frozenset(self._cpus.topology) - self._cpus.reserved if self._cpus is not None else NO_CPUS
+        return cpus, self._memory.capacity if self._memory is not None else {}
 
     def placement(self, uid: str, container: str) -> tuple[str, str]:
         """Return the CPUs and NUMA nodes for the container's cpuset. An empty string means no change."""

@@ -87,8 +87,11 @@ class MemoryManager:
 
     def of(self, uid: str, container: str) -> Nodes | None:
         """Return the container's NUMA nodes, or None if it is not pinned."""
-        block = self._assignments.get(uid, {}).get(container)
+        block = self.block(uid, container)
         return None if block is None else block.nodes
+
+    def block(self, uid: str, container: str) -> Block | None:
+        return self._assignments.get(uid, {}).get(container)
 
     def retain_only(self, pods: Collection[str]) -> None:
         """Release the memory of all pods except these. Raises OSError."""

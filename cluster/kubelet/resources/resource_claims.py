@@ -69,6 +69,9 @@ class PreparedDevice:
     requests: Sequence[str]
     """The claim's requests that the device satisfies. Empty means all."""
     cdi: Sequence[str]
+    driver: str = ""
+    pool: str = ""
+    name: str = ""
 
 
 @dataclass(slots=True)
@@ -87,19 +90,26 @@ class PreparedClaim:
 
 def cdi_devices(container: Object, pod: Object, claims: Sequence[PreparedClaim]) -> tuple[str, ...]:
     """Return the CDI devices to pass to the runtime for a container. Raises DevicesMissing."""
+    used = used_devices(container, pod, claims)
+    return tuple(dict.fromkeys(cdi for _, devices in used for device in devices for cdi in device.cdi))
+
+
+def used_devices(
+    container: Object, pod: Object, claims: Sequence[PreparedClaim]
+) -> Iterator[tuple[PreparedClaim, list[PreparedDevice]]]:
+    """Yield each claim that a container uses, with the container's devices of it. Raises DevicesMissing."""
     names = {found.wanted: found.name for found in claim_names(pod)}
     by_name = {claim.name: claim for claim in claims}
-    given: dict[str, None] = {}
     for use in (container.get("resources") or {}).get("claims") or ():
         name = names.get(use["name"])
         if name is None:
             continue
         if name not in by_name:
             raise DevicesMissing(f"ResourceClaim {name} is not prepared")
-        request = use.get("request") or ""
-        for device in by_name[name].devices:
-            # A prioritized request is reported with the chosen subrequest, such as `gpu/large`.
-            reported = {part for one in device.requests for part in (one, one.partition("/")[0])}
-            if not request or not reported or request in reported:
-                given |= dict.fromkeys(device.cdi)
-    return tuple(given)
+        yield by_name[name], [one for one in by_name[name].devices if _satisfies(one, use.get("request") or "")]
+
+
+def _satisfies(device: PreparedDevice, request: str) -> bool:
+    # A prioritized request is reported with the chosen subrequest, such as `gpu/large`.
+    reported = {part for one in device.requests for part in (one, one.partition("/")[0])}
+    return not request or not reported or request in reported

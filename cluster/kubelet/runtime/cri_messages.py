@@ -15,6 +15,7 @@ from cluster.kubelet.runtime.interface import (
     IdRange,
     Image,
     LinuxResources,
+    LinuxUser,
     Mount,
     Namespaces,
     RuntimeCondition,
@@ -226,6 +227,7 @@ def read_summary(item: Any) -> ContainerSummary:
 
 
 def read_container(status: Any) -> Container:
+    user = status.user.linux
     return Container(
         id=status.id,
         sandbox_id="",
@@ -247,6 +249,7 @@ def read_container(status: Any) -> Container:
             Mount(m.container_path, m.host_path, m.readonly, _PROPAGATION_NAMES.get(m.propagation, "None"))
             for m in status.mounts
         ),
+        user=LinuxUser(user.uid, user.gid, tuple(user.supplemental_groups)) if status.user.HasField("linux") else None,
     )
 
 

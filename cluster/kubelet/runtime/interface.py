@@ -233,6 +233,15 @@ class ContainerSummary:
 
 
 @dataclass(frozen=True, slots=True)
+class LinuxUser:
+    """The identity with which a container's first process was started."""
+
+    uid: int
+    gid: int
+    groups: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class Container:
     """One container as observed in full."""
 
@@ -255,6 +264,8 @@ class Container:
     log_path: str = ""
     """Absolute."""
     mounts: tuple[Mount, ...] = ()
+    user: LinuxUser | None = None
+    """None if the runtime does not report it."""
 
     @property
     def restart_count(self) -> int:

@@ -4,6 +4,7 @@
     GET    /hanse/volumes                    {"capacity": BYTES, "available": BYTES, "volumes": {NAME: BYTES}}
     PUT    /hanse/volumes/pvc-UID?bytes=N    {"path": …, "limited": whether N is enforced};
                                              507 if space is insufficient; backing=image for a disk image
+                                             409 if the image can only grow when no pod uses it
                                              from=NAME copies another volume: {"path": null} until that finishes,
                                              409 while a pod uses the source, unless live=yes
     DELETE /hanse/volumes/pvc-UID
@@ -16,7 +17,8 @@ import orjson
 from aiohttp import web
 
 from cluster.kubelet.volumes import project_quotas
-from cluster.kubelet.volumes.local_directories import NAME, InUse, LocalDirectories, NoSpace
+from cluster.kubelet.volumes.local_directories import NAME, LocalDirectories, NoSpace
+from cluster.kubelet.volumes.volume import InUse
 
 MAX_BYTES = 2**63 - 1
 
@@ -39,6 +41,8 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
                 if source := request.query.get("from", ""):
                     return await _copy(directories, request, parts[1], source, as_image=backing == "image")
                 path = await directories.make(parts[1], _bytes(request), as_image=backing == "image")
+            except InUse as rejection:
+                raise web.HTTPConflict(text=f"{rejection}\n") from rejection
             except NoSpace as rejection:
                 raise web.HTTPInsufficientStorage(text=f"{rejection}\n") from rejection
             return _json(await _describe(path, as_image=backing == "image"))
@@ -58,8 +62,6 @@ async def _copy(
     live = request.query.get("live") == "yes"
     try:
         path = await directories.copy(name, _bytes(request), source, as_image=as_image, live=live)
-    except InUse as rejection:
-        raise web.HTTPConflict(text=f"{rejection}\n") from rejection
     except FileNotFoundError as rejection:
         raise web.HTTPNotFound(text=f"{rejection}\n") from rejection
     made = {"path": None} if path is None else await _describe(path, as_image=as_image)

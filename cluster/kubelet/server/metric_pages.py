@@ -4,13 +4,15 @@ import asyncio
 import logging
 from collections.abc import Sequence
 
+from cluster import prometheus_text
 from cluster.client.metrics import exposition
 from cluster.kubelet import series
+from cluster.kubelet.containers.probe_metrics import probe_page
 from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.node import cadvisor
 from cluster.kubelet.node.resource_metrics import resource_metrics
 from cluster.kubelet.node.stats import Rates, Running, read_node_usage
-from cluster.kubelet.pods.accessors import uid_of
+from cluster.kubelet.pods.accessors import uid_of, used_volumes
 from cluster.kubelet.runtime.interface import ContainerRuntimeError, ContainerState
 from cluster.kubelet.server import service_metrics
 from cluster.kubelet.volumes.manager import plugin_of
@@ -32,7 +34,9 @@ class MetricPages:
             case []:
                 return await self._kubelet_metrics()
             case ["probes"]:
-                return exposition()
+                return probe_page((worker.pod, worker.probes.counts) for worker in self._kubelet.workers.values())
+            case ["slis"]:
+                return self._indicators()
             case ["resource"]:
                 return await self._resource()
             case ["cadvisor"]:
@@ -50,13 +54,22 @@ class MetricPages:
             if run.state is ContainerState.RUNNING
         ]
 
+    def _indicators(self) -> str:
+        """Render the state of the health checks: `ping` is what /healthz answers."""
+        checks = {"ping": True, "container-runtime": not self._kubelet.registration.runtime_error}
+        name = "kubernetes_healthcheck"
+        samples = [
+            prometheus_text.sample(name, {"name": one, "type": "healthz"}, int(ok)) for one, ok in checks.items()
+        ]
+        return prometheus_text.page(prometheus_text.family(name, "gauge", samples, "The result of a health check."))
+
     async def _kubelet_metrics(self) -> str:
         workers = self._kubelet.workers.values()
         series.RUNNING_PODS.set(sum(w.observed.sandbox is not None and w.observed.sandbox.ready for w in workers))
         states = [run.state for worker in workers for run in worker.observed.containers]
         for state in ContainerState:
             series.RUNNING_CONTAINERS.set(states.count(state), state.value)
-        wanted = [(worker, one) for worker in workers for one in worker.pod["spec"].get("volumes") or ()]
+        wanted = [(worker, one) for worker in workers for one in used_volumes(worker.pod)]
         made = self._kubelet.node.volumes.of_pod
         series.count_volumes(
             [plugin_of(one) for _, one in wanted],

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from cluster.api import resources
 from cluster.api.node_terms import node_term
-from cluster.api.storage.claims import is_fully_bound, volume_mode
+from cluster.api.storage.claims import annotation, is_fully_bound, volume_mode
 from cluster.api.storage.cloud_volumes import as_csi
 from cluster.kubelet.pods.accessors import all_containers, uid_of
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
@@ -18,6 +18,8 @@ from cluster.machinery.status_errors import ApiError
 
 CLAIMS, VOLUMES = resources.named("persistentvolumeclaims"), resources.named("persistentvolumes")
 PROTECTION = "kubernetes.io/pvc-protection"
+GROUP = "pv.beta.kubernetes.io/gid"
+MOUNT_OPTIONS = "volume.beta.kubernetes.io/mount-options"
 
 
 class ClaimError(VolumeError):
@@ -37,6 +39,12 @@ class BoundVolume(NamedTuple):
     @property
     def is_block(self) -> bool:
         return volume_mode(self.volume) == "Block"
+
+    @property
+    def group(self) -> int | None:
+        """The group in the volume's annotation. As upstream, a value that is not a group ID has no effect."""
+        text = annotation(self.volume, GROUP) or ""
+        return int(text) if text.isascii() and text.isdigit() and len(text) <= 10 and int(text) < 2**31 else None
 
 
 def claim_name(pod: Object, volume: Object) -> str:
@@ -58,9 +66,17 @@ async def bound_volume(objects: ApiObjects | None, pod: Object, volume: Object) 
         found = await _volume(objects, claim)
     except ClaimError as error:
         raise ClaimError(f"error processing PVC {namespace}/{name}: {error}") from error
-    bound = BoundVolume(as_csi(found), claim, bool((volume.get("persistentVolumeClaim") or {}).get("readOnly")))
+    bound = BoundVolume(
+        as_csi(_with_mount_options(found)), claim, bool((volume.get("persistentVolumeClaim") or {}).get("readOnly"))
+    )
     _check_mode(pod, volume["name"], bound)
     return bound
+
+
+def _with_mount_options(volume: Object) -> Object:
+    """Apply the older annotation, which takes precedence over spec.mountOptions."""
+    text = annotation(volume, MOUNT_OPTIONS)
+    return {**volume, "spec": {**volume["spec"], "mountOptions": text.split(",")}} if text else volume
 
 
 def check_node_affinity(bound: BoundVolume, node: Object) -> None:

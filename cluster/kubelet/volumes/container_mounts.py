@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-from cluster.kubelet.containers.environment import expand
+from cluster.kubelet.containers.environment import expand, referenced_names
 from cluster.kubelet.runtime.interface import Device, Mount
 from cluster.kubelet.volumes.sub_paths import OutsideVolume, bind_sub_path
 from cluster.kubelet.volumes.volume import Volume, VolumeError
@@ -59,6 +59,9 @@ def container_mounts(
         host = volume.path
         sub_path = wanted.get("subPath") or ""
         if wanted.get("subPathExpr"):
+            # Otherwise the pods that lack the variable would share a directory without noticing.
+            if missing := sorted(name for name in referenced_names(wanted["subPathExpr"]) if not env.get(name)):
+                raise VolumeError(f"missing value for {', '.join(missing)}")
             sub_path = expand(wanted["subPathExpr"], env)
         if sub_path:
             target = pod_dir / "volume-subpaths" / wanted["name"] / container["name"] / str(index)

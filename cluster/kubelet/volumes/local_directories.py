@@ -22,6 +22,7 @@ from cluster.kubelet.volumes import project_quotas
 from cluster.kubelet.volumes.disk_usage import bytes_below
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked
 from cluster.kubelet.volumes.local_images import grow_image, make_image
+from cluster.kubelet.volumes.volume import InUse
 from cluster.process.cancellation import run_uninterrupted
 from cluster.process.file_trees import discard_tree, remove_tree
 
@@ -39,10 +40,6 @@ RETRY_SECONDS = 10.0
 
 class NoSpace(Exception):
     """The disk has less free space than the volume needs. Use another node, a smaller claim or a larger disk."""
-
-
-class InUse(Exception):
-    """A pod is using the volume to be copied. Stop the pod or request a live copy."""
 
 
 class DiskCapacity(NamedTuple):
@@ -73,7 +70,7 @@ class LocalDirectories:
         return self._root / ".deleted"
 
     async def make(self, name: str, size: int, *, as_image: bool = False) -> Path:
-        """Create or grow a volume and return its directory or disk image. Raises NoSpace, VolumeError or OSError."""
+        """Create or grow a volume and return its directory or image. Raises InUse, NoSpace, VolumeError or OSError."""
         async with self._lock:
             return await run_uninterrupted(asyncio.to_thread(self._make, name, size, as_image))
 

@@ -6,6 +6,7 @@ from pathlib import Path
 from cluster.kubelet.volumes import disks
 from cluster.kubelet.volumes.loop_devices import device_of, fit
 from cluster.kubelet.volumes.mounts import is_mounted_disk
+from cluster.kubelet.volumes.volume import InUse, VolumeError
 
 
 def make_image(file: Path, size: int) -> None:
@@ -14,14 +15,19 @@ def make_image(file: Path, size: int) -> None:
 
 
 def grow_image(file: Path, size: int) -> None:
-    """Grow an image and its file system, even while in use. Never shrinks. Raises VolumeError or OSError."""
+    """Grow an image and its file system, even while in use. Never shrinks. Raises InUse, VolumeError or OSError."""
     before = file.stat().st_size
     if size > before:
         _allocate(file, before, size)
     if (device := device_of(file)) is not None:
         fit(device)
         if is_mounted_disk(device):
-            disks.grow(device, disks.kind_of(device))
+            try:
+                disks.grow(device, disks.kind_of(device))
+            except VolumeError as error:
+                if "Permission denied" not in str(error):
+                    raise
+                raise InUse("this host cannot resize a mounted file system") from error
 
 
 def _allocate(file: Path, before: int, size: int) -> None:

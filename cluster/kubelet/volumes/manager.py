@@ -20,11 +20,11 @@ from cluster.kubelet.csi.requests import of_pod_volume, of_volume
 from cluster.kubelet.csi.volumes import CsiVolumes
 from cluster.kubelet.pods.accessors import uid_of, used_volumes
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
-from cluster.kubelet.resources.requests_and_limits import parse_amount
 from cluster.kubelet.size_budget import SizeBudget
 from cluster.kubelet.volumes import nfs
 from cluster.kubelet.volumes.atomic_writer import write_files
 from cluster.kubelet.volumes.claims import BoundVolume, ClaimError, bound_volume, check_node_affinity, claim_name
+from cluster.kubelet.volumes.empty_dirs import make_empty_dir
 from cluster.kubelet.volumes.host_paths import check_host_path
 from cluster.kubelet.volumes.mounts import mount_tmpfs, mounts_below, remove_mount_points, unmount
 from cluster.kubelet.volumes.persistent import LOCAL, PersistentVolumes
@@ -169,7 +169,7 @@ class Volumes:
                     found = await self._csi.claimed(pod, bound, again=again)
                 else:
                     found = await self._persistent.set_up(pod, bound)
-                return dataclasses.replace(found, claim=bound.claim["metadata"]["name"])
+                return dataclasses.replace(found, claim=bound.claim["metadata"]["name"], group=bound.group)
             except (MountError, NodeFull):
                 raise
             except (VolumeError, OSError) as error:
@@ -182,8 +182,9 @@ class Volumes:
             raise VolumeError(f"volume source {', '.join(k for k in volume if k != 'name')} is not supported here")
         path = self.pod_dir(uid_of(pod)) / "volumes" / f"kubernetes.io~{_KINDS[kind]}" / volume["name"]
         if kind == "emptyDir":
-            await asyncio.to_thread(make_empty_dir, path, volume["emptyDir"], group)
-            return Volume(path, is_own_disk=volume["emptyDir"].get("medium") == "Memory")
+            memory = facts.node_allocatable.get("memory", 0)
+            await asyncio.to_thread(make_empty_dir, path, pod, volume["emptyDir"], group, memory)
+            return Volume(path, is_own_disk=bool(volume["emptyDir"].get("medium")))
         tokens = await self._tokens(pod, volume)
         namespace = pod["metadata"]["namespace"]
         sources = FileSources(
@@ -258,13 +259,3 @@ def _write_volume(path: Path, files: Mapping[str, Any], group: int | None, in_me
         path.mkdir(parents=True, exist_ok=True)
         mount_tmpfs(path)
     write_files(path, files, group)
-
-
-def make_empty_dir(path: Path, source: Object, group: int | None) -> None:
-    path.mkdir(parents=True, exist_ok=True)
-    if source.get("medium") == "Memory" and not os.path.ismount(path):
-        limit = source.get("sizeLimit")
-        mount_tmpfs(path, int(parse_amount(limit)) if limit else 0)
-    path.chmod(0o777 if group is None else 0o2777)
-    if group is not None:
-        os.chown(path, -1, group)

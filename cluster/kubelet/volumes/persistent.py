@@ -43,6 +43,9 @@ class PersistentVolumes:
             raise VolumeError(f"PersistentVolume {bound.name} uses volumeMode Block, which its type does not support")
         if host := spec.get("hostPath"):
             await asyncio.to_thread(check_host_path, host["path"], host.get("type") or "")
+            if spec.get("mountOptions"):
+                text = f"The mount options of volume {bound.name} have no effect, because it is a hostPath volume"
+                self._warn(pod, "UnsupportedMountOption", text)
             return Volume(Path(host["path"]), bound.read_only, is_measured=False)
         if spec.get("local"):
             turn = self._locks.setdefault(bound.name, asyncio.Lock())
@@ -59,7 +62,7 @@ class PersistentVolumes:
         uid, name = uid_of(pod), bound.name
         if bound.is_block:
             device = await run_uninterrupted(asyncio.to_thread(self._disks.device_of, bound.volume, uid))
-            return Volume(device, bound.read_only, is_block=True, is_measured=False)
+            return Volume(device, bound.read_only, is_block=True)
         target = self._pods_dir / uid / "volumes" / LOCAL / name
         if await asyncio.to_thread(is_mount_point, target):
             return Volume(target, bound.read_only, is_own_disk=True)

@@ -41,6 +41,9 @@ class Measured(NamedTuple):
 
 def measure(volume: Volume) -> VolumeUsage:
     """Measure a volume. On a shared disk, usage counts only the volume's files. Blocking. Raises OSError."""
+    if volume.is_block:  # only the application knows which blocks are in use
+        with volume.path.open("rb", buffering=0) as device:
+            return VolumeUsage(device.seek(0, os.SEEK_END), 0, 0, 0, 0, 0)
     disk = os.statvfs(volume.path)
     size = disk.f_frsize
     disk_usage = VolumeUsage(
@@ -103,6 +106,8 @@ def _entry(pod: Object, name: str, volume: Volume, measured: Measured) -> Object
         "inodesUsed": usage.inodes_used,
         "name": name,
     }
+    if volume.is_block:
+        entry = {field: entry[field] for field in ("time", "capacityBytes", "name")}
     if volume.claim:
         entry["pvcRef"] = {"name": volume.claim, "namespace": pod["metadata"]["namespace"]}
     return entry
@@ -127,6 +132,7 @@ def claim_metrics(entries: Iterable[Object]) -> str:
         samples = [
             prometheus_text.sample(name, {"namespace": namespace, "persistentvolumeclaim": claim}, entry[field])
             for (namespace, claim), entry in claims.items()
+            if field in entry
         ]
         lines += prometheus_text.family(name, "gauge", samples, text)
     return prometheus_text.page(lines)

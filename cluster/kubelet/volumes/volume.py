@@ -21,6 +21,10 @@ class MountError(VolumeError):
         super().__init__(f'{step} failed for volume "{volume}" : {error}')
 
 
+class InUse(Exception):
+    """The volume cannot be copied or expanded while a pod uses it."""
+
+
 class NodeFull(VolumeError):
     """The node has reached a driver's volume limit. The pod fails, so that it can be recreated elsewhere."""
 
@@ -33,6 +37,8 @@ class Volume:
     """`path` is a device."""
     claim: str = ""
     """Name of the volume's PersistentVolumeClaim."""
+    group: int | None = None
+    """The supplemental group that the PersistentVolume's annotation gives to the pod's containers."""
     is_own_disk: bool = False
     """Whether the volume's usage equals the usage of its file system."""
     is_measured: bool = True

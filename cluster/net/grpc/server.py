@@ -1,5 +1,5 @@
 """
-A minimal gRPC server for unary calls with small messages on a Unix socket, for plugin registration.
+A minimal gRPC server for unary calls with small requests on a Unix socket, for the kubelet's plugins and agents.
 
 Source: RFC 9113; grpc, doc/PROTOCOL-HTTP2.md.
 """
@@ -39,6 +39,10 @@ class _Stream:
     path: str = ""
     reader: MessageReader = field(default_factory=lambda: MessageReader(MAX_MESSAGE))
     message: bytes | None = None
+    credit: int = 0
+    """Window updates received, less the bytes sent. The stream's window is this plus the initial window."""
+    unsent: memoryview | None = None
+    """The rest of the response, once its headers are sent."""
 
 
 class ServerConnection(asyncio.Protocol):
@@ -49,6 +53,7 @@ class ServerConnection(asyncio.Protocol):
         self._greeting = b""
         self._reader = frames.FrameReader()
         self._streams: dict[int, _Stream] = {}
+        self._window = self._initial_window = frames.DEFAULT_WINDOW
         self._responding: set[asyncio.Task[None]] = set()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -99,14 +104,23 @@ class ServerConnection(asyncio.Protocol):
                     self._write(frames.window_update(0, len(payload)))
                 self._on_data(flags, stream, frames.content(kind, flags, payload))
             case frames.SETTINGS if not flags & frames.ACK:
-                frames.read_settings(payload)
+                given = dict(frames.read_settings(payload))
+                self._initial_window = given.get(frames.INITIAL_WINDOW_SIZE, self._initial_window)
                 self._write(frames.frame(frames.SETTINGS, frames.ACK, 0))
+                self._send_responses()
+            case frames.WINDOW_UPDATE:
+                increment = frames.number(payload) & frames.MAX_WINDOW
+                if stream == 0:
+                    self._window += increment
+                elif stream in self._streams:
+                    self._streams[stream].credit += increment
+                self._send_responses()
             case frames.PING if not flags & frames.ACK:
                 self._write(frames.frame(frames.PING, frames.ACK, 0, payload))
             case frames.RST_STREAM:
                 self._streams.pop(stream, None)
             case _:
-                pass  # window updates and unknown frame types
+                pass  # priorities and unknown frame types
 
     def _on_headers(self, flags: int, stream: int) -> None:
         if flags & frames.END_HEADERS:
@@ -136,12 +150,25 @@ class ServerConnection(asyncio.Protocol):
         except GrpcError as error:
             self._refuse(stream, error)
             return
-        if self._streams.pop(stream, None) is not None:
-            self._write(
-                frames.frame(frames.HEADERS, frames.END_HEADERS, stream, _RESPONSE_HEADERS)
-                + frames.frame(frames.DATA, 0, stream, framed(response))
-                + self._trailers_frame(stream, response_block((("grpc-status", "0"),)))
-            )
+        if stream in self._streams:
+            self._write(frames.frame(frames.HEADERS, frames.END_HEADERS, stream, _RESPONSE_HEADERS))
+            call.unsent = memoryview(framed(response))
+            self._send_responses()
+
+    def _send_responses(self) -> None:
+        """Send as much of each response as the client's flow control windows allow."""
+        for stream, call in list(self._streams.items()):
+            while call.unsent:
+                room = min(self._window, self._initial_window + call.credit, frames.DEFAULT_FRAME_SIZE)
+                if room <= 0:
+                    break
+                part, call.unsent = call.unsent[:room], call.unsent[room:]
+                self._window -= len(part)
+                call.credit -= len(part)
+                self._write(frames.frame(frames.DATA, 0, stream, bytes(part)))
+                if not call.unsent:
+                    del self._streams[stream]
+                    self._write(self._trailers_frame(stream, response_block((("grpc-status", "0"),))))
 
     def _refuse(self, stream: int, error: GrpcError) -> None:
         if self._streams.pop(stream, None) is not None:

@@ -10,6 +10,7 @@ import hashlib
 import math
 from dataclasses import dataclass
 
+from cluster.kubelet.containers.specs import supplemental_groups
 from cluster.kubelet.pods.accessors import (
     ContainerKind,
     PodContainer,
@@ -20,7 +21,7 @@ from cluster.kubelet.pods.accessors import (
 )
 from cluster.kubelet.pods.plan import Observation, ProbeResults, Waiting
 from cluster.kubelet.pods.status import StatusInputs, build_status
-from cluster.kubelet.runtime.interface import Container, ContainerState, Sandbox
+from cluster.kubelet.runtime.interface import Container, ContainerState, LinuxUser, Sandbox
 from cluster.machinery.objects import Object
 
 RUN_SECONDS = "hollow.hanse.io/run-seconds"
@@ -49,11 +50,13 @@ def run_seconds(text: str) -> float:
 
 
 def script_of(pod: Object, job_seconds: float) -> Script:
-    """Pods of Jobs, Helm hooks and annotated Pods exit. Raises ValueError if an annotation is invalid."""
+    """Pods of Jobs, recycler Pods, Helm hooks and annotated Pods exit. Raises ValueError for a bad annotation."""
     metadata = pod["metadata"]
     notes = metadata.get("annotations") or {}
     owners = {owner["kind"] for owner in metadata.get("ownerReferences") or ()}
-    is_task = restart_policy(pod) != "Always" and ("Job" in owners or "helm.sh/hook" in notes)
+    is_task = restart_policy(pod) != "Always" and (
+        bool(owners & {"Job", "PersistentVolume"}) or "helm.sh/hook" in notes
+    )
     code = notes.get(EXIT_CODE, "0")
     if not (code.isdecimal() and len(code) <= 3 and int(code) <= 255):
         raise ValueError(f"annotation {EXIT_CODE} is {code!r}; expected a number from 0 to 255")
@@ -139,7 +142,15 @@ def _run(pod: Object, container: PodContainer, attempt: int, began: float) -> Co
         started_at=int(began * 1e9),
         image=image,
         image_id=image if "@" in image else f"sha256:{_digest(image)}",
+        user=_user(pod, container),
     )
+
+
+def _user(pod: Object, container: PodContainer) -> LinuxUser:
+    """Return the identity that the security contexts specify. An image's user is assumed to be root."""
+    context = (pod["spec"].get("securityContext") or {}) | (container.spec.get("securityContext") or {})
+    gid = context.get("runAsGroup") or 0
+    return LinuxUser(context.get("runAsUser") or 0, gid, tuple(dict.fromkeys((gid, *supplemental_groups(pod)))))
 
 
 def _exited(run: Container, moment: float, code: int) -> Container:

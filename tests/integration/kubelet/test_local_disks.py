@@ -63,6 +63,10 @@ async def test_disk_image_as_block_device(node: NodeUnderTest) -> None:
     await node.until("db", is_running)
     written = "echo row | dd of=/dev/data conv=notrunc && dd if=/dev/data bs=1M | wc -c"
     assert await node.run("db", ["sh", "-c", f"({written}) 2>/dev/null"]) == (0, f"{4 * MIB}\n")
+    async with node.session.get(f"{node.url}/metrics") as response:
+        (series,) = [line for line in (await response.text()).splitlines() if 'persistentvolumeclaim="raw"' in line]
+    assert series.startswith("kubelet_volume_stats_capacity_bytes{")
+    assert float(series.split()[-1]) == 4 * MIB
     await node.delete("db")
     await node.until_gone("db")
     assert device_of(image) is None

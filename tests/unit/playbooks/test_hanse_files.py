@@ -55,6 +55,18 @@ def test_second_run_changes_nothing(module: ModuleType, tmp_path: pathlib.Path) 
     assert (tmp_path / "etc/a.conf").stat().st_mode & 0o777 == 0o640
 
 
+def test_optional_file_never_replaces_or_removes_the_hosts_own(module: ModuleType, tmp_path: pathlib.Path) -> None:
+    own, added = tmp_path / "own", tmp_path / "added"
+    own.write_text("the host's")
+    for content in ("first", "second"):
+        install(module, state(files=[{"path": str(p), "content": content, "optional": True} for p in (own, added)]))
+        assert (own.read_text(), added.read_text()) == ("the host's", content)
+
+    module.uninstall_role(state(), module.Installer(False))
+
+    assert (own.exists(), added.exists()) == (True, False)
+
+
 def test_check_mode_reports_the_diff_and_changes_nothing(module: ModuleType, tmp_path: pathlib.Path) -> None:
     path = tmp_path / "a.conf"
     path.write_text("old\n")

@@ -23,3 +23,10 @@
         content: "{{ lookup('ansible.builtin.template', 'config.toml.j2') }}"
         source: "{{ hanse_settings.containerd.logins }}"
         mode: "{{ '0600' if hanse_settings.containerd.logins else '0644' }}"
+      - path: /etc/crictl.yaml
+        content: "{{ lookup('ansible.builtin.template', 'crictl.yaml.j2') }}"
+        optional: true
+      - path: /usr/local/bin/ctr
+        content: "{{ lookup('ansible.builtin.template', 'ctr.j2') }}"
+        mode: "0755"
+        optional: true

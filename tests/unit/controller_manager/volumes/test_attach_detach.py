@@ -9,6 +9,7 @@ import pytest
 
 from cluster.api import resources
 from cluster.api.storage.attachments import attachment_name
+from cluster.client.metrics import exposition
 from cluster.controller_manager.volumes.attach_detach import ATTACHMENTS, multi_attach_message
 from cluster.controller_manager.volumes.attachable import needs_volumes
 from cluster.machinery.objects import Object, copy_object
@@ -125,6 +126,9 @@ def test_a_volume_is_attached_for_its_pod_and_detached_after_it() -> None:
             }  # fmt: skip
             assert may_mount(api, "a") == [NAME]
             assert ("SuccessfulAttachVolume", 'AttachVolume.Attach succeeded for volume "pv" ') in events(api)
+            for state in ("desired_state_of_world", "actual_state_of_world"):
+                labels = f'plugin_name="kubernetes.io/csi:{DRIVER}",state="{state}"'
+                assert f"attachdetach_controller_total_volumes{{{labels}}} 1" in exposition()
 
             await report_node_status(api, "a", NAME)
             await end_pod(api, "db")

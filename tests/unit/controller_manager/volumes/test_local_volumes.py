@@ -10,6 +10,7 @@ import pytest
 from cluster.api import resources
 from cluster.api.storage import annotations
 from cluster.api.storage.classes import LOCAL_PROVISIONER, STORAGE_CLASSES
+from cluster.client.metrics import exposition
 from cluster.controller_manager.volumes.local_capacity import CAPACITIES
 from cluster.controller_manager.volumes.local_class import DRIVERS
 from cluster.controller_manager.volumes.local_volumes import NodeDisks
@@ -371,3 +372,36 @@ def test_expanded_claim_reports_its_allocated_resources() -> None:
 
     status = virtual_time.run(play())["status"]
     assert status["allocatedResources"] == status["capacity"] == {"storage": "2Gi"}
+    assert not {"allocatedResourceStatuses", "conditions"} & status.keys()
+
+
+def test_claim_says_what_it_waits_for_and_which_class_fields_apply() -> None:
+    async def play() -> None:
+        api = MemoryApi()
+        await add_node(api, "n1")
+        fields = {"parameters": {"backing": "image", "fsType": "xfs"}, "mountOptions": ["noatime"]}
+        late = {"provisioner": LOCAL_PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer"}
+        await api.create(STORAGE_CLASSES, {"metadata": {"name": "image"}, **late, **fields})
+        async with managed(api, CONTROLLERS):
+            await ask(api, "data", "n1", storageClassName="image")
+            await settle(api)
+            assert volume_of(api, "data")["spec"]["mountOptions"] == ["noatime"]
+            assert "no effect: fsType" in events(api)["IgnoredParameters"]
+            api.disks.used.add(volume_of(api, "data")["metadata"]["name"])
+            api.disks.resizes_online = False
+            source = {"kind": "PersistentVolumeClaim", "name": "data"}
+            await ask(api, "clone", "n1", "2Gi", storageClassName="image", dataSource=source)
+            await api.patch(CLAIMS, "default", "data", {"spec": {"resources": {"requests": {"storage": "2Gi"}}}})
+            await asyncio.sleep(60)
+            status = claim(api, "data")["status"]
+            assert status["allocatedResourceStatuses"] == {"storage": "NodeResizePending"}
+            assert [one["type"] for one in status["conditions"]] == ["FileSystemResizePending"]
+            assert "when its Pods are restarted" in events(api)["FileSystemResizeRequired"]
+            assert "the copy starts when it ends" in events(api)["WaitingForSource"]
+            assert not {"ProvisioningFailed", "VolumeResizeFailed"} & events(api).keys()
+            api.disks.used.clear()
+            await settle(api)
+        assert claim(api, "data")["status"]["capacity"] == claim(api, "clone")["status"]["capacity"]
+        assert 'volume_operation_total_seconds_count{plugin_name="local.hanse.io",operation_name="provision"}' in exposition()
+
+    virtual_time.run(play())

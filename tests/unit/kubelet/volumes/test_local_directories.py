@@ -12,8 +12,8 @@ import pytest
 
 from cluster.kubelet.volumes import local_directories
 from cluster.kubelet.volumes.local_copies import locked
-from cluster.kubelet.volumes.local_directories import InUse, LocalDirectories, NoSpace
-from cluster.kubelet.volumes.volume import VolumeError
+from cluster.kubelet.volumes.local_directories import LocalDirectories, NoSpace
+from cluster.kubelet.volumes.volume import InUse, VolumeError
 
 MIB, GIB = 2**20, 2**30
 
