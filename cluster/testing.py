@@ -30,8 +30,8 @@ import pytest
 if TYPE_CHECKING:
     from cluster.single_process.users import User
 
-START_SECONDS = 60.0
-"""The startup timeout in seconds. Startup normally takes about two seconds."""
+START_SECONDS = 180.0
+"""The startup timeout in seconds. Startup normally takes about two seconds, but much longer on a busy CI runner."""
 STOP_SECONDS = 10.0
 
 

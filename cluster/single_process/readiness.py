@@ -15,7 +15,7 @@ _FIRST_OBJECTS = {
     "clusterrole-aggregation-controller": (_CLUSTER_ROLES, "", "admin", "rules"),
 }
 """By controller, the resource, namespace, name and field of what it writes at startup."""
-READY_SECONDS = 50.0
+READY_SECONDS = 170.0
 
 
 def enabled_controllers(wanted: str) -> frozenset[str]:

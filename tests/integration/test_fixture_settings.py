@@ -31,7 +31,7 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
         yield running
 
 
-def test_crd_is_served_at_once(plane: ControlPlane) -> None:
+def test_crd_is_served_immediately(plane: ControlPlane) -> None:
     widget = {"apiVersion": "example.org/v1", "kind": "Widget", "metadata": {"name": "one"}}
     assert call(plane, "/apis/example.org/v1/namespaces/default/widgets", widget)["metadata"]["uid"]
 

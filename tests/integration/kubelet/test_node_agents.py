@@ -82,7 +82,9 @@ async def test_pod_outside_the_nodes_range_gets_a_new_sandbox(
     monkeypatch.setattr(kubelet, "HOUSEKEEPING_SECONDS", 0.2)
     await node.create("web", 'containers: [{name: main, command: [sleep, "1000"]}]')
     before = (await node.until("web", is_running))["status"]["podIP"]
-    await node.client.patch(resources.NODES, node.namespace, {"spec": {"podCIDRs": ["10.99.0.0/24"], "podCIDR": "10.99.0.0/24"}})
+    await node.client.patch(
+        resources.NODES, node.namespace, {"spec": {"podCIDRs": ["10.99.0.0/24"], "podCIDR": "10.99.0.0/24"}}
+    )
     write_configuration(tmp_path, configuration(["10.99.0.0/24"], 1500))
     await node.until_event("web", "SandboxChanged", f"Pod IP {before} is outside the node's Pod range 10.99.0.0/24")
     after = await node.until("web", lambda pod: is_running(pod) and pod["status"]["podIP"] != before)

@@ -402,6 +402,9 @@ def test_claim_says_what_it_waits_for_and_which_class_fields_apply() -> None:
             api.disks.used.clear()
             await settle(api)
         assert claim(api, "data")["status"]["capacity"] == claim(api, "clone")["status"]["capacity"]
-        assert 'volume_operation_total_seconds_count{plugin_name="local.hanse.io",operation_name="provision"}' in exposition()
+        assert (
+            'volume_operation_total_seconds_count{plugin_name="local.hanse.io",operation_name="provision"}'
+            in exposition()
+        )
 
     virtual_time.run(play())

@@ -38,7 +38,9 @@ def test_huge_page_size_follows_the_requests():
         huge_page_size(both, "HugePages")
 
 
-@pytest.mark.parametrize(("medium", "why"), [("memory", "unknown storage medium"), ("HugePages", "requests huge pages")])
+@pytest.mark.parametrize(
+    ("medium", "why"), [("memory", "unknown storage medium"), ("HugePages", "requests huge pages")]
+)
 def test_unusable_medium_does_not_fall_back_to_the_disk(tmp_path, medium, why):
     for _ in range(2):
         with pytest.raises(VolumeError, match=why):
