@@ -11,10 +11,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.process.atomic_file import write_atomically
+from cluster.settings import CURRENT_RELEASE
 from inventory.model import ClusterSpec, HostSpec
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.failpoints import reach
-from provisioner.execution.fan_out import for_each
+from provisioner.execution.fan_out import failures_in, for_each
 from provisioner.polling import still_pending
 from provisioner.run import Run
 from provisioner.state import ClusterHome
@@ -68,6 +69,18 @@ async def replace_first_boot_keys(run: Run, hosts: Sequence[HostSpec]) -> None:
     for group in ([host for host in pending if host.serves_api], [host for host in pending if not host.serves_api]):
         if group:
             await _replace(run, group)
+
+
+async def replace_keys_before_installing(run: Run, hosts: Sequence[HostSpec]) -> None:
+    """Like `replace_first_boot_keys`, but only warn about an installed host, which the command may be repairing."""
+    try:
+        await replace_first_boot_keys(run, hosts)
+    except ProvisionError as error:
+        for host in with_first_boot_key(run.home, run.spec, hosts):
+            if (await run.transport(host).run(["test", "-e", str(CURRENT_RELEASE)])).exit_code:
+                raise
+        for failure in failures_in(error):
+            run.progress.line(f"warning: {failure.what}: {failure.why}", failure.host)
 
 
 async def _replace(run: Run, hosts: Sequence[HostSpec]) -> None:

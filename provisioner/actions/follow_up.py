@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator, Callable
 
 from cluster.machinery.status_errors import ApiError
 from provisioner.actions.action_log import admin_client
-from provisioner.actions.describe import DescribedCluster, describe_record
+from provisioner.actions.describe import DescribedCluster
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.actions.pools.plan import pending_pool_changes
 from provisioner.cloud_disks.prepare import CloudDisks, DiskStep, check_credentials, values_file
-from provisioner.first_boot_keys import with_first_boot_key
+from provisioner.first_boot_keys import replace_first_boot_keys, with_first_boot_key
 from provisioner.phases.connect import connect_hosts, disconnect, locked_hosts
 from provisioner.plan import Change
 from provisioner.run import Run
@@ -47,9 +47,11 @@ async def follow_up(home: ClusterHome, new_run: RunFactory) -> tuple[DescribedCl
     """Make the changes and return them with the resulting cluster. The caller holds the cluster lock."""
     record = home.read_record()
     assert record is not None  # noqa: S101 - the cluster was just reconciled
-    run = new_run(DescribedCluster(describe_record(home, record), record))
-    changes = (*await _replace_keys(run), *await _prepare_disks(run, record))
     pools = PoolUpdater(home, record, new_run)
+    changes: tuple[Change, ...] = ()
+    if record.cloud:
+        run = new_run(pools.cluster)
+        changes = (*await _replace_keys(run), *await _prepare_disks(run, record))
     changes += await pools.converge_all()
     return pools.cluster, changes
 
@@ -66,7 +68,7 @@ async def _replace_keys(run: Run) -> tuple[Change, ...]:
             with run.progress.phase(HOST_KEYS):
                 await connect_hosts(run, hosts, booting=False)
                 async with locked_hosts(run, hosts):
-                    pass  # taking the locks replaces the keys
+                    await replace_first_boot_keys(run, hosts)
         finally:
             await disconnect(run)
     return changes

@@ -9,7 +9,7 @@ from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import failures_in, for_each
 from provisioner.facts.ownership import require_own_host
-from provisioner.first_boot_keys import replace_first_boot_keys
+from provisioner.first_boot_keys import replace_keys_before_installing
 from provisioner.run import Run
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.reconnecting import ReconnectingTransport
@@ -112,7 +112,7 @@ class HostLocks:
         # Another operator may have installed a cluster on these hosts since they were connected.
         run = self._run
         await asyncio.gather(*(require_own_host(run.transport(host), run.home, run.skipped_checks) for host in hosts))
-        await replace_first_boot_keys(run, hosts)
+        await replace_keys_before_installing(run, hosts)
 
     async def let_go(self, host: HostSpec) -> None:
         await self._held.pop(host.name).aclose()

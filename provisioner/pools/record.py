@@ -7,7 +7,7 @@ from typing import TypeVar
 from inventory.pools.model import MemberState, NodePools
 from inventory.sources.cloud import pool_slots
 from inventory.sources.nspawn import POOL_SLOTS
-from provisioner.pools.steps import Situation, new_member, with_members, without_members
+from provisioner.pools.steps import Situation, is_settled, new_member, with_members, without_members
 from provisioner.state import ClusterRecord
 
 ValueT = TypeVar("ValueT")
@@ -18,6 +18,12 @@ def recorded_situation(cluster: str, record: ClusterRecord) -> Situation:
     if record.cloud is None:
         return Situation(cluster=cluster, slots=POOL_SLOTS)
     return Situation(cluster=cluster, slots=pool_slots(record.cloud), zones=record.cloud.zone_of_host)
+
+
+def unfinished_pools(cluster: str, record: ClusterRecord) -> list[str]:
+    """Return the names of the pools whose members differ from the desired state."""
+    situation = recorded_situation(cluster, record)
+    return [pool.name for pool in record.pools.pools if pool.removing or not is_settled(record.pools, pool, situation)]
 
 
 def with_pools(record: ClusterRecord, pools: NodePools) -> ClusterRecord:

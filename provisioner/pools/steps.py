@@ -54,6 +54,12 @@ def is_outdated(member: PoolMember, pool: NodePool, situation: Situation) -> boo
     return _essentials(member.machine) != _essentials(pool.machine) or situation.zone_of(member) not in zones
 
 
+def is_settled(pools: NodePools, pool: NodePool, situation: Situation) -> bool:
+    members = pools.members_of(pool.name)
+    are_ready = all(one.state is MemberState.READY and not is_outdated(one, pool, situation) for one in members)
+    return are_ready and len(members) == pool.nodes
+
+
 def _essentials(machine: MachineSettings) -> MachineSettings:
     return dataclasses.replace(machine, instance_types=machine.instance_types[:1], zones=())
 

@@ -20,6 +20,7 @@ from provisioner.execution.fan_out import Batcher, raise_together
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import RUNTIME_UNITS, units_of
 from provisioner.machines.base import MachineState
+from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.operations.node_taints import taint_steps
 from provisioner.phases.configure_hosts import configure_hosts, expecting_files, read_recorded, wanted_inputs
 from provisioner.phases.connect import connect_hosts, locked_hosts
@@ -57,6 +58,8 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
     ledger = Ledger(run.home.ledger, plan.verb)
     if run.spec.provider is Provider.STATIC:  # a foreign host must not enter the record
         await connect_hosts(run, new, booting=False)
+    if isinstance(run.provider, CloudMachines):
+        await asyncio.to_thread(run.provider.require_quota, run.spec.hosts)
     async with expecting_files(run), admin_client(run) as client, contextlib.AsyncExitStack() as locks:
         bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
         run.home.write_record(record)

@@ -6,10 +6,11 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import ApiError, NotFound
 from inventory.model import HostSpec, Provider
 from provisioner.actions.action_log import admin_client, log_actions
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
+from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import Ledger
@@ -44,7 +45,8 @@ async def remove_nodes(
         steps = taint_steps(client, plan)
         names = {host.name for host in going}
         for host in going:
-            steps |= Leaving(run, host, names, client, drain_timeout).steps()
+            keeps_data = all(action.id != f"{host.name}/volumes" for action in plan)
+            steps |= Leaving(run, host, names, client, drain_timeout, keeps_data=keeps_data).steps()
         with run.progress.phase("Remove nodes"), ledger.running(f"remove {', '.join(host.name for host in going)}"):
             await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
     run.home.write_record(record)
@@ -57,14 +59,26 @@ class Leaving:
     """The steps that remove one host."""
 
     def __init__(
-        self, run: Run, host: HostSpec, going: Collection[str], client: ApiClient, drain_timeout: float
+        self,
+        run: Run,
+        host: HostSpec,
+        going: Collection[str],
+        client: ApiClient,
+        drain_timeout: float,
+        *,
+        keeps_data: bool = False,
     ) -> None:
-        """`going` has the names of all hosts being removed."""
+        """
+        Args:
+            going: The names of all hosts being removed.
+            keeps_data: Whether to stop if a volume was created on the host after the plan was made.
+        """
         self._run = run
         self._host = host
         self._going = going
         self._client = client
         self._drain_timeout = drain_timeout
+        self._keeps_data = keeps_data
         self._cleaned = False
 
     def steps(self) -> dict[str, Step]:
@@ -125,7 +139,17 @@ class Leaving:
             self._run.progress.line(f"warning: no other node has taken over {held} yet", host.name)
 
     async def _clean(self) -> None:
-        await self._wait_for_traffic_to_move()
+        if self._keeps_data and (data := await self._data()):
+            raise ProvisionError(
+                "data would be lost with the host",
+                why=f"it now has the only copy of {', '.join(sorted(map(str, data)))}",
+                next_step="Copy the data you need, then run this again with --delete-volumes.",
+                host=self._host.name,
+            )
+        try:
+            await self._wait_for_traffic_to_move()
+        except ApiError as error:  # the API may pause when a master leaves
+            self._run.progress.line(f"warning: cannot check the load balancers: {error}", self._host.name)
         if self._run.spec.provider.makes_machines:
             await self._run.provider.remove([self._host], self._run.progress.line)
         elif failures := await clean_hosts(self._run, [self._host]):

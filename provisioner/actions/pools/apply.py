@@ -14,7 +14,7 @@ from provisioner.actions.nodes.add import add_nodes
 from provisioner.actions.nodes.plan import plan_removal
 from provisioner.actions.nodes.remove import remove_nodes
 from provisioner.actions.pools.plan import PHASE, plan_pool
-from provisioner.actions.settings.roll_out import roll_out_settings
+from provisioner.actions.settings.roll_out import api_is_ready, roll_out_settings
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
 from provisioner.machines.base import MachineState
@@ -40,6 +40,14 @@ from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 
 DRAIN_TIMEOUT = 300.0  # seconds
+
+
+def _report_billing(run: Run, members: Sequence[PoolMember]) -> None:
+    if run.spec.provider.is_cloud:
+        run.progress.line(
+            f"warning: the machines of {', '.join(member.name for member in members)} are billed if they were created. "
+            f"Run again to continue, or scale pool {members[0].pool} down or restore its settings to delete them."
+        )
 
 
 class PoolUpdater:
@@ -100,15 +108,24 @@ class PoolUpdater:
         return (*added, *(Change(PHASE, "remove the node", name) for name in self.removed))
 
     async def discard_abandoned(self) -> None:
-        """Remove unwanted members that never joined, so that they cannot make `provision cluster` fail again."""
-        for member in abandoned(self._record.pools, recorded_situation(self._home.name, self._record)):
-            if self._record.quorum_formed:
-                await self._leave(member, is_lost=False)
-                continue
-            async with self._running() as run:
-                await run.provider.remove(hosts_named(run.spec, [member.name]), run.progress.line)
-            self._store(without_hosts(self._record, [member.name], shrink=False))
-            self.removed.append(member.name)
+        """Remove unwanted members that never joined or are half removed, before `provision cluster` repairs them."""
+        unwanted = abandoned(self._record.pools, recorded_situation(self._home.name, self._record))
+        if not self._record.quorum_formed:
+            for member in unwanted:
+                async with self._running() as run:
+                    await run.provider.remove(hosts_named(run.spec, [member.name]), run.progress.line)
+                self._store(without_hosts(self._record, [member.name], shrink=False))
+                self.removed.append(member.name)
+            return
+        leaving = [member for member in self._record.pools.members if member.state is MemberState.LEAVING]
+        if not (unwanted or leaving):
+            return
+        async with self._running() as run:
+            if not await api_is_ready(run):  # the repair must come first
+                return
+            states = await asyncio.to_thread(run.provider.observe, hosts_named(run.spec, [one.name for one in leaving]))
+        for member in (*unwanted, *(one for one in leaving if states[one.name] is MachineState.ABSENT)):
+            await self._leave(member, is_lost=False)
 
     async def _converge(self, pool: NodePool) -> None:
         while True:
@@ -146,6 +163,7 @@ class PoolUpdater:
                     await add_nodes(run, hosts, self._record)
                 except (ProvisionError, ExceptionGroup) as failure:
                     if (found := with_fallback_placement(self._home, self.cluster, failure)) is None:
+                        _report_billing(run, members)
                         raise
                     run.progress.line(TRYING_FALLBACK)
                     self._record = found.record

@@ -8,7 +8,7 @@ from provisioner.actions.nodes.plan import lost_claims
 from provisioner.execution.actions import Action, ActionPlan, Difference, chain
 from provisioner.plan import Change
 from provisioner.pools.record import recorded_situation
-from provisioner.pools.steps import Join, PoolStep, Situation, after_steps, is_outdated, remaining_steps
+from provisioner.pools.steps import Join, PoolStep, Situation, after_steps, is_outdated, is_settled, remaining_steps
 from provisioner.state import ClusterRecord
 
 PHASE = "Update node pools"
@@ -79,10 +79,9 @@ def pool_summary(pools: NodePools, pool: NodePool, situation: Situation) -> dict
         for member in pools.members_of(pool.name)
     ]
     updated = sum(member["state"] == MemberState.READY and not member["outdated"] for member in members)
-    is_settled = updated == len(members) == pool.nodes
     return {
         "name": pool.name,
-        "state": "removing" if pool.removing else "up-to-date" if is_settled else "changing",
+        "state": "removing" if pool.removing else "up-to-date" if is_settled(pools, pool, situation) else "changing",
         "nodes": pool.nodes,
         "updated": updated,
         **_machine_summary(pool.machine),

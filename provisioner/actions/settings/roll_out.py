@@ -62,7 +62,7 @@ async def roll_out_settings(run: Run, previous: ClusterSpec) -> None:
             for old, new in zip(before.spec.hosts, after.spec.hosts, strict=True)
             if run.facts_of(old).files_hash and _settings(before, old) != _settings(after, new)
         ]
-        if not hosts or not await _api_is_ready(before):
+        if not hosts or not await api_is_ready(before):
             return
         async with locked_hosts(run, [old for old, _ in hosts]), admin_client(run) as client:
             with run.progress.phase(PHASE):
@@ -87,7 +87,7 @@ def _settings(run: Run, host: HostSpec) -> tuple[object, ...]:
     return digest, host.labels, set(host.taints) - {CONTROL_PLANE_TAINT}, host.has(Role.ETCD) and run.spec.etcd
 
 
-async def _api_is_ready(run: Run) -> bool:
+async def api_is_ready(run: Run) -> bool:
     if not run.spec.quorum_formed or not (run.home.path / "admin.conf").exists():
         return False
     tls = operator_tls(run.home.pki)
