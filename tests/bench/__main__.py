@@ -18,6 +18,7 @@ from tests.bench import (
     hand_written,
     limits,
     logs,
+    many_crds,
     monitoring,
     placement,
     provisioning,
@@ -44,7 +45,7 @@ SUITES = {
     "ways-in": ways_in.measure,
     "web-page": web_page.measure,
     "limits": limits.measure,
-    "many-crds": limits.measure_definitions,
+    "many-crds": many_crds.measure,
     "logs": logs.measure,
     "monitoring": monitoring.measure,
 }
