@@ -17,8 +17,8 @@ from federation.controllers.placement.controller import PlacementController, Pla
 from federation.controllers.placement.policy_index import PolicyInformers
 from federation.controllers.scale_on_schedule import ScalingScheduleController
 from federation.controllers.status.controller import StatusController
+from federation.controllers.status.history import RevisionHistory
 from federation.controllers.status.kind_rules import KindRuleStatuses
-from federation.controllers.status.shadow_replica_sets import ShadowReplicaSets
 from federation.controllers.templates import MAX_BACKOFF, Templates
 from federation.controllers.watch_members import ClusterStatusController
 
@@ -49,9 +49,9 @@ async def run_propagation(client: ApiClient, members: ClusterStatusController, *
         statuses = StatusController(
             client, templates, sources.placements, sources.cluster_placements, members.clusters, rules
         )
-        shadows = ShadowReplicaSets(client, statuses.template)
-        statuses.listen(shadows.changed)
-        templates.listen(lambda ref, _: shadows.changed(ref))
+        history = RevisionHistory(client, statuses.template, templates.wait_synced)
+        statuses.listen(history.changed)
+        templates.listen(lambda ref, _: history.changed(ref))
         expiring = JobTtlController(client, templates, statuses.template)
         statuses.listen(expiring.changed)
         propagate = MemberSyncController(sources, members.secrets, reporter)
@@ -70,7 +70,7 @@ async def run_propagation(client: ApiClient, members: ClusterStatusController, *
             tasks.create_task(ScalingScheduleController(client, templates, schedules).run(), name="scale on schedule")
             tasks.create_task(reporter.run(), name="status of placements")
             tasks.create_task(statuses.run(), name="status of templates")
-            tasks.create_task(shadows.run(), name="ReplicaSets for Helm")
+            tasks.create_task(history.run(), name="history of workloads")
             tasks.create_task(expiring.run(), name="finished jobs")
             tasks.create_task(propagate.run(), name="propagate")
             for run in more:
