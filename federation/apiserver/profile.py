@@ -8,7 +8,10 @@ from cluster.apiserver.registry.workload_strategies import Generational, JobStra
 from cluster.machinery.objects import Object
 from federation.api.kinds import SYSTEM_NAMESPACE, definitions
 from federation.apiserver.admission.annotations import FederationAnnotations
+from federation.apiserver.admission.host_claims import claim_times_plugin
+from federation.apiserver.admission.policy_authors import PolicyAuthors
 from federation.apiserver.admission.propagation_warnings import PropagationWarnings
+from federation.apiserver.admission.template_quota import TemplateQuota
 from federation.apiserver.board.serving import board_pages
 from federation.apiserver.deletion_protection import DeletionProtection
 from federation.apiserver.extensions import FederationExtensions
@@ -20,7 +23,7 @@ from federation.placement.rendering.member_owned import NO_ADDRESS
 
 PLUGINS_OFF = frozenset(
     {
-        # Defaulting and quota are left to each member cluster.
+        # Defaulting and the quota for Pods are left to each member cluster.
         "ServiceAccount",
         "LimitRanger",
         "ResourceQuota",
@@ -73,7 +76,15 @@ def profile(federation: str = "") -> Profile:
         namespaces=(SYSTEM_NAMESPACE,),
         only_stores=True,
         plugins_off=PLUGINS_OFF,
-        plugins=(MemberRestriction, DeletionProtection, FederationAnnotations, PropagationWarnings),
+        plugins=(
+            MemberRestriction,
+            DeletionProtection,
+            FederationAnnotations,
+            PolicyAuthors,
+            claim_times_plugin(federation),
+            PropagationWarnings,
+            TemplateQuota,
+        ),
         extensions=FederationExtensions,
         authorizer=MemberAuthorizer,
         token_sources=(ReturningMembers,),

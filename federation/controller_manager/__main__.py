@@ -53,10 +53,8 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     return parse_flags(parser, argv)
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    options = parse(sys.argv[1:] if argv is None else argv)
-    epochs: list[int] = []
-    provider = ProviderOptions(
+def _provider(options: argparse.Namespace) -> ProviderOptions:
+    return ProviderOptions(
         options.dns_provider,
         options.dns_zone,
         tuple(options.dns_server),
@@ -65,47 +63,62 @@ def main(argv: Sequence[str] | None = None) -> int:
         options.dns_private_zone,
         options.dns_credentials_file,
     )
+
+
+async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch: int | None) -> None:
+    """Run all controllers until cancelled. `epoch` identifies this term as leader, if there is an election."""
+    # Imported late because only the leader needs these modules.
+    from federation.controller_manager.collect_dependents import DependentCollector
+    from federation.controller_manager.default_roles import DefaultRoles
+    from federation.controller_manager.share_quotas import QuotaShareController
+    from federation.controllers.admit_agents import AgentCertificateController, Signer
+    from federation.controllers.dns.controller import DnsOptions, run_dns_controller
+    from federation.controllers.import_services import ServiceImportController
+    from federation.controllers.keep_remedies import ClusterRemedyController
+    from federation.controllers.propagation import run_propagation
+    from federation.controllers.watch_members import ClusterStatusController
+
+    members = ClusterStatusController(client)
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(members.run(), name="members")
+        propagation = run_propagation(
+            client,
+            members,
+            lambda sources: DependentCollector(client, sources.templates).run(),
+            lambda sources: QuotaShareController(client, sources).run(),
+        )
+        tasks.create_task(propagation, name="propagation")
+        tasks.create_task(DefaultRoles(client).run(), name="default roles")
+        remedies = ClusterRemedyController(client, members.clusters, isolated=lambda: members.isolated)
+        tasks.create_task(remedies.run(), name="remedies")
+        if options.multicluster_services:
+            imports = ServiceImportController(
+                members.clusters, members.secrets, client.config, isolated=lambda: members.isolated
+            )
+            tasks.create_task(imports.run(), name="imports")
+        if options.dns_zone:
+            dns = DnsOptions(options.federation_name, options.dns_zone, _provider(options), epoch)
+            tasks.create_task(run_dns_controller(client, members, dns), name="names")
+        if options.cluster_signing_cert_file and options.cluster_signing_key_file:
+            signer = Signer(
+                options.cluster_signing_cert_file,
+                options.cluster_signing_key_file,
+                dt.timedelta(seconds=options.cluster_signing_duration),
+            )
+            tasks.create_task(AgentCertificateController(client, members.clusters, signer).run(), name="agents")
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    options = parse(sys.argv[1:] if argv is None else argv)
+    epochs: list[int] = []
     try:
-        check_options(provider)
+        check_options(_provider(options))
     except (OptionsError, KeyFileError) as error:
         sys.stderr.write(f"federation-controller-manager: {error}\n")
         return 1
 
     async def lead(client: ApiClient) -> None:
-        # Imported late because only the leader needs these modules.
-        from federation.controller_manager.collect_dependents import DependentCollector
-        from federation.controllers.admit_agents import AgentCertificateController, Signer
-        from federation.controllers.dns.controller import DnsOptions, run_dns_controller
-        from federation.controllers.import_services import ServiceImportController
-        from federation.controllers.keep_remedies import ClusterRemedyController
-        from federation.controllers.propagation import run_propagation
-        from federation.controllers.watch_members import ClusterStatusController
-
-        members = ClusterStatusController(client)
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(members.run(), name="members")
-            tasks.create_task(
-                run_propagation(client, members, lambda read: DependentCollector(client, read.templates).run()),
-                name="propagation",
-            )
-            remedies = ClusterRemedyController(client, members.clusters, isolated=lambda: members.isolated)
-            tasks.create_task(remedies.run(), name="remedies")
-            if options.multicluster_services:
-                imports = ServiceImportController(
-                    members.clusters, members.secrets, client.config, isolated=lambda: members.isolated
-                )
-                tasks.create_task(imports.run(), name="imports")
-            if options.dns_zone:
-                epoch = epochs[-1] if epochs else None
-                dns = DnsOptions(options.federation_name, options.dns_zone, provider, epoch)
-                tasks.create_task(run_dns_controller(client, members, dns), name="names")
-            if options.cluster_signing_cert_file and options.cluster_signing_key_file:
-                signer = Signer(
-                    options.cluster_signing_cert_file,
-                    options.cluster_signing_key_file,
-                    dt.timedelta(seconds=options.cluster_signing_duration),
-                )
-                tasks.create_task(AgentCertificateController(client, members.clusters, signer).run(), name="agents")
+        await run_controllers(client, options, epochs[-1] if epochs else None)
 
     return run_component(options, "federation-controller-manager", lead, elected=epochs.append)
 

@@ -1,30 +1,16 @@
 """
-Fill in the rules of aggregated ClusterRoles. `aggregated_rules` is pure.
+Fill in the rules of aggregated ClusterRoles.
 
 Source: kube-controller-manager, pkg/controller/clusterroleaggregation.
 """
 
-from collections.abc import Iterable
-
 from cluster.api import resources
+from cluster.api.cluster_roles import aggregated_rules
 from cluster.client.controller import Controller
 from cluster.controller_manager.context import Context
-from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Key, Object, key_of
 
 CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
-
-
-def aggregated_rules(role: Object, others: Iterable[Object]) -> list[Object]:
-    """Return the rules of all selected roles, ordered by role name and deduplicated."""
-    selectors = [selector_of(s) for s in role["aggregationRule"].get("clusterRoleSelectors") or ()]
-    rules: list[Object] = []
-    for other in sorted(others, key=lambda o: str(o["metadata"]["name"])):
-        if other["metadata"]["name"] == role["metadata"]["name"]:
-            continue
-        if any(s.matches(other["metadata"].get("labels")) for s in selectors):
-            rules += [rule for rule in other.get("rules") or () if rule not in rules]
-    return rules
 
 
 class ClusterRoleAggregationController:

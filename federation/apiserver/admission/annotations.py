@@ -4,8 +4,11 @@ from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
 from cluster.machinery.objects import Object
 from federation.api.owners import COLLECTED, is_collected, owners_of
+from federation.api.resources import CLUSTERS
 from federation.apiserver.extensions import API_SERVICES, CALLED, WEBHOOK_CONFIGURATIONS
-from federation.placement.tenancy.allowed_clusters import allowed_clusters
+from federation.placement.members import member_of
+from federation.placement.tenancy.allowed_clusters import allowed_clusters, restriction_of
+from federation.placement.tenancy.quota_shares import CLUSTER, FEDERATION, SCOPE, SHARES
 
 
 class FederationAnnotations(Plugin):
@@ -18,16 +21,36 @@ class FederationAnnotations(Plugin):
             return
         if owners_of(obj) and (owners_of(obj) != owners_of(old) or is_collected(old)):
             set_annotation(obj, COLLECTED, "true")
+        if request.resource.qualified == "resourcequotas":
+            # Quotas that were stored without a scope keep applying to each cluster.
+            scope = FEDERATION if old is None else annotation_of(old, SCOPE)
+            for key, value in ((SCOPE, scope), (SHARES, annotation_of(old, SHARES))):
+                if value is not None and annotation_of(obj, key) is None:
+                    set_annotation(obj, key, value)
+            if old is None:
+                obj["metadata"]["annotations"].pop(SHARES, None)  # from an exported manifest
 
     async def validate(self, request: AdmissionRequest) -> None:
         kind = request.resource.qualified
         if kind == "namespaces":
-            try:
-                allowed_clusters(request.obj)
-            except ValueError as error:
-                raise refuse(request, str(error)) from None
+            self._check_allowed_clusters(request)
+        elif kind == "resourcequotas":
+            _require_one_of(request, SCOPE, FEDERATION, CLUSTER)
         elif kind == API_SERVICES or kind in WEBHOOK_CONFIGURATIONS:
             _require_one_of(request, CALLED, "true", "false")
+
+    def _check_allowed_clusters(self, request: AdmissionRequest) -> None:
+        try:
+            allowed = allowed_clusters(request.obj)
+        except ValueError as error:
+            raise refuse(request, str(error)) from None
+        if allowed is None or restriction_of(request.obj) == restriction_of(request.old):
+            return
+        members = [member_of(one) for one in self.reader.list(CLUSTERS)]
+        if unknown := sorted(allowed.names - {one.name for one in members}):
+            request.warnings.append(f"these allowed clusters are not members: {', '.join(unknown)}")
+        if not any(map(allowed.matches, members)):
+            request.warnings.append("no member cluster is allowed, so nothing in the namespace is placed or moved")
 
 
 def _require_one_of(request: AdmissionRequest, key: str, *values: str) -> None:

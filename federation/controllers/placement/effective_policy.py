@@ -6,6 +6,7 @@ applies only when the object changes. Until then the policy recorded in the Plac
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
@@ -14,6 +15,8 @@ from federation.placement.members import Member
 from federation.placement.policies import DEFAULT_POLICY, PropagationPolicy, propagation_policy_of
 from federation.placement.record import Record
 from federation.placement.tenancy.allowed_clusters import restricted
+from federation.placement.tenancy.quota_shares import is_federation_wide
+from federation.placement.workloads import QUOTA
 
 REBALANCE = "federation.hanse.io/rebalance"
 """Template annotation. Each new value reschedules the template once, as if it were new."""
@@ -24,8 +27,8 @@ class EffectivePolicies:
     def __init__(
         self,
         index: PolicyIndex,
-        namespace: Callable[[str], Object | None] = lambda _: None,
-        members: Callable[[], Mapping[str, Member]] = dict,
+        namespace: Callable[[str], Object | None],
+        members: Callable[[], Mapping[str, Member]],
     ) -> None:
         self._index, self._namespace, self._members = index, namespace, members
         self._changed: set[Ref] = set()
@@ -41,7 +44,11 @@ class EffectivePolicies:
         """Return the effective policy, within the clusters that the namespace allows. `before` is the Placement."""
         namespace = self._namespace(ref.name if (ref.group, ref.kind) == ("", "Namespace") else ref.namespace)
         holders = before.holders() if before is not None else ()
-        return restricted(self._selected(ref, template, before), namespace, self._members(), holders)
+        policy = self._selected(ref, template, before)
+        if (ref.group, ref.kind) == QUOTA and is_federation_wide(template):
+            # A tenant's workloads may tolerate any taint, and must not run without their quota.
+            policy = replace(policy, tolerations=({"operator": "Exists"},))
+        return restricted(policy, namespace, self._members(), holders)
 
     def _selected(self, ref: Ref, template: Object, before: Record | None) -> PropagationPolicy:
         metadata = template["metadata"]

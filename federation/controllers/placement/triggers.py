@@ -14,6 +14,7 @@ from federation.controllers.placement.store import PlacementStore
 from federation.controllers.templates import Change, Templates
 from federation.placement.dropped_fields import has_dropped_fields
 from federation.placement.members import READY, UNREACHABLE, Capacity, Member
+from federation.placement.tenancy.allowed_clusters import UNRESTRICTED, restriction_of
 
 
 class Triggers:
@@ -47,10 +48,12 @@ class Triggers:
         self._templates, self._store, self._dependencies, self._related = templates, store, dependencies, related
         self._enqueue, self._enqueue_slow, self._on_deletion = enqueue, enqueue_slow, observed_deletions
         self._namespaces: set[str] = set()
+        self._restrictions: dict[str, tuple[str | None, str | None]] = {}
 
     def start(self, fleet: Fleet, index: PolicyIndex) -> None:
         """Register the handlers. Existing objects are enqueued too."""
         self._templates.listen(self.template_changed)
+        self._restriction_changed("default")
         for informer in (self._store.placements, self._store.cluster_placements):
             informer.add_handler(self._placement_added, self.placement_changed, self._placement_gone)
         fleet.listen(self.member_changed)
@@ -65,6 +68,16 @@ class Triggers:
         (self._enqueue if change in (Change.CHANGED, Change.DELETED) else self._enqueue_slow)(ref)
         if (ref.group, ref.kind) == NAMESPACE:
             self._namespace_changed(ref)
+            self._restriction_changed(ref.name)
+
+    def _restriction_changed(self, name: str) -> None:
+        """Enqueue a namespace's templates when its allowed clusters change."""
+        restriction = restriction_of(self._templates.namespace(name))
+        before = self._restrictions.pop(name, UNRESTRICTED)
+        if restriction != UNRESTRICTED:
+            self._restrictions[name] = restriction
+        for one in self._templates.list(name) if restriction != before else ():
+            self._enqueue_slow(ref_of(one))
 
     def kind_changed(self, kind: tuple[str, str]) -> None:
         """Enqueue all templates of a kind whose effective KindRule changed."""

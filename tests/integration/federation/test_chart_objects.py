@@ -1,16 +1,11 @@
 """What charts bring besides workloads: webhooks, APIServices, test Pods, dependents and objects that stay local."""
 
-import asyncio
 import json
-from collections.abc import Iterator
-from dataclasses import dataclass
 
 import pytest
 
-from cluster.client.rest import ApiClient
-from cluster.testing import control_plane
-from tests.integration.federation.members import controllers, join_members
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
+from tests.federations.hollow import exists, hollow_federation
+from tests.integration.federation.processes import NEEDS_KUBECTL
 from tests.ports import free_ports
 from tests.waiting import eventually
 
@@ -19,33 +14,10 @@ WHERE = r"-o=jsonpath={.metadata.labels.federation\.hanse\.io/cluster}"
 CALLED = "federation.hanse.io/call-from-federation"
 
 
-@dataclass(frozen=True)
-class Federation:
-    api: Endpoint
-    east: Endpoint
-    west: Endpoint
-
-
 @pytest.fixture(scope="module")
-def federation(tmp_path_factory) -> Iterator[Federation]:
-    home = tmp_path_factory.mktemp("federation")
-    with (
-        control_plane(hollow_nodes=1) as east,
-        control_plane(hollow_nodes=1) as west,
-        federation_apiserver(home) as api,
-        controllers(api),
-    ):
-
-        async def join():
-            async with ApiClient.from_kubeconfig(api.kubeconfig) as client:
-                await join_members(client, {"east": east.kubeconfig, "west": west.kubeconfig})
-
-        asyncio.run(join())
-        yield Federation(api, *(Endpoint(home, one.url, one.kubeconfig) for one in (east, west)))
-
-
-def exists(endpoint, *what):
-    return bool(endpoint.did("get", *what, "--ignore-not-found", "-o=name"))
+def federation(tmp_path_factory):
+    with hollow_federation(tmp_path_factory.mktemp("federation")) as running:
+        yield running
 
 
 def webhook(client):

@@ -1,0 +1,80 @@
+"""
+Admission plugin that records when an object began to list each DNS host, and reports hosts that are taken.
+
+The DNS controller decides ownership from these records (federation.dns.host_claims).
+"""
+
+import datetime as dt
+import json
+from collections.abc import Iterator
+
+from cluster.api import resources
+from cluster.apiserver.admission.plugin import Plugin
+from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest
+from cluster.machinery.objects import Object
+from federation.api import resources as own
+from federation.apiserver.admission.annotations import annotation_of, set_annotation
+from federation.dns.host_claims import SINCE, claim_times, generated_for, listed_hosts
+
+_POLICIES = (own.DNS_POLICIES, own.CLUSTER_DNS_POLICIES)
+_INGRESSES = resources.named("ingresses.networking.k8s.io")
+
+
+class HostClaimTimes(Plugin):
+    name = "HostClaimTimes"
+    operations = frozenset({CREATE, UPDATE})
+    resources = frozenset(
+        {*(one.qualified for one in (*_POLICIES, _INGRESSES)), "httproutes.gateway.networking.k8s.io"}
+    )
+    federation = ""
+
+    async def mutate(self, request: AdmissionRequest) -> None:
+        if request.obj is None:
+            return
+        now, before = dt.datetime.now(dt.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ"), claim_times(request.old)
+        times = {host: before.get(host, now) for host in listed_hosts(request.obj)}
+        if times != before or annotation_of(request.obj, SINCE) != annotation_of(request.old, SINCE):
+            set_annotation(request.obj, SINCE, json.dumps(times, separators=(",", ":"), sort_keys=True))
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        known = listed_hosts(request.old)
+        added = [host for host in listed_hosts(request.obj) if host not in known]
+        others = list(self._hosts_of_others(request.namespace)) if added else []
+        relative = request.resource.kind.endswith("DNSPolicy")
+        for host in added:
+            if request.namespace and generated_for(host, self.federation) - {request.namespace}:
+                why = "it is reserved for the Services of another namespace"
+            elif any(_is_same(host, relative, other, short) for other, short in others):
+                why = "an object outside this namespace listed it first"
+            else:
+                continue
+            request.warnings.append(f"the federation's DNS will not publish the host {host} for this object: {why}")
+
+    def _hosts_of_others(self, namespace: str) -> Iterator[tuple[str, bool]]:
+        """Yield each host of other namespaces, and whether it may be relative to the zone."""
+        for resource in (*_POLICIES, _INGRESSES):
+            for one in self.reader.list(resource):
+                if _namespace_of(one) != namespace:
+                    yield from ((host, resource in _POLICIES) for host in listed_hosts(one))
+
+
+def claim_times_plugin(name: str) -> type[Plugin]:
+    """Return the plugin for the federation with this name."""
+
+    class Named(HostClaimTimes):
+        federation = name
+
+    return Named
+
+
+def _namespace_of(obj: Object) -> str:
+    return obj["metadata"].get("namespace") or ""
+
+
+def _is_same(one: str, one_relative: bool, other: str, other_relative: bool) -> bool:
+    """Return whether two hosts may be the same name. This server does not know the zone."""
+    return (
+        one == other
+        or (one_relative and other.startswith(f"{one}."))
+        or (other_relative and one.startswith(f"{other}."))
+    )

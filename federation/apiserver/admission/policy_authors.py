@@ -1,0 +1,163 @@
+"""
+Admission plugin that lets a user write a policy only if they may change the objects that it acts on.
+
+Controllers act with the federation's own credentials, so the check happens here. It is made by kind, which also covers
+objects that are created later. Decision record: federation/decisions/0012-tenants.md
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from cluster.api import resources
+from cluster.api.resources import Resource
+from cluster.apiserver.admission.plugin import Plugin, spec_of
+from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, Attributes, refuse
+from cluster.machinery.objects import Object
+from federation.api import resources as own
+from federation.api.refs import group_of
+from federation.apiserver.admission.annotations import annotation_of, set_annotation
+from federation.membership import agents
+from federation.placement.not_propagated import is_propagated_kind
+from federation.placement.tenancy.author_rights import AUTHORIZED, EVERY_KIND, RBAC, AuthorRights, kind_name
+
+_DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
+_OVERRIDES = frozenset({own.OVERRIDE_POLICIES.qualified, own.CLUSTER_OVERRIDE_POLICIES.qualified})
+_SELECTING = _OVERRIDES | {own.PROPAGATION_POLICIES.qualified, own.CLUSTER_PROPAGATION_POLICIES.qualified}
+_DNS = frozenset({own.DNS_POLICIES.qualified, own.CLUSTER_DNS_POLICIES.qualified})
+_OUTPUTS = frozenset({own.PLACEMENTS.qualified, own.DNS_RECORD_SETS.qualified})
+_ESCALATIONS = {
+    "Role": (("escalate", "roles"),),
+    "ClusterRole": (("escalate", "clusterroles"),),
+    "RoleBinding": (("bind", "roles"), ("bind", "clusterroles")),
+    "ClusterRoleBinding": (("bind", "clusterroles"),),
+}
+"""An override can put any rule in a role and any role in a binding, so it needs these verbs too."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Target:
+    """The objects that a policy acts on. An empty name or namespace means all."""
+
+    group: str
+    kind: str
+    namespace: str
+    name: str = ""
+
+
+class PolicyAuthors(Plugin):
+    name = "PolicyAuthors"
+    operations = frozenset({CREATE, UPDATE, DELETE})
+    resources = _SELECTING | _DNS | _OUTPUTS | {own.SCALING_SCHEDULES.qualified}
+
+    async def mutate(self, request: AdmissionRequest) -> None:
+        if request.resource.qualified in _SELECTING and request.obj is not None and _changes_effect(request):
+            set_annotation(request.obj, AUTHORIZED, (await self._rights(request, request.obj)).text())
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        if request.resource.qualified in _OUTPUTS:
+            await self._check_output(request)
+            return
+        if request.subresource or not _changes_effect(request):
+            return
+        # Removing a policy from an object changes the object as much as applying one does.
+        targets = [one for policy in (request.obj, request.old) if policy for one in _targets(request, policy)]
+        for target in dict.fromkeys(targets):
+            if lacking := await self._lacking(request, target):
+                where = f' in the namespace "{target.namespace}"' if target.namespace else " in all namespaces"
+                raise refuse(
+                    request,
+                    f"it acts on {kind_name(target.group, target.kind)}, and user "
+                    f'"{request.user.name}" cannot {lacking}{where}',
+                )
+
+    async def _check_output(self, request: AdmissionRequest) -> None:
+        """Placements and DNSRecordSets have effects beyond their namespace, so a RoleBinding is not enough."""
+        if agents.GROUP in request.user.groups:
+            return  # checked by MemberRestriction
+        resource = request.resource
+        if not await self._may(request, request.operation.lower(), resource.group, resource.plural, ""):
+            if request.operation == UPDATE and await self._may(request, "patch", resource.group, resource.plural, ""):
+                return
+            raise refuse(request, "the federation writes this object; changing it needs permission in all namespaces")
+
+    async def _rights(self, request: AdmissionRequest, policy: Object) -> AuthorRights:
+        policies = own.CLUSTER_PROPAGATION_POLICIES
+        administrator = await self._may(request, "create", policies.group, policies.plural, "")
+        if spec_of(policy).get("resourceSelectors") or request.resource.qualified not in _OVERRIDES:
+            kinds = {kind_name(one.group, one.kind) for one in _targets(request, policy)}  # `validate` checks them
+        elif await self._may(request, "*", "*", "*", request.namespace):
+            kinds = {EVERY_KIND}
+        else:
+            kinds = await self._changeable_kinds(request)
+            request.warnings.append(
+                "the policy has no resourceSelectors, so it applies to the kinds that you may change now, "
+                f"which its annotation {AUTHORIZED} lists"
+            )
+        return AuthorRights(request.user.name, frozenset(kinds), administrator)
+
+    async def _changeable_kinds(self, request: AdmissionRequest) -> set[str]:
+        served = {(one.group, one.kind) for one in self._served() if one.namespaced or not request.namespace}
+        return {
+            kind_name(group, kind)
+            for group, kind in served
+            if not await self._lacking(request, _Target(group, kind, request.namespace))
+        }
+
+    async def _lacking(self, request: AdmissionRequest, target: _Target) -> str:
+        """Return the permission that the user lacks for the target, or an empty string."""
+        known = next((one for one in self._served() if (one.group, one.kind) == (target.group, target.kind)), None)
+        if known is not None and not known.namespaced:
+            if request.namespace:
+                return ""  # a namespaced policy never selects a cluster-scoped object
+            target = replace(target, namespace="")
+        plural = known.plural if known is not None else "*"
+        scales = request.resource.qualified == own.SCALING_SCHEDULES.qualified and known is not None
+        for subresource in ("", "scale") if scales and known and known.subresource("scale") else ("",):
+            wanted = Attributes(request.user, "patch", target.group, "", plural, subresource, target.namespace)
+            wanted = replace(wanted, name=target.name)
+            if await self._allows(wanted) or await self._allows(replace(wanted, verb="update")):
+                break
+        else:
+            return f"update {plural}" if known else "update all resources of its API group, as an unknown kind requires"
+        if target.group == RBAC and request.resource.qualified in _OVERRIDES:
+            for verb, roles in _ESCALATIONS.get(target.kind, ()):
+                if not await self._may(request, verb, RBAC, roles, target.namespace):
+                    return f"{verb} all {roles}"
+        return ""
+
+    def _served(self) -> Iterator[Resource]:
+        yield from filter(is_propagated_kind, resources.ALL)
+        for definition in self.reader.list(_DEFINITIONS):
+            spec = definition["spec"]
+            yield Resource(
+                spec["group"], "", spec["names"]["plural"], spec["names"]["kind"], spec["scope"] == "Namespaced"
+            )
+
+    async def _may(self, request: AdmissionRequest, verb: str, group: str, plural: str, namespace: str) -> bool:
+        return await self._allows(Attributes(request.user, verb, group, "", plural, "", namespace))
+
+    async def _allows(self, attributes: Attributes) -> bool:
+        authorizer = self.plugin_context.authorizer
+        return authorizer is None or (await authorizer.authorize(attributes)).allowed
+
+
+def _changes_effect(request: AdmissionRequest) -> bool:
+    new, old = request.obj, request.old
+    if new is None or old is None:
+        return True
+    return new.get("spec") != old.get("spec") or annotation_of(new, AUTHORIZED) != annotation_of(old, AUTHORIZED)
+
+
+def _targets(request: AdmissionRequest, policy: Object) -> Iterator[_Target]:
+    """Yield what the policy names. This also runs before schema validation, which rejects what is skipped here."""
+    spec, kind = spec_of(policy), request.resource.qualified
+    if kind in _DNS:
+        for name in spec.get("serviceNames") or ("",):
+            yield _Target("", "Service", request.namespace, name)
+        return
+    selectors = spec.get("resourceSelectors") if kind in _SELECTING else [spec.get("scaleTargetRef")]
+    for one in selectors if isinstance(selectors, list) else ():
+        if isinstance(one, dict):
+            namespace = request.namespace or str(one.get("namespace") or "")
+            group = group_of(str(one.get("apiVersion") or ""))
+            yield _Target(group, str(one.get("kind") or ""), namespace, str(one.get("name") or ""))

@@ -1,0 +1,68 @@
+"""
+Makes `admin`, `edit` and `view` work at the federation: fills in aggregated ClusterRoles, and adds the federation's
+namespaced kinds to the default ones. Members aggregate their own copies.
+"""
+
+import asyncio
+
+from cluster.api import resources
+from cluster.api.cluster_roles import aggregated_rules
+from cluster.client.controller import Controller
+from cluster.client.informer import Informer
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Key, Object, key_of
+from federation.api import resources as own
+from federation.api.kinds import GROUP
+from federation.controllers.templates import MAX_BACKOFF
+
+CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
+_POLICIES = (own.DNS_POLICIES, own.OVERRIDE_POLICIES, own.PROPAGATION_POLICIES, own.SCALING_SCHEDULES)
+_RULES = {
+    "view": (["get", "list", "watch"], (*_POLICIES, own.DNS_RECORD_SETS, own.PLACEMENTS)),
+    "edit": (["create", "delete", "deletecollection", "patch", "update"], _POLICIES),
+}
+DEFAULT_ROLES: dict[str, Object] = {
+    f"system:federation:aggregate-to-{role}": {
+        "labels": {f"rbac.authorization.k8s.io/aggregate-to-{role}": "true"},
+        "rules": [{"apiGroups": [GROUP], "resources": [one.plural for one in kinds], "verbs": verbs}],
+    }
+    for role, (verbs, kinds) in _RULES.items()
+}
+AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
+"""Annotation that, set to "false", lets an administrator change a default role."""
+
+
+class DefaultRoles:
+    """Call `run` in a task."""
+
+    def __init__(self, client: ApiClient) -> None:
+        self._client = client
+        self._roles = Informer(client, CLUSTER_ROLES, last_backoff=MAX_BACKOFF)
+        self._controller = Controller("default-roles", self._reconcile, workers=1)
+        self._roles.add_handler(self._changed, lambda _, new: self._changed(new), self._changed)
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._roles.run(), name="cluster roles")
+            await self._roles.wait_synced()
+            await self._controller.run()
+
+    def _changed(self, _: Object) -> None:
+        for name in DEFAULT_ROLES:
+            self._controller.queue.add(Key("", name))
+        for role in self._roles.list():
+            if role.get("aggregationRule"):
+                self._controller.queue.add(key_of(role))
+
+    async def _reconcile(self, key: Key) -> None:
+        role = self._roles.get(key) or {"metadata": {}}
+        metadata: Object = {"name": key.name}
+        if key.name in DEFAULT_ROLES and (role["metadata"].get("annotations") or {}).get(AUTOUPDATE) != "false":
+            metadata["labels"], rules = DEFAULT_ROLES[key.name]["labels"], DEFAULT_ROLES[key.name]["rules"]
+        elif role.get("aggregationRule"):
+            rules = aggregated_rules(role, self._roles.list())
+        else:
+            return
+        if rules != (role.get("rules") or []):
+            applied = {"apiVersion": CLUSTER_ROLES.api_version, "kind": "ClusterRole", "metadata": metadata}
+            await self._client.apply(CLUSTER_ROLES, {**applied, "rules": rules}, field_manager="federation-roles")
