@@ -17,6 +17,7 @@ from provisioner.actions.upgrade.state import UpgradeState, describe_upgrade as 
 from provisioner.execution.ledger import read_entries
 from provisioner.phases.ca_generations import Progress, read_progress
 from provisioner.phases.encryption_keys import active_keys
+from provisioner.pools.record import unfinished_pools
 from provisioner.report.runs import RecordedRun, open_runs, runs_in
 from provisioner.state import ClusterHome
 
@@ -80,6 +81,11 @@ def unfinished_work(
         found.append(
             Unfinished(f"Several Secret encryption keys are in use: `{command}` removes all but one.", command)
         )
+    if record is not None and record.quorum_formed:
+        found += [
+            _unfinished(f"A change of pool {pool} is unfinished", f"{home.command('pools update')} {pool}", None)
+            for pool in unfinished_pools(home.name, record)
+        ]
     for verb in _BY_LEDGER:
         run = runs.get(verb)
         if run is None or (verb == "nodes remove" and (pending or set(run.hosts) <= set(present))):
