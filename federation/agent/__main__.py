@@ -17,6 +17,7 @@ from cluster.client.component import add_bool, parse_flags
 from cluster.client.kubeconfig import ClientConfig, KubeconfigError, in_cluster_config, load_kubeconfig
 from cluster.pki.authority import PkiError
 from cluster.pki.pinning import check_pin
+from cluster.process import open_files
 from cluster.process.service import run_until_signal, start_logging
 from cluster.process.systemd import notify_ready
 
@@ -64,6 +65,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     except KubeconfigError as error:
         log.error("%s", error)
         return 1
+    open_files.raise_limit()
     with asyncio.Runner(loop_factory=_loop_factory()) as runner:
         runner.run(_run_until_stopped(options, member))
     return 0
