@@ -21,7 +21,7 @@ POOL: Final[Mapping[str, Field]] = {
         kind="string",
         pattern=r"[A-Za-z0-9][-A-Za-z0-9._]*",
         words="an image name or ID, such as debian-13",
-        meaning="Name or ID of the operating system image. Defaults to the provider's default image.",
+        meaning="Name or ID of the operating system image. Defaults to the cluster's.",
     ),
     "zones": Field(
         kind="words",

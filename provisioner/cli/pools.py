@@ -33,7 +33,7 @@ POOL_OPTIONS = combined(
         click.option(
             "--architecture", metavar="amd64|arm64", help="CPU architecture (default: that of the instance type)."
         ),
-        click.option("--image", help="Image name or ID, such as debian-13 (default: the provider's default image)."),
+        click.option("--image", help="Image name or ID, such as debian-13 (default: the cluster's)."),
         click.option("--zones", metavar="ZONE[,ZONE...]", help="Zones for the nodes (default: the cluster's zones)."),
         click.option("--spot/--no-spot", default=None, help="AWS: use spot instances."),
         click.option("--disk-gib", type=int, help="AWS: size of the root disk in GiB (default: 20)."),

@@ -96,7 +96,7 @@ def _in_cloud(provider: Provider, settings: CloudSettings, requested: MachineSet
         instance_types=requested.instance_types
         or ((settings.instance_type, *settings.substitutes) if inherits else ()),
         architecture=requested.architecture,
-        image=requested.image,
+        image=requested.image or settings.image_name,
     )
     chosen = (aws_choices if provider is Provider.AWS else hetzner_choices).choose(options)
     return dataclasses.replace(

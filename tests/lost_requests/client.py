@@ -29,6 +29,8 @@ class Outcomes:
     answered: list[float] = field(default_factory=list)
     """The monotonic time of each response."""
     retried: int = 0
+    first_failures: list[tuple[str, str]] = field(default_factory=list)
+    """The time of day and the error of each first attempt that failed, to compare with the ledger."""
     lost: list[tuple[float, str]] = field(default_factory=list)
     """The time and the retry's error for each lost request."""
 
@@ -99,6 +101,7 @@ async def _twice(target: Target, number: int, requested: Outcomes) -> None:
             requested.retried += is_last
             return
         if not is_last:
+            requested.first_failures.append((time.strftime("%T", time.gmtime()), why))
             await asyncio.sleep(RETRY)
     requested.lost.append((time.monotonic(), why))
 

@@ -131,11 +131,12 @@ def test_a_pool_is_added_scaled_changed_and_removed_without_losing_a_request(sit
         pools(site, "remove", "web")
 
     print(f"LoadBalancer: {client.service.summary()}. NodePort: {client.api.summary()}.")
+    print(*sorted((*client.service.first_failures, *client.api.first_failures)), sep="\n")
     assert client.service.answered
     assert (client.service.lost, client.api.lost) == ([], [])
     assert {node["metadata"]["name"] for node in site.objects("nodes")} == {"pooled-1", "pooled-next-5"}
     assert {one.name for one in site.state.machines.iterdir()} == {"pooled-1", "pooled-next-5"}
-    assert "Nothing to do" in site.must("cluster", NAME, "--nodes=1", "--no-merge").out
+    assert [one["state"] for one in pools(site, "list")["pools"]] == ["up-to-date"]
 
 
 def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path: pathlib.Path):
@@ -146,9 +147,9 @@ def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path
     site.kubectl("apply", "-f", "-", stdin=STATEFUL.replace("IMAGE", WEB))
     site.kubectl("wait", "--for=condition=Ready", "pod/keeper", "--timeout=110s")
 
-    assert pools(site, "update", "db", "--label=a-", "--label=c=d", "--taint=db-")["added"] == []
+    assert pools(site, "update", "db", "--label=a-", "--label=c=d", "--taint=db-", "--taint=x:NoSchedule")["added"] == []
     node = members(site, "db")["pooled-db-1"]
-    assert (node["metadata"]["labels"].keys() & {"a", "c"}, node["spec"].get("taints")) == ({"c"}, None)
+    assert (node["metadata"]["labels"].keys() & {"a", "c"}, [one["key"] for one in node["spec"]["taints"]]) == ({"c"}, ["x"])
     assert "Nothing to do" in site.must("cluster", NAME, "--no-merge").out
 
     before = site.state.read_record()
@@ -157,6 +158,7 @@ def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path
         assert (refused.code, "pooled-db-1 has default/data" in refused.err) == (1, True), refused.err
     assert site.state.read_record() == before
 
+    pools(site, "update", "db", "--taint=x-")  # the master is now tainted instead
     site.kubectl("run", "guarded", f"--image={WEB}", "--labels=app=keeper")
     site.kubectl("delete", "pod/keeper", "pvc/data")
     site.kubectl("wait", "--for=condition=Ready", "pod/guarded", "--timeout=110s")
