@@ -14,6 +14,8 @@ from federation.agent.credentials import SECRET
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.agent_manifest import AGENT, BOOTSTRAP
 from federation.membership.agents import lease_name
+from federation.membership.ownership.claim import give_up
+from federation.membership.ownership.mark import federation_id
 from federation.membership.remove_login import remove_login
 
 log = logging.getLogger(__name__)
@@ -21,7 +23,10 @@ log = logging.getLogger(__name__)
 
 async def depart(federation: ApiClient, member: ApiClient, cluster: str) -> None:
     """Leave the federation. Raises ApiError, without notifying the federation, if the local cleanup fails."""
-    await _clear(member)
+    if await give_up(member, await federation_id(federation)):
+        await _clear(member)
+    else:
+        log.warning("another federation has taken the cluster over, so nothing is removed from it")
     try:
         await federation.delete(resources.LEASES, lease_name(cluster), namespace=SYSTEM_NAMESPACE)
     except NotFound:

@@ -31,7 +31,7 @@ class AgentReporter:
     """Implements `federation.controllers.member_sync.reports.Reporter` for the agent."""
 
     def __init__(self, client: ApiClient, cluster: str, sources: Sources) -> None:
-        self._client, self._cluster, self._sources = client, cluster, sources
+        self.client, self._cluster, self._sources = client, cluster, sources
         self._found: dict[Key, MemberStatus | None] = {}
         self._confirmed = asyncio.Event()
         """Set when the confirmed deletions are complete."""
@@ -60,7 +60,7 @@ class AgentReporter:
             self._confirmed.clear()
             patch = {"metadata": {"annotations": {CONFIRM: None}}}
             try:
-                await self._client.patch(CLUSTERS, self._cluster, patch)
+                await self.client.patch(CLUSTERS, self._cluster, patch)
             except ApiError as error:
                 log.warning("cannot remove annotation %s from the Cluster; remove it manually: %s", CONFIRM, error)
 
@@ -89,4 +89,4 @@ class AgentReporter:
         resource = PLACEMENTS if home.namespace else CLUSTER_PLACEMENTS
         body = {"apiVersion": VERSION, "kind": resource.kind, "metadata": metadata, "status": {"clusters": entries}}
         manager = f"federation-agent-{self._cluster}"[:128]
-        await self._client.apply(resource, body, field_manager=manager, subresource="status")
+        await self.client.apply(resource, body, field_manager=manager, subresource="status")

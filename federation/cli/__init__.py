@@ -27,6 +27,9 @@ COMMANDS = {
     "get": LazyCommand(f"{_OBJECTS}:get", "List objects of a KIND across member clusters."),
     "migrate": LazyCommand(f"{_OBJECTS}:migrate", "Promote objects to the federation, or move them between clusters."),
     "rebalance": LazyCommand(f"{_OBJECTS}:rebalance", "Reschedule objects by their policies and current capacity."),
+    "retained": LazyCommand(
+        "federation.cli.retained:retained", "List or delete the data that the federation retained in member clusters."
+    ),
     "dns": LazyCommand("federation.cli.dns:dns", "Inspect the federation's DNS records."),
     "token": LazyCommand("federation.cli.token:token", "Manage bootstrap tokens for pull-mode agents."),
 }

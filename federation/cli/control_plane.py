@@ -285,6 +285,7 @@ def format_status(found: dict[str, Any], now: dt.datetime) -> Iterator[str]:
     widths = [max(len(str(row[at])) for row in rows) for at in range(5)]
     for row in rows:
         yield "  ".join(str(cell).ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
+    yield from (f"Warning: {one['blocked']}." for one in found["clusters"] if one.get("blocked"))
     placed = found["placements"]
     yield (
         f"Placements: {pluralize(placed['total'], 'object')}; {placed['applied']} applied, "

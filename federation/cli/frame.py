@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import datetime as dt
 import json
+import sys
 from collections.abc import Iterator, Sequence
 from typing import Any
 
@@ -21,6 +22,15 @@ from federation.errors import FederateError
 
 JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON, for scripts.")
 FEDERATION = click.option("--federation", default=None, help="Federation name, if this host has more than one.")
+YES = click.option("--yes", "sure", is_flag=True, help="Skip the confirmation prompt.")
+
+
+def confirm(question: str) -> None:
+    """Prompt for confirmation if the command runs in a terminal. Raises FederateError if the user declines."""
+    if sys.stdin.isatty() and sys.stdout.isatty() and not click.confirm(question, err=True):
+        raise FederateError(
+            "nothing was changed", why="the prompt was declined", next_step="Use --yes to skip the prompt."
+        )
 
 
 @contextlib.contextmanager

@@ -11,6 +11,7 @@ from federation.host import cordon as sparing, home as homes, members
 from federation.host.members import InviteResult
 from federation.membership.agent_manifest import own_image
 from federation.membership.member_dns import advice
+from federation.membership.ownership.claim import Claim
 
 
 @click.command()
@@ -40,6 +41,7 @@ from federation.membership.member_dns import advice
     help="With --pull: agent image (default: this version's, preloaded on Hanse clusters); "
     "--image= omits the Deployment so that you can run the agent elsewhere.",
 )
+@click.option("--take-over", is_flag=True, help="Register a member of another federation, and lock that one out.")
 @FEDERATION
 @JSON
 def join(
@@ -50,17 +52,19 @@ def join(
     configure_dns: bool,
     dns_servers: tuple[str, ...],
     image: str | None,
+    take_over: bool,
     federation: str | None,
     as_json: bool,
 ) -> None:
     """Register a member cluster. Running it again renews the credentials or the agent's bootstrap token."""
 
+    claim = Claim(take_over=take_over, warn=lambda line: click.echo(f"Warning: {line}", err=True))
     with report_errors(as_json):
         if pull:
             chosen = own_image() if image is None else image
             home = homes.select_home(federation)
             names = members.member_dns_settings(home, dns_servers) if configure_dns else None
-            invited = asyncio.run(members.invite(home, cluster, config, context, chosen))
+            invited = asyncio.run(members.invite(home, cluster, config, context, chosen, claim=claim))
             _print_invitation(invited, chosen, as_json)
             if configure_dns:
                 click.echo("--configure-dns has no effect with --pull. Configure cluster DNS manually:", err=True)
@@ -81,7 +85,7 @@ def join(
                 why="the federation listens on a wildcard address, or the zone is hosted in Route 53",
                 next_step="Specify --dns-server=ADDRESS[:PORT] for each name server.",
             )
-        joined = asyncio.run(members.join(home, cluster, config, context))
+        joined = asyncio.run(members.join(home, cluster, config, context, claim))
         server = joined["spec"]["serverAddressByClientCIDRs"][0]["serverAddress"]
         phase = (joined.get("status") or {}).get("phase") or "unknown"
         where = asyncio.run(members.configure_dns(cluster, config, context, names)) if configure_dns and names else ""

@@ -20,6 +20,7 @@ from cluster.machinery.timestamps import format_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.health import READY, SUSPECT
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
+from federation.membership.ownership.mark import RESTORED, hold_of, sequence_of
 from federation.multicluster.imported import imported
 from federation.multicluster.kinds import EXPORTS, NETWORK
 from federation.multicluster.member import MulticlusterMember
@@ -67,6 +68,8 @@ class ServiceImportController:
         self._isolated = isolated
         self._watched: dict[str, _Watched] = {}
         self._phases: dict[str, str] = {}
+        self._held: set[str] = set()
+        """Members to which nothing may be written. Their exports still count."""
         self._wake = asyncio.Event()
         self._controller = Controller("imports", self.reconcile, workers=4)
         for informer in (clusters, secrets):
@@ -103,8 +106,9 @@ class ServiceImportController:
             if phases[name] in (READY, SUSPECT):
                 await self._sync_watch(name, cluster, clients, tasks)
         await clients.close_unused(present)
-        if phases != self._phases:
-            self._phases = phases
+        held = {name for name, cluster in present.items() if hold_of(cluster) or sequence_of(cluster) == RESTORED}
+        if (phases, held) != (self._phases, self._held):
+            self._phases, self._held = phases, held
             self._enqueue_all()
 
     def _enqueue_all(self, namespace: str = "") -> None:
@@ -150,7 +154,9 @@ class ServiceImportController:
             return None
         exports, unknown = self._exports(key)
         merged = merge(exports)
-        reachable = [each.view for each in self._watched.values() if self._is_healthy(each.view.name)]
+        reachable = [
+            each.view for name, each in self._watched.items() if self._is_healthy(name) and name not in self._held
+        ]
         reported = [
             self._update_export_status(view, key, merged.conditions[view.name])
             for view in reachable

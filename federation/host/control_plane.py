@@ -26,6 +26,7 @@ from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_prov
 from federation.host.home import FederationConfig, Home
 from federation.host.processes import Processes
 from federation.host.services import APISERVER, SERVICES, expected, prepare, processes, url
+from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.membership.taints import as_text
 
 START_SECONDS = 45.0
@@ -215,6 +216,9 @@ def _cluster(cluster: Object) -> dict[str, Any]:
         "nodes": status.get("nodes") or {},
         "lastProbe": status.get("lastProbeTime") or "",
         "since": _since(status),
+        "blocked": next(
+            (one.get("message") or "" for one in status.get("conditions") or () if one["type"] == HOLD_CONDITION), ""
+        ),
     }
 
 

@@ -3,7 +3,7 @@
 import datetime as dt
 import shutil
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
 
@@ -24,11 +24,12 @@ from federation.membership.agent_manifest import agent_objects, arguments, manif
 from federation.membership.bootstrap_tokens import LIFETIME
 from federation.membership.corefile import MemberDnsError, MemberDnsSettings
 from federation.membership.member_dns import configure
+from federation.membership.ownership.claim import NO_CLAIM, Claim
 
 READY_WAIT = 15.0  # maximum seconds to wait for Ready after joining
 
 
-async def join(home: Home, name: str, kubeconfig: Path | None, context: str | None) -> Object:
+async def join(home: Home, name: str, kubeconfig: Path | None, context: str | None, claim: Claim = NO_CLAIM) -> Object:
     """Register a cluster and return its Cluster, waiting briefly for it to become Ready. Raises FederateError."""
     on_hosts = home.require().on_hosts
     config = await load_member_config(name, kubeconfig, context)
@@ -36,7 +37,7 @@ async def join(home: Home, name: str, kubeconfig: Path | None, context: str | No
         config = await reachable_from_hosts(name, config)
     async with client(home) as federation:
         try:
-            await joining.join(federation, name, config)
+            await joining.join(federation, name, config, claim=replace(claim, name=home.name))
         except joining.JoinError as error:
             raise FederateError(
                 f"cluster {name} could not join",
@@ -116,6 +117,7 @@ async def invite(
     image: str,
     *,
     lifetime: dt.timedelta = LIFETIME,
+    claim: Claim = NO_CLAIM,
 ) -> InviteResult:
     """
     Register a pull-mode cluster and write its token and manifest to private files in the state directory.
@@ -126,7 +128,9 @@ async def invite(
     config = await load_member_config(name, kubeconfig, context) if kubeconfig is not None or context else None
     async with client(home) as federation:
         try:
-            made = await inviting.invite(federation, name, member=config, lifetime=lifetime)
+            made = await inviting.invite(
+                federation, name, member=config, lifetime=lifetime, claim=replace(claim, name=home.name)
+            )
         except joining.JoinError as error:
             raise FederateError(
                 f"cannot register cluster {name} in pull mode",

@@ -13,6 +13,7 @@ from cluster.api.resources import Resource
 from cluster.machinery.objects import Object
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.invite import Invitation
+from federation.membership.ownership.mark import ID, NAME
 from federation.membership.tokens import MEMBER_LABEL
 
 AGENT = "federation-agent"
@@ -41,6 +42,8 @@ def agent_objects(invitation: Invitation, image: str = "") -> list[tuple[Resourc
         {"nonResourceURLs": ["*"], "verbs": ["*"]},
     ]
     namespace: Object = {"metadata": {"name": SYSTEM_NAMESPACE, "labels": labels}}
+    if invitation.mark is not None:
+        namespace["metadata"]["annotations"] = {ID: invitation.mark.federation, NAME: invitation.mark.name}
     role: Object = {"metadata": {"name": AGENT, "labels": labels}, "rules": everything}
     binding: Object = {
         "metadata": {"name": AGENT, "labels": labels},

@@ -23,7 +23,17 @@ from federation.api.kinds import CLUSTER_VERSION
 from federation.api.resources import CLUSTERS
 from federation.membership.agents import is_pull
 from federation.membership.bootstrap_tokens import LIFETIME, BootstrapToken, make_token, token_secret
-from federation.membership.join import JoinError, addresses_of, member_identity, reject_duplicate
+from federation.membership.join import (
+    USER_AGENT,
+    JoinError,
+    addresses_of,
+    claimed_marks,
+    member_identity,
+    name_taken,
+    reject_duplicate,
+)
+from federation.membership.ownership.claim import NO_CLAIM, Claim
+from federation.membership.ownership.mark import Mark, federation_id
 from federation.membership.tokens import authority_data
 
 PUBLIC, INFO = "kube-public", "cluster-info"
@@ -42,6 +52,8 @@ class Invitation:
     """URL of the federation API server."""
     pins: tuple[str, ...]
     token: BootstrapToken
+    mark: Mark | None = None
+    """The mark that the manifest sets. Without one, the agent marks the cluster unless another federation has."""
 
 
 async def invite(
@@ -51,6 +63,7 @@ async def invite(
     member: ClientConfig | None = None,
     labels: dict[str, str] | None = None,
     lifetime: dt.timedelta = LIFETIME,
+    claim: Claim = NO_CLAIM,
 ) -> Invitation:
     """
     Register the cluster and create a bootstrap token, valid for a day by default.
@@ -65,13 +78,18 @@ async def invite(
     if errors := dns_subdomain(name):
         raise JoinError(f"{name!r} is not a valid cluster name: {errors[0]}")
     spec: Object = {"syncMode": "Pull", "serverAddressByClientCIDRs": []}
+    mark = None
     if member is not None:
         identity = await member_identity(name, member)
-        await reject_duplicate(federation, name, identity)
+        is_member = await reject_duplicate(federation, name, identity)
+        async with ApiClient(member, user_agent=USER_AGENT) as user:
+            _, mark = await claimed_marks(federation, user, claim, is_member=is_member)
         spec |= {"uid": identity, "serverAddressByClientCIDRs": addresses_of(member.servers)}
     try:
         if member is not None and (authority := authority_data(member)):
             spec["caBundle"] = base64.b64encode(authority).decode()
+        if mark is not None or claim.take_over:
+            mark = Mark(await federation_id(federation), claim.name)
         pins = pins_of(authority_of(federation.config))
         await _publish(federation)
         cluster, made = await _cluster(federation, name, spec, labels or {})
@@ -85,7 +103,7 @@ async def invite(
         if made:
             await federation.delete(CLUSTERS, name)
         raise JoinError(f"cannot register cluster {name}: {error}") from error
-    return Invitation(name, federation.config.servers[0], pins, token)
+    return Invitation(name, federation.config.servers[0], pins, token, mark)
 
 
 def authority_of(config: ClientConfig) -> bytes:
@@ -112,7 +130,7 @@ async def _cluster(federation: ApiClient, name: str, spec: Object, labels: dict[
         raise JoinError(f"cluster {name} is a push-mode member: unregister it first")
     known = present["spec"].get("uid")
     if known and spec.get("uid", known) != known:
-        raise JoinError(f"another member is named {name}: choose a different name, or unregister that member first")
+        raise JoinError(name_taken(name))
     change: Object = {"metadata": {"labels": labels}}
     if spec.get("uid"):
         change["spec"] = spec

@@ -19,6 +19,8 @@ from cluster.machinery.status_errors import AlreadyExists, ApiError
 from federation.api.kinds import CLUSTER_VERSION, SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.membership.api_endpoints import MAX_SERVERS, all_servers
+from federation.membership.ownership.claim import NO_CLAIM, Claim, ClaimError, check_claim, revoke_tokens
+from federation.membership.ownership.mark import Mark, write_mark
 from federation.membership.tokens import (
     Token,
     authority_data,
@@ -41,7 +43,12 @@ class JoinError(Exception):
 
 
 async def join(
-    federation: ApiClient, name: str, config: ClientConfig, *, labels: dict[str, str] | None = None
+    federation: ApiClient,
+    name: str,
+    config: ClientConfig,
+    *,
+    labels: dict[str, str] | None = None,
+    claim: Claim = NO_CLAIM,
 ) -> Object:
     """
     Register the cluster and return its Cluster object.
@@ -56,9 +63,12 @@ async def join(
     if errors := dns_subdomain(name):
         raise JoinError(f"{name!r} is not a valid cluster name: {errors[0]}")
     identity = await member_identity(name, config)
-    await reject_duplicate(federation, name, identity)
+    is_member = await reject_duplicate(federation, name, identity)
     async with ApiClient(config, user_agent=USER_AGENT) as user:
+        present, wanted = await claimed_marks(federation, user, claim, is_member=is_member)
         try:
+            if present.is_foreign(wanted.federation):
+                await revoke_tokens(user)
             made = await create_credentials(user)
         except ApiError as error:
             raise JoinError(f"cannot create the federation's ServiceAccount in cluster {name}: {error}") from error
@@ -67,13 +77,27 @@ async def join(
             token = await request_token(user)
             kubeconfig = kubeconfig_with(config, token.text)
             await _check_token(config, token)
+            await write_mark(user, wanted)
             return await _register(federation, name, identity, config, kubeconfig, token, labels or {})
         except (ApiError, OSError, JoinError) as error:
             try:
+                await write_mark(user, present)
                 await remove(user, made)
             except ApiError as left:
                 raise JoinError(f"cluster {name} did not join: {error}; the rollback also failed: {left}") from error
             raise JoinError(f"cluster {name} did not join: {error}") from error
+
+
+async def claimed_marks(
+    federation: ApiClient, member: ApiClient, claim: Claim, *, is_member: bool
+) -> tuple[Mark, Mark]:
+    """Return the member's present mark and its new one. Raises JoinError if it belongs to another federation."""
+    try:
+        return await check_claim(federation, member, claim, is_member=is_member)
+    except ClaimError as error:
+        raise JoinError(str(error)) from error
+    except ApiError as error:
+        raise JoinError(f"cannot check whether the cluster belongs to another federation: {error}") from error
 
 
 async def wait_ready(federation: ApiClient, name: str, seconds: float) -> Object:
@@ -101,8 +125,8 @@ async def member_identity(name: str, config: ClientConfig) -> str:
     return str(system["metadata"]["uid"])
 
 
-async def reject_duplicate(federation: ApiClient, name: str, identity: str) -> None:
-    """Raise JoinError if the cluster is already a member under another name, or the name is taken."""
+async def reject_duplicate(federation: ApiClient, name: str, identity: str) -> bool:
+    """Return whether the cluster is a member. Raises JoinError if it has another name, or the name is taken."""
     try:
         known = (await federation.list(CLUSTERS)).get("items") or ()
     except ApiError as error:
@@ -112,7 +136,15 @@ async def reject_duplicate(federation: ApiClient, name: str, identity: str) -> N
         if uid == identity and other != name:
             raise JoinError(f"this cluster is already a member as {other} (kube-system UID {identity})")
         if other == name and uid and uid != identity:
-            raise JoinError(f"another member is named {name}: choose a different name, or unregister that member first")
+            raise JoinError(name_taken(name))
+    return any(cluster["metadata"]["name"] == name for cluster in known)
+
+
+def name_taken(name: str) -> str:
+    return (
+        f"another member is named {name}: choose a different name, or unregister that member first. If the cluster was "
+        f"rebuilt, run `federate leave {name} --force`, join it again, and move replicas back with `federate rebalance`"
+    )
 
 
 async def _check_token(config: ClientConfig, token: Token) -> None:

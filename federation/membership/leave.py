@@ -1,8 +1,8 @@
 """
 Unregisters a member: deletes its Cluster and Secret, and the objects that joining created in it.
 
-Workloads keep running unless `delete_workloads` is set. With `force`, an unreachable member is removed after five
-seconds.
+Workloads keep running unless `delete_workloads` is set, which still retains their data. With `force`, an unreachable
+member is removed after five seconds.
 """
 
 import asyncio
@@ -23,7 +23,10 @@ from federation.membership.health import LEAVING
 from federation.membership.left_behind import MANAGED, left_behind
 from federation.membership.member_clients import MemberClients, MemberError, secret_name
 from federation.membership.member_dns import unconfigure
+from federation.membership.ownership.claim import give_up
+from federation.membership.ownership.mark import federation_id
 from federation.membership.remove_login import remove_login
+from federation.membership.retention.protect import remove_copy
 from federation.membership.tokens import ACCOUNT
 
 log = logging.getLogger(__name__)
@@ -76,15 +79,7 @@ async def leave(
                 member = clients.member(cluster, secret).client
                 # Stop propagation before cleaning up, or the federation would recreate the deleted objects.
                 await _set_phase(federation, name, LEAVING)
-                if delete_workloads:
-                    await _wait_until_unassigned(federation, name)
-                    await _delete_workloads(member)
-                if called:
-                    await unconfigure(member, called)
-                kept = await left_behind(member)
-                left += await remove_login(member, ACCOUNT)
-                for message in kept:
-                    keeps(message)
+                left += await _clean_up(federation, member, name, called, keeps, delete_workloads=delete_workloads)
     except (ApiError, MemberError, TimeoutError) as error:
         why = str(error).rstrip(".") or f"no response within {FORCED_SECONDS if force else AGENT_SECONDS:g} s"
         if not force:
@@ -96,6 +91,30 @@ async def leave(
     finally:
         await clients.close()
     await _delete_cluster(federation, cluster)
+    return left
+
+
+async def _clean_up(
+    federation: ApiClient,
+    member: ApiClient,
+    name: str,
+    called: str,
+    keeps: Callable[[str], None],
+    *,
+    delete_workloads: bool,
+) -> list[str]:
+    """Remove what joining created in a push-mode member, and return messages about what remains. Raises ApiError."""
+    if not await give_up(member, await federation_id(federation)):
+        return [f"nothing was changed in cluster {name}, because another federation has taken it over"]
+    if delete_workloads:
+        await _wait_until_unassigned(federation, name)
+        await _delete_workloads(member)
+    if called:
+        await unconfigure(member, called)
+    kept = await left_behind(member)
+    left = await remove_login(member, ACCOUNT)
+    for message in kept:
+        keeps(message)
     return left
 
 
@@ -205,13 +224,4 @@ async def _delete_written(member: ApiClient) -> None:
 async def _delete_all(member: ApiClient, resource: Resource) -> None:
     page = await member.list(resource, label_selector=MANAGED, metadata_only=True)
     for item in page.get("items") or ():
-        metadata = item["metadata"]
-        try:
-            await member.delete(
-                resource,
-                metadata["name"],
-                namespace=metadata.get("namespace", ""),
-                options={"propagationPolicy": "Background", "preconditions": {"uid": metadata["uid"]}},
-            )
-        except NotFound:
-            continue
+        await remove_copy(member, resource, item["metadata"], "was removed when the cluster left")

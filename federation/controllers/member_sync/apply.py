@@ -27,7 +27,8 @@ from federation.controllers.member_sync.decide import (
 )
 from federation.controllers.member_sync.field_support import FieldSupport
 from federation.controllers.member_sync.rendering import render_for_member
-from federation.controllers.member_sync.waiting import ForKind, ForObject
+from federation.controllers.member_sync.waiting import ForDeletionsAllowed, ForKind, ForObject
+from federation.controllers.member_sync.write_guard import WriteGuard
 from federation.controllers.member_sync.writes import AdoptionConflict
 from federation.placement.dependencies import dependencies_of
 from federation.placement.dropped_fields import allows_dropped_fields, describe_drop, dropped_fields
@@ -46,8 +47,8 @@ CONFLICTS = Counter("hanse_federation_conflicts_total", "Conflicts with unmanage
 class Applier:
     """Applies objects for one member sync."""
 
-    def __init__(self, context: SyncContext, fields: FieldSupport) -> None:
-        self._context, self._fields = context, fields
+    def __init__(self, context: SyncContext, fields: FieldSupport, guard: WriteGuard) -> None:
+        self._context, self._fields, self._guard = context, fields, guard
         self._drifts: dict[Ref, drift_backoff.DriftBackoff] = {}
 
     def forget(self, ref: Ref) -> None:
@@ -75,6 +76,12 @@ class Applier:
             if not isinstance(action, Fetch):
                 break
             known = await context.fetch(ref, resource)
+        if isinstance(action, Create | Apply | Verify | Adopt) and self._guard.blocks_writes():
+            context.waiting.add(ref, ForDeletionsAllowed())
+            if self._guard.hold is not None:
+                context.memory.pop(ref, None)
+                context.report(ref, part, PENDING, self._guard.hold.message)
+            return
         if isinstance(action, Create) and (needed := self._missing_dependency(ref, template)) is not None:
             context.waiting.add(ref, ForObject(needed))
             context.report(ref, part, PENDING, f"waiting for {needed}")

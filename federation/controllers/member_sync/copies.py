@@ -14,6 +14,7 @@ from typing import Any
 import orjson
 
 from cluster.machinery.objects import Object
+from federation.membership.retention.marks import is_retained
 from federation.placement.rendering.render import APPLIED, MANAGED, TEMPLATE_UID
 
 FIELD_MANAGER = "federation"
@@ -43,6 +44,8 @@ class Copy:
     hash: str = ""
     """Hash of the rendered object at the last write."""
     adopted: bool = False
+    retained: bool = False
+    """The federation kept the object for its data when it was removed from the member."""
     owned: bool = False
     """The federation wrote this object itself; it is not a third party's duplicate of a managed object."""
     fingerprint: bytes = b""
@@ -76,6 +79,7 @@ def copy_of(obj: Object) -> Copy:
         template_generation=int(generation) if generation.isdecimal() else 0,
         hash=annotations.get(APPLIED) or "",
         adopted=annotations.get(ADOPTED) == "true",
+        retained=is_retained(obj),
         owned=own_fields(obj) is not None or LAST_APPLIED in annotations,
         fingerprint=fingerprint_of(obj),
         status=_serialize_compactly(status) if isinstance(status, dict) and status else b"",

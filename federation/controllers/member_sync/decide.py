@@ -38,6 +38,7 @@ class Rendered:
     """The initial replica count."""
     least: int = 0
     """The minimum replica count to scale up to now."""
+    template: Object | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,6 +166,8 @@ def decide(
         return Create()
     if known.deleting:
         return Wait("an object of this name is being deleted in the cluster")
+    if known.retained:
+        return Apply()
     if not known.managed:
         return Adopt(part.overwrite)
     return _compare(rendered, known, settled)

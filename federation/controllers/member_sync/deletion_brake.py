@@ -1,9 +1,8 @@
 """
 Blocks deletions in a member until an operator confirms them.
 
-Deletions are blocked when suspiciously many were not observed as user requests, or when the federation's store is older
-than the member's objects. The Cluster annotation `federation.hanse.io/confirm-deletions` unblocks them, and is removed
-when they are complete.
+Deletions are blocked when suspiciously many were not observed as user requests. The Cluster annotation
+`federation.hanse.io/confirm-deletions` unblocks them, and is removed when they are complete.
 """
 
 from collections import deque
@@ -18,8 +17,8 @@ CONFIRM = "federation.hanse.io/confirm-deletions"
 WINDOW = 600.0  # seconds within which successive deletions count as one batch
 DELETIONS_WAIT = "DeletionsWait"
 """Type of the Cluster condition."""
-HELD, QUARANTINED = "TooMany", "OlderThanMembers"
-"""Reasons of that condition."""
+HELD = "TooMany"
+"""This guard's reason for that condition. write_guard.py has others."""
 
 
 class DeletionGuard:

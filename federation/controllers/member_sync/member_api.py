@@ -7,7 +7,7 @@ server-side apply.
 
 import asyncio
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import orjson
@@ -34,6 +34,7 @@ class MemberApi:
         self.budget = Budget(time.monotonic)
         self.applies = True
         """Whether the member supports server-side apply."""
+        self.on_write: Callable[[], None] = lambda: None
 
     async def get(self, resource: Resource, namespace: str, name: str) -> Object | None:
         try:
@@ -97,6 +98,7 @@ class MemberApi:
     ) -> Object:
         await self.budget.take()
         WRITES.inc(self.name, verb)
+        self.on_write()
         started = time.perf_counter()
         try:
             return await self._send(verb, path, body, params, headers)

@@ -24,7 +24,6 @@ from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.deletion_brake import (
     DELETIONS_WAIT,
     HELD,
-    QUARANTINED,
     DeletionGuard,
     is_confirmed,
 )
@@ -34,10 +33,10 @@ from federation.controllers.member_sync.member_api import MemberApi
 from federation.controllers.member_sync.prune import Pruner
 from federation.controllers.member_sync.reachability import Reachability
 from federation.controllers.member_sync.reports import Condition, Reporter
-from federation.controllers.member_sync.served_kinds import RETRY, ServedKinds
+from federation.controllers.member_sync.served_kinds import ServedKinds
 from federation.controllers.member_sync.sources import Sources
-from federation.controllers.member_sync.stale_store import quarantine_reason
 from federation.controllers.member_sync.waiting import ForDeletionsAllowed, ForKind, ForObject
+from federation.controllers.member_sync.write_guard import WriteGuard
 from federation.controllers.member_sync.writes import Writer
 from federation.controllers.priority_queue import PriorityQueue
 from federation.membership.health import LEAVING, READY, SUSPECT, UNREACHABLE
@@ -52,7 +51,6 @@ RESYNC = 600.0  # seconds between full resyncs
 BASE_BACKOFF, MAX_BACKOFF = 0.2, 60.0  # seconds
 RECOVERY_GRACE = 5.0
 """Seconds for which a recovered member keeps its evicted copies, in case they are placed there again."""
-NOT_SURVEYED = "the cluster's objects are being listed"
 QUEUE = Gauge("hanse_federation_link_queue_length", "Objects queued for sync to a member.", ("cluster",))
 HELD_COPIES = Gauge("hanse_federation_member_objects", "Federated objects in a member.", ("cluster",))
 
@@ -69,17 +67,17 @@ class MemberSync:
         self._queue: PriorityQueue[Ref] = PriorityQueue(base_backoff=BASE_BACKOFF, max_backoff=MAX_BACKOFF)
         self._context = SyncContext(name, sources, reporter, self._queue, self._served, Writer(self._api))
         self._brake = DeletionGuard(name, time.monotonic)
-        self._applier = Applier(self._context, FieldSupport(self._api))
-        self._pruner = Pruner(self._context, self._brake, lambda: self._quarantine)
-        self._quarantine = NOT_SURVEYED
-        """The reason why all deletions are blocked, or an empty string."""
+        self._guard = WriteGuard(self._context, client, reporter)
+        self._api.on_write = self._guard.wrote
+        self._applier = Applier(self._context, FieldSupport(self._api), self._guard)
+        self._pruner = Pruner(self._context, self._brake, self._guard.blocks_deletions)
         self._dirty: set[Ref] = set()
         """Objects that changed in the federation and need a full sync."""
         self._echoed: set[Ref] = set()
         """Objects whose copy changed while being synced, usually as a result of that sync."""
         self._stranded: set[Ref] = set()
         """Objects that failed because the member was unreachable."""
-        self._resync_requested, self._kinds = asyncio.Event(), asyncio.Event()
+        self._resync_requested = asyncio.Event()
         self._apis: object = None
         self._described: object = None
         self._phase = self._version = ""
@@ -96,7 +94,7 @@ class MemberSync:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._served.run(), name=f"{self.name}: kinds")
                 tasks.create_task(self._reachability.run(), name=f"{self.name}: reach")
-                tasks.create_task(self._check_stale_store(), name=f"{self.name}: survey")
+                tasks.create_task(self._guard.run(), name=f"{self.name}: guard")
                 tasks.create_task(self._resync(), name=f"{self.name}: resync")
                 for number in range(WORKERS):
                     tasks.create_task(self._work(), name=f"{self.name}: worker {number}")
@@ -109,8 +107,8 @@ class MemberSync:
     @property
     def conditions(self) -> list[Condition]:
         """Conditions for the Cluster's status."""
-        if self._quarantine and self._quarantine != NOT_SURVEYED:
-            return [Condition(DELETIONS_WAIT, QUARANTINED, self._quarantine)]
+        if self._guard.hold is not None:
+            return [self._guard.hold]
         return [Condition(DELETIONS_WAIT, HELD, self._brake.why)] if self._brake.why else []
 
     # Event handlers.
@@ -145,17 +143,20 @@ class MemberSync:
             # Reconnect now. Retries have backed off to seconds, or half a minute for watches.
             self._client.came_back()
             self._reachability.probe_now()
+            self._guard.retry_now()
         self._brake.confirmed = is_confirmed(cluster)
         if self._brake.confirmed:
-            if self._quarantine != NOT_SURVEYED:
-                self._end_quarantine()
             self._context.waiting.happened(ForDeletionsAllowed())
+        if cluster is not None:
+            self._guard.cluster_changed(cluster)
+
+    def store_listed(self) -> None:
+        self._guard.doubt()
 
     def everything_changed(self) -> None:
         self._resync_requested.set()
 
     def _kinds_changed(self) -> None:
-        self._kinds.set()
         self._context.waiting.kinds_changed()
 
     def _copy_changed(self, ref: Ref, gone: bool) -> None:
@@ -183,6 +184,7 @@ class MemberSync:
             self._queue.forget(ref)
             self._queue.add(ref)
         self._served.refresh()
+        self._guard.retry_now()
 
     async def _resync(self) -> None:
         while True:
@@ -198,46 +200,6 @@ class MemberSync:
                 self._dirty.add(ref)
                 self._expect(ref)
                 self._queue.add_slow(ref)
-
-    # Detection of a store that is older than the member's objects.
-
-    async def _check_stale_store(self) -> None:
-        while not self._all_synced():
-            await self._kinds.wait()
-            self._kinds.clear()
-        why = quarantine_reason(self.name, [*self._served.copies(), *await self._unread()], self._sources)
-        self._quarantine = why if not self._brake.confirmed else ""
-        if self._quarantine:
-            log.warning("%s", why)
-        self._context.waiting.happened(ForDeletionsAllowed())
-
-    async def _unread(self) -> list[tuple[Ref, Copy]]:
-        """List managed objects of kinds that no Placement references. Deletions wait for this check."""
-        while True:
-            await self._reachability.reached()
-            try:
-                return await self._served.unread()
-            except ApiError as error:
-                log.info("cannot list objects in cluster %s, retrying: %s", self.name, error)
-                await asyncio.sleep(RETRY)
-
-    def _all_synced(self) -> bool:
-        """Return whether the informers for all relevant kinds have synced."""
-        if not self._served.known:
-            return False
-        wanted = {kind: self._sources.resource(Ref(*kind, "", "")) for kind in self._sources.kinds_for(self.name)}
-        read = True
-        for kind, resource in wanted.items():
-            found = (self._served.resource(resource) if resource else None) or self._served.any_version(kind)
-            if found is not None and not self._served.watch(found):
-                read = False
-        return read
-
-    def _end_quarantine(self) -> None:
-        if self._quarantine:
-            log.info("cluster %s: deletions are confirmed", self.name)
-            self._quarantine = ""
-            self._reporter.confirmation_used(self.name)
 
     # Syncing one object.
 

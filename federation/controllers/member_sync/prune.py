@@ -17,9 +17,14 @@ from federation.controllers.member_sync.decide import (
 from federation.controllers.member_sync.deletion_brake import DeletionGuard
 from federation.controllers.member_sync.deletion_order import DeletionOrder
 from federation.controllers.member_sync.waiting import ForDeletions, ForDeletionsAllowed, ForKind
+from federation.membership.retention.protect import REQUESTED
+from federation.placement.record import DELETED, EVICTED, MISSING
 
 UNREQUESTED_REASONS = frozenset({"Missing", "NotSelected"})
 """Tombstone reasons that do not result from an observed user deletion."""
+MOVED = "is no longer placed in this cluster"
+CAUSES = {DELETED: REQUESTED, EVICTED: "was evicted", MISSING: "is missing in the federation"}
+"""How retained data explains a tombstone's reason. Only an observed deletion of the template may destroy data."""
 MAX_REMEMBERED = 10_000
 """Number of deleted copies to remember, because a write still in flight can recreate one."""
 
@@ -30,8 +35,8 @@ class Pruner:
     def __init__(self, context: SyncContext, brake: DeletionGuard, quarantine: Callable[[], str]) -> None:
         self._context, self._brake, self._quarantine = context, brake, quarantine
         self._order = DeletionOrder()
-        self._gone: dict[tuple[Ref, str], None] = {}
-        """Deleted copies, by object and template UID."""
+        self._gone: dict[tuple[Ref, str], PendingDeletion] = {}
+        """Completed tombstones, by object and template UID."""
 
     def expect(self, ref: Ref, tombstones: Collection[PendingDeletion]) -> None:
         """Register an object's current tombstones, so that ordering and the guard count them before processing."""
@@ -51,7 +56,7 @@ class Pruner:
             if waits:
                 context.report_tombstone(part, DELETING, tombstone.uid, waits)
                 return False
-            self._remember(ref, tombstone.uid)
+            self._remember(ref, tombstone)
         self._settle(ref, sent=False)
         context.tried.discard(ref)
         # Report one at a time. The placement controller removes one tombstone per report.
@@ -63,7 +68,7 @@ class Pruner:
         copy = self._context.served.copy(ref)
         uid = getattr(copy, "template_uid", "")
         if (ref, uid) in self._gone:
-            await self._process_tombstone(ref, PendingDeletion(uid))
+            await self._process_tombstone(ref, self._gone[ref, uid])
 
     def abandon(self, ref: Ref) -> None:
         """Stop blocking other deletions on an object that cannot be deleted now."""
@@ -88,18 +93,26 @@ class Pruner:
             if not isinstance(action, Fetch):
                 break
             known = await context.fetch(ref, resource)
-        return await self._execute(ref, resource, action)
+        return await self._execute(ref, resource, action, tombstone)
 
-    async def _execute(self, ref: Ref, resource: Resource, action: DeletionAction) -> str:
+    async def _execute(self, ref: Ref, resource: Resource, action: DeletionAction, tombstone: PendingDeletion) -> str:
         context = self._context
         match action:
             case Delete(uid, propagation):
                 if waits := self._blocked_reason(ref):
                     return waits
+                template = context.sources.template(ref)
+                if template is not None and template["metadata"]["uid"] != tombstone.uid:
+                    template = None
+                if await context.writer.protect(resource, ref, uid, CAUSES.get(tombstone.why, MOVED), template):
+                    return ""
                 gone = await context.writer.delete(resource, ref, uid, propagation)
                 self._settle(ref, sent=True)
                 return "" if gone else "waiting for its finalizers in the cluster"
             case Release():
+                if waits := self._quarantine():
+                    context.waiting.add(ref, ForDeletionsAllowed())
+                    return waits
                 await context.writer.release(resource, ref)
             case Terminating():
                 self._settle(ref, sent=True)
@@ -129,7 +142,7 @@ class Pruner:
             self._context.waiting.happened(ForDeletions(ref.namespace))
             self._context.waiting.happened(ForDeletions(""))  # a CRD may be waiting for its last object
 
-    def _remember(self, ref: Ref, uid: str) -> None:
-        self._gone[ref, uid] = None
+    def _remember(self, ref: Ref, tombstone: PendingDeletion) -> None:
+        self._gone[ref, tombstone.uid] = tombstone
         if len(self._gone) > MAX_REMEMBERED:
             del self._gone[next(iter(self._gone))]

@@ -7,6 +7,7 @@ from cluster.machinery.objects import Object
 from federation.controllers.assignments import ClusterAssignment
 from federation.controllers.member_sync.copies import ADOPTED, FIELD_MANAGER, HANDED_OVER, TEMPLATE_GENERATION
 from federation.controllers.member_sync.decide import Rendered
+from federation.membership.retention.stateful_sets import POLICY, POLICY_FIELD, users_policy, with_claims_retained
 from federation.placement.kind_rules import value_at
 from federation.placement.members import Member
 from federation.placement.policies import OverridePolicy
@@ -14,7 +15,7 @@ from federation.placement.rendering.overrides import override
 from federation.placement.rendering.render import APPLIED, MANAGED, TEMPLATE_UID, render, replicas_path, with_hash
 from federation.placement.rollout.release import released_copy
 
-OWN_ANNOTATIONS = (APPLIED, TEMPLATE_UID, TEMPLATE_GENERATION, ADOPTED, "federation.hanse.io/last-applied")
+OWN_ANNOTATIONS = (APPLIED, TEMPLATE_UID, TEMPLATE_GENERATION, ADOPTED, "federation.hanse.io/last-applied", POLICY)
 OWN_LABELS = (MANAGED,)
 
 
@@ -28,11 +29,12 @@ def render_for_member(
     if result.fault:
         return Rendered({}, "", result.fault)
     result = replace(result, obj=released_copy(result.obj, part.release))
+    result = replace(result, obj=with_claims_retained(result.obj, template))
     path = replicas_path(template, part.paths)
     if part.assignment.replicas is not None or value_at(result.obj, path) is not None:
         path = ()
     if not path:
-        return Rendered(*with_hash(result.obj))
+        return Rendered(*with_hash(result.obj), template=template)
     return Rendered(
         *with_hash(result.obj), autoscaled=path, initial=part.assignment.initial, least=part.assignment.least or 0
     )
@@ -73,6 +75,8 @@ def change_between(before: Object, after: Object) -> str:
 def _bare(obj: Object) -> Object:
     kept = {name: value for name, value in obj.items() if name not in ("apiVersion", "kind", "status", "metadata")}
     metadata = obj["metadata"]
+    if policy := users_policy(obj):
+        kept["spec"] = {**kept["spec"], POLICY_FIELD: policy}
     for field, own in (("labels", OWN_LABELS), ("annotations", OWN_ANNOTATIONS)):
         if rest := {name: value for name, value in (metadata.get(field) or {}).items() if name not in own}:
             kept[f"metadata.{field}"] = rest
@@ -107,4 +111,5 @@ def release_patch(live: Object) -> Object:
     others = [entry for entry in entries if entry.get("manager") not in (FIELD_MANAGER, HANDED_OVER)]
     if len(others) != len(entries):
         patch["managedFields"] = others or [{}]  # a single empty entry clears managedFields
-    return {"metadata": patch}
+    policy = users_policy(live)
+    return {"metadata": patch, **({"spec": {POLICY_FIELD: policy}} if policy else {})}

@@ -3,10 +3,16 @@
 from dataclasses import dataclass
 from typing import Protocol
 
+from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object
-from federation.controllers.assignments import DELETING, GONE
+from federation.controllers.assignments import DELETING, GONE, PENDING
 
 MESSAGE_LIMIT = 4096
+_KEPT_FIELDS = {DELETING: "dropped", GONE: "dropped", PENDING: "hash"}
+"""
+The field of the previous entry that each state keeps. Dropped fields outlast the removal of the copy that they cause.
+The hash tells `federate recover` that a missing copy once existed.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,13 +35,14 @@ class MemberStatus:
     """The step of the rollout that the member's object was written from."""
 
     def entry(self, cluster: str, before: Object | None = None) -> Object:
-        """Build the entry. Dropped fields in the previous entry outlast the removal of the copy that they cause."""
+        """Build the entry that replaces `before`."""
         found: Object = {"name": cluster, "state": self.state}
         for field in ("uid", "hash", "generation", "observed", "status", "dropped", "step"):
             if value := getattr(self, field):
                 found[field] = value
-        if before and "dropped" in before and self.state in (DELETING, GONE) and before.get("uid") == self.uid:
-            found["dropped"] = before["dropped"]
+        kept = _KEPT_FIELDS.get(self.state, "")
+        if before and kept in before and before.get("uid") == self.uid:
+            found.setdefault(kept, before[kept])
         if self.message:
             found["message"] = self.message[:MESSAGE_LIMIT]
         return found
@@ -52,6 +59,10 @@ class Condition:
 
 class Reporter(Protocol):
     """The interface of `federation.controllers.member_sync.status_reporter`."""
+
+    @property
+    def client(self) -> ApiClient:
+        """The client of the federation's API."""
 
     def report(self, home: Key, cluster: str, found: MemberStatus | None) -> None:
         """Queue a status entry without blocking. None removes the cluster's entry."""

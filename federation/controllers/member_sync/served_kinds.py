@@ -7,13 +7,13 @@ objects with the managed label are cached.
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 from cluster.api.resources import Resource
 from cluster.client.discovery import served_resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref
 from federation.controllers.member_sync.copies import Copy, copy_in, copy_of, slim
@@ -29,6 +29,8 @@ RETRY = 2.0  # seconds before a failed discovery is retried
 LIST_CONCURRENCY = 8
 NO_OBJECT_CODES = frozenset({403, 404, 405})
 """Status codes that mean the member has no managed objects of a kind."""
+CORE_GROUPS = ("", "apps")
+"""API groups that every working API server can list."""
 SLOW = 10.0  # seconds after which waiting objects report that the kind cannot be listed
 Kind = tuple[str, str]
 """(group, kind)"""
@@ -77,6 +79,7 @@ class ServedKinds:
         self._refresh_requested = asyncio.Event()
         self._second: asyncio.TimerHandle | None = None
         self._tasks: asyncio.TaskGroup | None = None
+        self._discovered = asyncio.Event()
         self.known = False
         """Discovery has succeeded at least once."""
         self.silent = False
@@ -156,41 +159,36 @@ class ServedKinds:
             read.fresh[Key(ref.namespace, ref.name)] = (version, copy)
         return copy
 
-    def copies(self) -> Iterator[tuple[Ref, Copy]]:
-        """Yield all managed objects of the watched kinds."""
-        for (group, kind), read in self._read.items():
-            for kept in read.informer.list():
-                metadata = kept["metadata"]
-                yield Ref(group, kind, metadata.get("namespace") or "", metadata["name"]), copy_in(kept)
+    async def survey(self) -> tuple[list[tuple[Ref, Copy]], bool]:
+        """
+        List the managed objects of all kinds, and return whether every kind could be listed.
 
-    async def unread(self) -> list[tuple[Ref, Copy]]:
-        """List the managed objects of all unwatched kinds once. Raises ApiError."""
-        wanted = [
-            next(iter(versions.values()))
-            for kind, versions in self._resources.items()
-            if kind not in self._read and is_propagated_kind(next(iter(versions.values())))
-        ]
-        slots = asyncio.Semaphore(LIST_CONCURRENCY)
+        Raises ApiError if the member is unreachable or overloaded. One broken kind must not stop all writes.
+        """
+        slots, complete = asyncio.Semaphore(LIST_CONCURRENCY), True
 
         async def list_kind(resource: Resource) -> list[tuple[Ref, Copy]]:
-            async with slots:
-                try:
-                    listed = await self._client.list(
-                        resource, label_selector=f"{MANAGED}=true", resource_version="0", metadata_only=True
-                    )
-                except ApiError as rejected:
-                    if rejected.http_code in NO_OBJECT_CODES:
-                        return []
-                    raise
+            nonlocal complete
+            try:
+                async with slots:
+                    listed = await self._client.list(resource, label_selector=f"{MANAGED}=true", metadata_only=True)
+            except ApiError as rejected:
+                if rejected.http_code not in NO_OBJECT_CODES:
+                    if resource.group in CORE_GROUPS:
+                        raise
+                    log.info("cannot list %s in cluster %s: %s", resource.qualified, self._name, rejected)
+                    complete = False
+                return []
             return [
-                (
-                    Ref(resource.group, resource.kind, one["metadata"].get("namespace") or "", one["metadata"]["name"]),
-                    copy_of(one),
-                )
-                for one in listed.get("items") or ()
+                (Ref(resource.group, resource.kind, *key_of(one)), copy_of(one)) for one in listed.get("items") or ()
             ]
 
-        return [one for found in await asyncio.gather(*map(list_kind, wanted)) for one in found]
+        preferred = (next(iter(versions.values())) for versions in self._resources.values())
+        lists = await asyncio.gather(*(list_kind(one) for one in preferred if is_propagated_kind(one)))
+        return [one for found in lists for one in found], complete
+
+    async def wait_known(self) -> None:
+        await self._discovered.wait()
 
     def __len__(self) -> int:
         return sum(len(read.informer) for read in self._read.values())
@@ -233,6 +231,7 @@ class ServedKinds:
         changed = resources != self._resources
         self._resources = resources
         first, self.known = not self.known, True
+        self._discovered.set()
         for kind in [kind for kind in self._read if kind not in resources]:
             self._stop(kind)
         if changed or first:

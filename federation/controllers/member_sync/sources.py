@@ -40,6 +40,9 @@ class Listener(Protocol):
     def member_changed(self) -> None:
         """Handle a change to the Cluster object."""
 
+    def store_listed(self) -> None:
+        """Handle a change that a list found instead of a watch, as all changes of a restored store are."""
+
     def everything_changed(self) -> None:
         """Enqueue every object at low priority."""
 
@@ -147,8 +150,14 @@ class Sources:
         urgent = change in (Change.CHANGED, Change.DELETED)
         if urgent:
             self._note_edit(ref)
+        self._note_list(listed=not urgent)
         for placement in self.placements_of(ref):
             self._notify(ref, clusters_of(placement), urgent=urgent)
+
+    def _note_list(self, *, listed: bool = False) -> None:
+        if listed or any(one.catching_up for one in (self.placements, self.cluster_placements, *self._overrides)):
+            for listener in self._listeners.values():
+                listener.store_listed()
 
     def _note_edit(self, ref: Ref) -> None:
         now = time.monotonic()
@@ -180,6 +189,7 @@ class Sources:
         self._notify(ref, clusters_of(placement), urgent=True)
 
     def _notify(self, ref: Ref, clusters: set[str], *, urgent: bool) -> None:
+        self._note_list()
         for cluster in clusters:
             listener = self._listeners.get(cluster)
             if listener is not None:
@@ -187,6 +197,7 @@ class Sources:
 
     def _override_changed(self, _policy: Object) -> None:
         self._policies = None
+        self._note_list()
         for listener in self._listeners.values():
             listener.everything_changed()
 

@@ -1,28 +1,36 @@
 """Detects from a member's objects that the federation's store may have been restored to an older state. Pure."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
 from federation.controllers.member_sync.context import SourceReader
-from federation.controllers.member_sync.copies import Copy
-from federation.controllers.member_sync.deletion_brake import CONFIRM
+from federation.controllers.member_sync.copies import TEMPLATE_GENERATION, Copy
+from federation.placement.rendering.render import TEMPLATE_UID
 from federation.wording import pluralize
 
 MAX_LISTED = 3
 
 
-def quarantine_reason(cluster: str, copies: Iterable[tuple[Ref, Copy]], sources: SourceReader) -> str:
-    """Return why deletions in the member must be blocked, or an empty string if all its objects are known."""
-    unknown = [ref for ref, copy in copies if copy.owned and _is_newer_than_store(ref, copy, sources)]
-    if not unknown:
-        return ""
-    shown = ", ".join(str(ref) for ref in unknown[:MAX_LISTED]) + (", …" if len(unknown) > MAX_LISTED else "")
+def newer_copies(copies: Iterable[tuple[Ref, Copy]], sources: SourceReader) -> list[tuple[Ref, Copy]]:
+    """Return the copies that were written from templates, or generations of them, that the store does not have."""
+    return [one for one in copies if one[1].owned and not one[1].deleting and _is_newer_than_store(*one, sources)]
+
+
+def hold_message(cluster: str, newer: Sequence[Ref] = ()) -> str:
+    found = "may have changed since the federation's records were made"
+    if newer:
+        shown = ", ".join(str(ref) for ref in newer[:MAX_LISTED]) + (", …" if len(newer) > MAX_LISTED else "")
+        found = f"has {pluralize(len(newer), 'object')} newer than the federation's records ({shown})"
     return (
-        f"cluster {cluster} has {pluralize(len(unknown), 'object')} newer than the federation's records "
-        f"({shown}): the store may have been restored. Nothing is deleted there until the Cluster is "
-        f"annotated with {CONFIRM}"
+        f"cluster {cluster} {found}: the store may have been restored. Nothing is written there until you review the "
+        "differences with `federate recover`"
     )
+
+
+def relink_patch(copy_uid: str, template_uid: str) -> Object:
+    """Return the merge patch that makes a newer copy a copy of the template that the store has."""
+    return {"metadata": {"uid": copy_uid, "annotations": {TEMPLATE_UID: template_uid, TEMPLATE_GENERATION: None}}}
 
 
 def _is_newer_than_store(ref: Ref, copy: Copy, sources: SourceReader) -> bool:

@@ -43,7 +43,7 @@ class StatusReporter:
     """Batches and writes Placement statuses. Call `run` in a task. Not thread-safe."""
 
     def __init__(self, client: ApiClient, placements: Informer, cluster_placements: Informer) -> None:
-        self._client = client
+        self.client = client
         self._placements, self._cluster_placements = placements, cluster_placements
         self._found: dict[Key, dict[str, MemberStatus | None]] = {}
         self._written: dict[Key, float] = {}
@@ -90,7 +90,7 @@ class StatusReporter:
             cluster = await self._used.get()
             patch = {"metadata": {"annotations": {CONFIRM: None}}}
             try:
-                await self._client.patch(CLUSTERS, cluster, patch, patch_type="merge")
+                await self.client.patch(CLUSTERS, cluster, patch, patch_type="merge")
             except NotFound:
                 log.info("cluster %s left before its confirmation was removed", cluster)
             except ApiError as error:
@@ -124,7 +124,7 @@ class StatusReporter:
         resource = PLACEMENTS if home.namespace else CLUSTER_PLACEMENTS
         patch = {"metadata": metadata, "status": status}
         try:
-            response = await self._client.patch(
+            response = await self.client.patch(
                 resource, home.name, patch, namespace=home.namespace, patch_type="merge", subresource="status"
             )
         except NotFound:
@@ -139,7 +139,7 @@ class StatusReporter:
     async def _read(self, home: Key) -> Object | None:
         resource = PLACEMENTS if home.namespace else CLUSTER_PLACEMENTS
         try:
-            return await self._client.get(resource, home.name, namespace=home.namespace)
+            return await self.client.get(resource, home.name, namespace=home.namespace)
         except NotFound:
             return None
 

@@ -26,7 +26,7 @@ class ForDeletions(NamedTuple):
 
 
 class ForDeletionsAllowed(NamedTuple):
-    """Waits until deletions are unblocked."""
+    """Waits until deletions, or all writes, are unblocked."""
 
 
 WaitReason = ForKind | ForObject | ForDeletions | ForDeletionsAllowed

@@ -17,6 +17,10 @@ from federation.controllers.member_sync.decide import Adopt, Apply, Create, Rend
 from federation.controllers.member_sync.member_api import MemberApi
 from federation.controllers.member_sync.rendering import change_between, release_patch, with_tracking_annotations
 from federation.controllers.member_sync.three_way_patch import three_way_patch
+from federation.membership.retention.claims import MemberClaims
+from federation.membership.retention.marks import is_retained, reuse_patch
+from federation.membership.retention.protect import protect_data
+from federation.membership.retention.stateful_sets import has_claims, ordinals_of, scaled_away
 from federation.placement.kind_rules import value_at, with_value
 
 _IDENTITY = ("name", "namespace", "uid", "resourceVersion")
@@ -35,7 +39,29 @@ class Writer:
     async def put(
         self, action: Create | Apply, resource: Resource, rendered: Rendered, generation: int | None, copy: Copy | None
     ) -> Object:
-        """Create or update the object from its rendered form, and return the result."""
+        """Create or update the object from its rendered form, and return the result. Reuses retained data."""
+        if has_claims(rendered.obj):
+            return await self._put_stateful_set(action, resource, rendered, generation, copy)
+        result = await self._put(action, resource, rendered, generation, copy)
+        if is_retained(result):
+            return await self._api.patch(resource, result["metadata"], reuse_patch(result), "merge")
+        return result
+
+    async def _put_stateful_set(
+        self, action: Create | Apply, resource: Resource, rendered: Rendered, generation: int | None, copy: Copy | None
+    ) -> Object:
+        """Write a StatefulSet. Claims are marked first and deleted last, so that a failure in between loses nothing."""
+        claims = MemberClaims(self._api.client)
+        before = None if isinstance(action, Create) else await self._live(resource, rendered.obj)
+        await claims.follow(rendered.obj)
+        result = await self._put(action, resource, rendered, generation, copy)
+        if before is not None and rendered.template is not None:
+            await claims.delete(before, scaled_away(before, rendered.template) - set(ordinals_of(result)))
+        return result
+
+    async def _put(
+        self, action: Create | Apply, resource: Resource, rendered: Rendered, generation: int | None, copy: Copy | None
+    ) -> Object:
         adopted = copy is not None and copy.adopted
         wanted = with_tracking_annotations(
             rendered.obj, generation=generation, adopted=adopted, uid=copy.uid if copy else ""
@@ -101,6 +127,11 @@ class Writer:
         live = await self._api.get(resource, ref.namespace, ref.name)
         if live is not None:
             await self._api.patch(resource, live["metadata"], release_patch(live), "merge")
+
+    async def protect(self, resource: Resource, ref: Ref, uid: str, cause: str, template: Object | None) -> bool:
+        """Keep the data that deleting the object would destroy. Return whether the object itself was retained."""
+        member = self._api.client
+        return await protect_data(member, resource, ref.namespace, ref.name, uid=uid, cause=cause, template=template)
 
     async def delete(self, resource: Resource, ref: Ref, uid: str, propagation: str) -> bool:
         """Delete the object and return False if finalizers keep it. Raises Conflict if it was replaced."""

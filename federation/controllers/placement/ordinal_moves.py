@@ -59,7 +59,6 @@ def left_volumes(
         return ()
     wanted, first = _ranges(planned), (spec.get("ordinals") or {}).get("start") or 0
     every = range(first, first + replicas_of(template))
-    retention = spec.get("persistentVolumeClaimRetentionPolicy") or {}
     found = {one.cluster: one for one in before.left_volumes if one.cluster in members}
     for name, had in _ranges(before.clusters).items():
         here = wanted.get(name, range(0))
@@ -69,8 +68,7 @@ def left_volumes(
         known = found.get(name)
         start = min(moved[0], known.start) if known else moved[0]
         end = max(moved[-1] + 1, known.start + known.replicas) if known else moved[-1] + 1
-        deleted = retention.get("whenScaled" if name in wanted else "whenDeleted") == "Delete"
-        found[name] = LeftVolumes(name, start, end - start, now, deleted)
+        found[name] = LeftVolumes(name, start, end - start, now)
     return tuple(
         one
         for name, one in sorted(found.items())

@@ -73,7 +73,7 @@ def test_volumes_left_behind_are_reported_until_they_are_used_again() -> None:
 
     retention = {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"}}
     gone = decide(DB, template(**retention), before, Plan((part("east", 0, 4),)), DEFAULT_POLICY, INPUT).record
-    assert gone.left_volumes == (LeftVolumes("west", 2, 2, THEN, deleted=True),)
+    assert gone.left_volumes == (LeftVolumes("west", 2, 2, THEN),)  # a move is not a deletion
 
 
 def test_no_history_of_policies_runs_a_pod_twice() -> None:

@@ -1,0 +1,219 @@
+"""
+Blocks all writes to a member that belongs to another federation, or whose objects are newer than the store.
+
+Two checks find an older store: the member's mark (federation.membership.ownership.mark), and a survey of its copies.
+The block lasts until `federate recover` advances the Cluster's syncSequence, or the Cluster gets the confirmation
+annotation, which overwrites the member and leaves unknown copies there unmanaged.
+"""
+
+import asyncio
+import contextlib
+import logging
+import time
+from dataclasses import replace
+
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import ApiError, Forbidden
+from federation.api.refs import Ref
+from federation.api.resources import CLUSTERS
+from federation.controllers.assignments import cluster_assignment
+from federation.controllers.member_sync.context import SyncContext
+from federation.controllers.member_sync.copies import Copy
+from federation.controllers.member_sync.deletion_brake import is_confirmed
+from federation.controllers.member_sync.member_api import REQUEST_TIMEOUT
+from federation.controllers.member_sync.reports import Condition, Reporter
+from federation.controllers.member_sync.stale_store import hold_message, newer_copies, relink_patch
+from federation.controllers.member_sync.waiting import ForDeletionsAllowed
+from federation.membership.health import LEAVING
+from federation.membership.ownership import mark as marks
+from federation.membership.ownership.mark import HOLD_CONDITION, OTHER_FEDERATION, RESTORED, STORE_IS_OLDER, Mark
+
+log = logging.getLogger(__name__)
+
+POLL = 15.0  # seconds between checks of the member's mark
+ADVANCE = 5.0  # minimum seconds between two advances of the sequence
+RETRY = 0.5  # seconds before a failed check is first repeated
+MAX_RETRY = 4.0
+CHECKING = "the cluster's objects are being listed"
+
+
+class WriteGuard:
+    """The guard of one member sync. Call `run` in a task."""
+
+    def __init__(self, context: SyncContext, member: ApiClient, reporter: Reporter) -> None:
+        self._context, self._member, self._reporter, self._federation = context, member, reporter, reporter.client
+        self.hold: Condition | None = None
+        self._doubts, self._cleared = 1, 0
+        """Writes wait while there are events that a restore may have caused and that no check has cleared."""
+        self._mark: Mark | None = None
+        self._federation_id = self._cluster_uid = ""
+        self._surveyed = self._complete = False
+        """A survey has found no newer copies; that survey covered all kinds."""
+        self._old_confirmation = False
+        """The Cluster's confirmation predates the hold, so it is not an answer to it."""
+        self._has_written, self._advanced_at = False, -ADVANCE
+        self._wake = asyncio.Event()
+
+    def blocks_writes(self) -> str:
+        """Return why nothing may be written, or an empty string."""
+        if self.hold is not None:
+            return self.hold.message
+        return CHECKING if self._doubts != self._cleared else ""
+
+    def blocks_deletions(self) -> str:
+        return self.blocks_writes() or ("" if self._complete else CHECKING)
+
+    # Events.
+
+    def doubt(self) -> None:
+        """Check the store before the next write. An agent keeps running while the store is replaced."""
+        self._doubts += 1
+        self._wake.set()
+
+    def cluster_changed(self, cluster: Object) -> None:
+        stored = marks.sequence_of(cluster)
+        if self.hold is None and (marks.is_behind(cluster, self._mark) or self._is_new(cluster)):
+            self.doubt()
+        elif self.hold is not None or (self._mark is not None and stored > self._mark.sequence):
+            self._wake.set()
+
+    def wrote(self) -> None:
+        if not self._has_written and self._mark is not None:
+            self._has_written = True
+            asyncio.get_running_loop().call_later(self._advanced_at + ADVANCE - time.monotonic(), self._wake.set)
+
+    # Checks.
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        retry = RETRY
+        while True:
+            self._wake.clear()
+            try:
+                await self._check()
+            except (ApiError, TimeoutError) as error:
+                log.debug("cannot compare cluster %s with the store, retrying: %s", self._context.name, error)
+                pause, retry = retry, min(2 * retry, MAX_RETRY)
+            else:
+                pause, retry = POLL if self._complete or self.hold else MAX_RETRY, RETRY
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    await self._wake.wait()
+
+    def retry_now(self) -> None:
+        self._wake.set()
+
+    async def _check(self) -> None:
+        doubts = self._doubts
+        if self._surveyed and doubts != self._cleared:  # needs no answer from the member
+            uid, cluster = self._cluster_uid, await self._read_cluster()
+            if uid == self._cluster_uid and not marks.is_behind(cluster, self._mark):
+                self._allow(doubts)
+        await self._context.served.wait_known()
+        async with asyncio.timeout(REQUEST_TIMEOUT):
+            mark = await marks.read_mark(self._member)  # first, because the store is advanced first
+        cluster = await self._read_cluster()
+        if mark is not None and mark.is_foreign(self._federation_id):
+            message = f"cluster {self._context.name} is a member of {mark.title}, so nothing is written there. "
+            self._block(OTHER_FEDERATION, message + "Unregister it here, or join it again with --take-over", cluster)
+            return
+        if marks.is_behind(cluster, mark):
+            self._block(STORE_IS_OLDER, hold_message(self._context.name), cluster)
+            if not await self._accept_confirmation(cluster, mark):
+                return
+            cluster = await self._read_cluster()
+        self._mark = mark
+        if self.hold is None and mark is not None and mark.is_of(cluster):
+            self._allow(doubts)
+        if not self._complete:
+            if not await self._survey():
+                return
+            cluster = await self._read_cluster()
+            if marks.is_behind(cluster, mark):
+                self.doubt()
+                return
+        self._allow(doubts)
+        if mark is not None and (cluster.get("status") or {}).get("phase") != LEAVING:
+            await self._advance(cluster, mark)
+
+    def _is_new(self, cluster: Object) -> bool:
+        return bool(cluster["metadata"]["uid"] != self._cluster_uid)
+
+    async def _read_cluster(self) -> Object:
+        cluster = await self._federation.get(CLUSTERS, self._context.name)
+        if self._is_new(cluster):
+            self._federation_id = await marks.federation_id(self._federation)
+            self._cluster_uid, self._surveyed, self._complete = cluster["metadata"]["uid"], False, False
+        return cluster
+
+    async def _survey(self) -> bool:
+        """Return whether the store knows all of the member's copies. If not, block writes, also across restarts."""
+        copies, complete = await self._context.served.survey()
+        newer = [ref for ref, _ in newer_copies(copies, self._context.sources)]
+        if not newer:
+            self._surveyed, self._complete = True, complete
+            return True
+        cluster, self.hold = await self._read_cluster(), None
+        self._block(STORE_IS_OLDER, hold_message(self._context.name, newer), cluster)
+        await marks.set_sequence(self._federation, cluster, RESTORED)
+        return False
+
+    async def _advance(self, cluster: Object, mark: Mark) -> None:
+        """Advance the sequence in the store if there were writes, then copy it to the member."""
+        now = time.monotonic()
+        try:
+            if self._has_written and now >= self._advanced_at + ADVANCE - RETRY:
+                cluster = await marks.set_sequence(self._federation, cluster, marks.sequence_of(cluster) + 1)
+                self._has_written, self._advanced_at = False, now
+            wanted = replace(
+                mark, federation=self._federation_id, cluster_uid=self._cluster_uid, sequence=marks.sequence_of(cluster)
+            )
+            if wanted != mark:
+                async with asyncio.timeout(REQUEST_TIMEOUT):
+                    await marks.write_mark(self._member, wanted)
+                self._mark = wanted
+        except Forbidden as error:
+            log.warning("cannot mark cluster %s, so a restored store may go unnoticed: %s", self._context.name, error)
+
+    # Blocking and unblocking.
+
+    def _block(self, reason: str, message: str, cluster: Object) -> None:
+        self._surveyed = self._complete = False
+        if self.hold is not None and self.hold.reason == reason:
+            return
+        log.warning("%s", message)
+        self.hold, self._old_confirmation = Condition(HOLD_CONDITION, reason, message), is_confirmed(cluster)
+        if self._old_confirmation:
+            self._reporter.confirmation_used(self._context.name)
+        self._context.waiting.happened(ForDeletionsAllowed())  # so that the waiting objects report the reason
+
+    def _allow(self, doubts: int) -> None:
+        if self.hold is not None:
+            log.info("writes to cluster %s resume", self._context.name)
+        self.hold, self._cleared = None, doubts
+        self._context.waiting.happened(ForDeletionsAllowed())
+
+    async def _accept_confirmation(self, cluster: Object, mark: Mark | None) -> bool:
+        """If the operator has annotated the Cluster, make the member's copies known to the store and return True."""
+        self._old_confirmation = self._old_confirmation and is_confirmed(cluster)
+        if self._old_confirmation or not is_confirmed(cluster):
+            return False
+        copies, _ = await self._context.served.survey()
+        for ref, copy in newer_copies(copies, self._context.sources):
+            await self._relink_or_release(ref, copy)
+        await marks.set_sequence(self._federation, await self._read_cluster(), (mark.sequence if mark else 0) + 1)
+        self._reporter.confirmation_used(self._context.name)
+        return True
+
+    async def _relink_or_release(self, ref: Ref, copy: Copy) -> None:
+        context = self._context
+        resource = context.served.any_version((ref.group, ref.kind))
+        if resource is None:
+            return
+        parts = (cluster_assignment(one, context.name) for one in context.sources.placements_of(ref))
+        uid = next((part.uid for part in parts if part.assignment is not None), "")
+        if uid:
+            await self._member.patch(resource, ref.name, relink_patch(copy.uid, uid), namespace=ref.namespace)
+        else:
+            await context.writer.release(resource, ref)

@@ -1,0 +1,130 @@
+"""Implements `federate retained`: lists and deletes the objects that the federation retained in its members."""
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cluster.api import resources
+from cluster.api.resources import Resource
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import ApiError, NotFound
+from federation.errors import FederateError, WrongInputError
+from federation.host.fleet import Fleet
+from federation.host.kinds import find_kind, served
+from federation.membership.retention.marks import CLAIM, MANAGED, REASON, RETAINABLE_KINDS, RETAINED, SINCE
+
+SECONDS = 20.0
+"""Timeout for reading one member."""
+
+
+@dataclass(frozen=True, slots=True)
+class Retained:
+    cluster: str
+    resource: Resource
+    metadata: Object
+    used_by: str = ""
+    """What deleting the object would break, such as a Pod that mounts the claim."""
+
+    @property
+    def namespace(self) -> str:
+        return str(self.metadata.get("namespace") or "")
+
+    @property
+    def title(self) -> str:
+        return f"{self.resource.kind.lower()}/{self.metadata['name']}"
+
+    def to_json(self) -> dict[str, str]:
+        annotations = self.metadata.get("annotations") or {}
+        about = {"cluster": self.cluster, "kind": self.resource.kind, "namespace": self.namespace}
+        marks = {"reason": annotations.get(REASON) or "", "since": annotations.get(SINCE) or ""}
+        return {**about, "name": self.metadata["name"], **marks, "usedBy": self.used_by}
+
+
+async def list_retained(fleet: Fleet, namespace: str = "") -> tuple[list[Retained], dict[str, str]]:
+    """Return the retained objects, optionally of one namespace, and the error of each member that cannot be read."""
+    errors = dict(fleet.errors)
+
+    async def read(name: str) -> list[Retained]:
+        try:
+            async with asyncio.timeout(SECONDS):
+                return await _read(name, fleet.members[name].client, namespace)
+        except (ApiError, TimeoutError) as error:
+            errors[name] = str(error) or "the request timed out"
+            return []
+
+    return [one for found in await asyncio.gather(*map(read, fleet.members)) for one in found], errors
+
+
+async def _read(cluster: str, member: ApiClient, namespace: str) -> list[Retained]:
+    found, users = [], {}
+    for resource in await served(member):
+        kind = (resource.group, resource.kind)
+        if kind not in RETAINABLE_KINDS or (namespace and not resource.namespaced):
+            continue
+        selector = f"{RETAINED}=true,!{MANAGED}"
+        page = await member.list(resource, namespace=namespace, label_selector=selector, metadata_only=True)
+        for metadata in (one["metadata"] for one in page.get("items") or ()):
+            if kind == CLAIM and metadata["namespace"] not in users:
+                users[metadata["namespace"]] = await _claim_users(member, metadata["namespace"])
+            used_by = users[metadata["namespace"]].get(metadata["name"], "") if kind == CLAIM else ""
+            if not metadata.get("deletionTimestamp"):
+                found.append(Retained(cluster, resource, metadata, used_by))
+    return found
+
+
+async def _claim_users(member: ApiClient, namespace: str) -> dict[str, str]:
+    """Return a Pod that uses the claim for each claim in use."""
+    pods = (await member.list(resources.PODS, namespace=namespace)).get("items") or ()
+    return {
+        volume["persistentVolumeClaim"]["claimName"]: f"Pod {pod['metadata']['name']}"
+        for pod in pods
+        if not pod["metadata"].get("deletionTimestamp")
+        for volume in pod["spec"].get("volumes") or ()
+        if "persistentVolumeClaim" in volume
+    }
+
+
+def choose(
+    found: Sequence[Retained], names: Sequence[str], namespace: str, kinds: Sequence[Resource]
+) -> list[Retained]:
+    """Return the objects named as KIND/NAME. Raises WrongInputError if one of them is not retained."""
+    chosen = []
+    for text in names:
+        kind, _, name = text.partition("/")
+        resource = find_kind(kind, kinds)
+        wanted = (resource.qualified, namespace if resource.namespaced else "", name)
+        one = next(
+            (one for one in found if (one.resource.qualified, one.namespace, one.metadata["name"]) == wanted), None
+        )
+        if one is None:
+            where = f" in namespace {namespace}" if resource.namespaced else ""
+            raise WrongInputError(
+                "nothing was deleted",
+                why=f"the cluster has no retained {text}{where}",
+                next_step="Specify KIND/NAME as `federate retained list` prints it.",
+            )
+        chosen.append(one)
+    return chosen
+
+
+async def delete_retained(member: ApiClient, chosen: Sequence[Retained]) -> None:
+    """Delete the objects unless one is in use. One that changed since it was listed stays. Raises FederateError."""
+    if used := next((one for one in chosen if one.used_by), None):
+        raise WrongInputError(
+            "nothing was deleted",
+            why=f"{used.used_by} uses {used.title}",
+            next_step="Delete that Pod's workload first.",
+        )
+    for one in sorted(chosen, key=lambda one: not one.resource.namespaced):
+        options = {"preconditions": {name: one.metadata[name] for name in ("uid", "resourceVersion")}}
+        try:
+            with contextlib.suppress(NotFound):
+                await member.delete(one.resource, one.metadata["name"], namespace=one.namespace, options=options)
+        except ApiError as error:
+            raise FederateError(
+                f"cannot delete {one.title} in cluster {one.cluster}",
+                why=str(error),
+                next_step="Check with `federate retained list` that it is still retained, then try again.",
+            ) from error

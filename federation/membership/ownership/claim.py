@@ -1,0 +1,72 @@
+"""Decides whether a federation may register a cluster that another one has marked, and transfers the cluster."""
+
+import contextlib
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from cluster.api import resources
+from cluster.client.rest import ApiClient
+from cluster.machinery.status_errors import NotFound
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.membership.ownership.mark import Mark, federation_id, read_mark, write_mark
+from federation.membership.tokens import ACCOUNT
+
+
+class ClaimError(Exception):
+    """The cluster belongs to another federation. The message gives the next step."""
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """A federation's request for a cluster."""
+
+    name: str = ""
+    """The federation's name."""
+    take_over: bool = False
+    warn: Callable[[str], None] = lambda _: None
+
+
+NO_CLAIM = Claim()
+
+
+async def check_claim(federation: ApiClient, member: ApiClient, claim: Claim, *, is_member: bool) -> tuple[Mark, Mark]:
+    """
+    Return the cluster's present mark and the one that joining gives it. Raises ClaimError or ApiError.
+
+    A federation with the same name is taken to be the predecessor of this one, whose store was lost.
+    """
+    own, present = await federation_id(federation), await read_mark(member) or Mark()
+    if present.federation == own:
+        return present, Mark(own, claim.name or present.name, present.cluster_uid, present.sequence)
+    if present.federation and not claim.take_over and present.name != claim.name:
+        raise ClaimError(
+            f"it is a member of {present.title}. Run `federate leave` there first, or use --take-over, which locks "
+            "that federation out"
+        )
+    if present.federation:
+        claim.warn(f"The cluster was a member of {present.title} (ID {present.federation}), which loses access to it.")
+    elif not is_member and await _has_account(member):
+        claim.warn("The cluster has the credentials of another federation. If that one still runs, stop it.")
+    return present, Mark(own, claim.name)
+
+
+async def _has_account(member: ApiClient) -> bool:
+    try:
+        await member.get(resources.SERVICE_ACCOUNTS, ACCOUNT, namespace=SYSTEM_NAMESPACE)
+    except NotFound:
+        return False
+    return True
+
+
+async def revoke_tokens(member: ApiClient) -> None:
+    """Invalidate the tokens of the previous federation by deleting their ServiceAccount. Raises ApiError."""
+    with contextlib.suppress(NotFound):
+        await member.delete(resources.SERVICE_ACCOUNTS, ACCOUNT, namespace=SYSTEM_NAMESPACE)
+
+
+async def give_up(member: ApiClient, federation: str) -> bool:
+    """Remove the federation's mark. Return False, and change nothing, if another one has taken the cluster over."""
+    present = await read_mark(member) or Mark()
+    if present.federation == federation:
+        await write_mark(member, Mark())
+    return not present.is_foreign(federation)

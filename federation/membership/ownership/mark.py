@@ -1,0 +1,98 @@
+"""
+The mark that a federation keeps in each member, as annotations of the member's Namespace federation-system.
+
+It names the federation, so that a second one notices it. It also holds a copy of the Cluster's `status.syncSequence`,
+which grows with the writes to the member. A store that is behind that copy has been restored.
+"""
+
+from dataclasses import dataclass
+
+from cluster.api import resources
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import Forbidden, NotFound
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.resources import CLUSTERS
+
+ID, NAME = "federation.hanse.io/federation-id", "federation.hanse.io/federation-name"
+CLUSTER_UID, SEQUENCE = "federation.hanse.io/cluster-uid", "federation.hanse.io/sync-sequence"
+RESTORED = -1
+"""The syncSequence of a member that gets no writes until an operator has reviewed the differences."""
+HOLD_CONDITION = "DeletionsWait"
+STORE_IS_OLDER, OTHER_FEDERATION = "OlderThanMembers", "OtherFederation"
+"""The reasons of that Cluster condition which block all writes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Mark:
+    """All fields are empty for a cluster that no federation has marked."""
+
+    federation: str = ""
+    """See `federation_id`."""
+    name: str = ""
+    """The federation's name. Empty if the cluster joined with an earlier version."""
+    cluster_uid: str = ""
+    """UID of the Cluster that `sequence` belongs to."""
+    sequence: int = 0
+
+    @property
+    def title(self) -> str:
+        return f"federation {self.name}" if self.name else "another federation"
+
+    def is_foreign(self, federation: str) -> bool:
+        return self.federation not in ("", federation)
+
+    def is_of(self, cluster: Object) -> bool:
+        return bool(self.cluster_uid == cluster["metadata"]["uid"])
+
+    def annotations(self) -> dict[str, str | None]:
+        """Return the annotations for a merge patch, which removes those of empty fields."""
+        sequence = str(self.sequence) if self.cluster_uid else ""
+        values = {ID: self.federation, NAME: self.name, CLUSTER_UID: self.cluster_uid, SEQUENCE: sequence}
+        return {key: value or None for key, value in values.items()}
+
+
+async def federation_id(federation: ApiClient) -> str:
+    """Return the UID of the federation's Namespace default, which agents may read too. Raises ApiError."""
+    return str((await federation.get(resources.NAMESPACES, "default"))["metadata"]["uid"])
+
+
+async def read_mark(member: ApiClient) -> Mark | None:
+    """Return the mark, or None if the member was registered without `join` and has no place for it. Raises ApiError."""
+    try:
+        namespace = await member.get(resources.NAMESPACES, SYSTEM_NAMESPACE)
+    except (NotFound, Forbidden):
+        return None
+    found = namespace["metadata"].get("annotations") or {}
+    sequence = found.get(SEQUENCE) or ""
+    number = int(sequence) if sequence.isascii() and sequence.isdecimal() else 0
+    return Mark(found.get(ID) or "", found.get(NAME) or "", found.get(CLUSTER_UID) or "", number)
+
+
+async def write_mark(member: ApiClient, mark: Mark) -> None:
+    """Raises ApiError."""
+    await member.patch(resources.NAMESPACES, SYSTEM_NAMESPACE, {"metadata": {"annotations": mark.annotations()}})
+
+
+def sequence_of(cluster: Object) -> int:
+    return int((cluster.get("status") or {}).get("syncSequence") or 0)
+
+
+def is_behind(cluster: Object, mark: Mark | None) -> bool:
+    """Return whether the store that the Cluster was read from is known to be older than the member's objects."""
+    stored = sequence_of(cluster)
+    return stored == RESTORED or (mark is not None and mark.is_of(cluster) and mark.sequence > stored)
+
+
+def hold_of(cluster: Object) -> Object | None:
+    """Return the Cluster's condition that reports that nothing is written to the member, if it has one."""
+    conditions = (cluster.get("status") or {}).get("conditions") or ()
+    held = (one for one in conditions if one["type"] == HOLD_CONDITION)
+    return next((one for one in held if one.get("reason") in (STORE_IS_OLDER, OTHER_FEDERATION)), None)
+
+
+async def set_sequence(federation: ApiClient, cluster: Object, sequence: int) -> Object:
+    """Return the updated Cluster. Raises ApiError, or Conflict if the Cluster has changed since it was read."""
+    metadata = cluster["metadata"]
+    change = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": {"syncSequence": sequence}}
+    return await federation.patch(CLUSTERS, metadata["name"], change, subresource="status")

@@ -1,0 +1,105 @@
+"""Retains, reuses and deletes the claims that a member's controllers created for federated workloads."""
+
+import contextlib
+from collections.abc import Collection
+
+from cluster.api import resources
+from cluster.client.discovery import served_resources
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import NotFound
+from federation.membership.retention.marks import is_managed, is_retained, retain_patch, reuse_patch
+from federation.membership.retention.stateful_sets import ordinal_of_claim, ordinals_of
+
+CLAIMS = resources.named("persistentvolumeclaims")
+MAX_OWNER_DEPTH = 5
+
+
+class MemberClaims:
+    """The claims in one member. Every method raises ApiError."""
+
+    def __init__(self, member: ApiClient) -> None:
+        self._member = member
+
+    async def follow(self, stateful_set: Object) -> None:
+        """Mark the claims outside the StatefulSet's ordinals as retained, and unmark those that it uses again."""
+        name, is_autoscaled = stateful_set["metadata"]["name"], "replicas" not in stateful_set["spec"]
+        for ordinal, claim in await self._of(stateful_set):
+            is_used = is_autoscaled or ordinal in ordinals_of(stateful_set)
+            if is_used and is_retained(claim):
+                await self._patch(claim, reuse_patch(claim))
+            elif not is_used and not is_retained(claim):
+                await self._patch(claim, retain_patch(claim, f"Pod {name}-{ordinal} no longer runs in this cluster"))
+
+    async def retain_all(self, stateful_set: Object, reason: str) -> None:
+        for _, claim in await self._of(stateful_set):
+            if not is_retained(claim):
+                await self._patch(claim, retain_patch(claim, reason))
+
+    async def delete(self, stateful_set: Object, ordinals: Collection[int]) -> None:
+        """Delete the claims of these ordinals. The member keeps each one until its Pod has terminated."""
+        for ordinal, claim in await self._of(stateful_set) if ordinals else ():
+            if ordinal in ordinals:
+                metadata = claim["metadata"]
+                options = {"preconditions": {"uid": metadata["uid"]}}
+                with contextlib.suppress(NotFound):
+                    await self._member.delete(
+                        CLAIMS, metadata["name"], namespace=metadata["namespace"], options=options
+                    )
+
+    async def detach_from(self, owner: Object, reason: str) -> None:
+        """Retain the claims that garbage collection would delete after the owner, also through other objects."""
+        uid = owner["metadata"]["uid"]
+        leads_to_owner = {uid: True}
+        for claim in await self._list(owner["metadata"].get("namespace") or ""):
+            metadata = claim["metadata"]
+            references = metadata.get("ownerReferences") or []
+            # A claim that only a Pod owns is an ephemeral volume, which is meant to end with the Pod.
+            kept = [
+                one
+                for one in references
+                if one["kind"] == "Pod" or not await self._leads(one, metadata["namespace"], leads_to_owner)
+            ]
+            if kept != references:
+                patch = retain_patch(claim, reason)
+                patch["metadata"] |= {"ownerReferences": kept or None, "resourceVersion": metadata["resourceVersion"]}
+                await self._patch(claim, patch)
+
+    async def _leads(self, reference: Object, namespace: str, known: dict[str, bool], depth: int = 0) -> bool:
+        """Return whether following owner references reaches an object that is true in `known`, which is extended."""
+        uid = reference["uid"]
+        if uid not in known:
+            known[uid] = False
+            found = await self._read_owner(reference, namespace) if depth < MAX_OWNER_DEPTH else {}
+            for above in found.get("ownerReferences") or ():
+                known[uid] = known[uid] or await self._leads(above, namespace, known, depth + 1)
+        return known[uid]
+
+    async def _read_owner(self, reference: Object, namespace: str) -> Object:
+        """Return the metadata of the referenced object, or nothing if it does not exist."""
+        wanted = (reference["apiVersion"], reference["kind"])
+        resource = resources.by_kind(*wanted)
+        if resource is None:
+            served, _ = await served_resources(self._member)
+            resource = next((one for one in served if (one.api_version, one.kind) == wanted), None)
+        if resource is None:
+            return {}
+        try:
+            found = await self._member.get(resource, reference["name"], namespace=namespace * resource.namespaced)
+        except NotFound:
+            return {}
+        metadata: Object = found["metadata"]
+        return metadata
+
+    async def _of(self, stateful_set: Object) -> list[tuple[int, Object]]:
+        found = await self._list(stateful_set["metadata"]["namespace"])
+        return [(ordinal, one) for one in found if (ordinal := ordinal_of_claim(one, stateful_set)) is not None]
+
+    async def _list(self, namespace: str) -> list[Object]:
+        """List the claims that have no template of their own and are not being deleted."""
+        found = (await self._member.list(CLAIMS, namespace=namespace, metadata_only=True)).get("items") or ()
+        return [one for one in found if not is_managed(one) and not one["metadata"].get("deletionTimestamp")]
+
+    async def _patch(self, claim: Object, patch: Object) -> None:
+        with contextlib.suppress(NotFound):
+            await self._member.patch(CLAIMS, claim["metadata"]["name"], patch, namespace=claim["metadata"]["namespace"])

@@ -1,0 +1,90 @@
+"""Finds objects that would be lost if a member's Namespace or CustomResourceDefinition were deleted."""
+
+import asyncio
+from collections.abc import Callable
+
+from cluster.api.resources import Resource
+from cluster.client.discovery import preferred_resources
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import ApiError, Forbidden
+from federation.membership.retention.marks import DATA_KINDS, is_managed, is_retained
+
+PAGE = 500
+CONCURRENCY = 8
+_NO_OBJECTS = frozenset({404, 405})
+_DERIVED_KINDS = frozenset({"Event", "Endpoints", "EndpointSlice", "Lease", "ServiceImport"})
+_CREATED_IN_EVERY_NAMESPACE = frozenset({("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt")})
+_TOKEN_OF = "kubernetes.io/service-account.name"  # noqa: S105 - an annotation's name
+_IMPORTED = "federation.hanse.io/imported"
+
+
+def keeps_namespace(resource: Resource, obj: Object, *, requested: bool) -> bool:
+    """
+    Return whether the object is a reason to keep its Namespace. Pure.
+
+    The member's own objects always are. The data of federated workloads is, unless a user `requested` the deletion.
+    """
+    metadata = obj["metadata"]
+    if metadata.get("deletionTimestamp"):
+        return False
+    if (resource.group, resource.kind) in DATA_KINDS and not requested:
+        return True
+    return not (
+        is_managed(obj)
+        or is_retained(obj)
+        or metadata.get("ownerReferences")  # its owner decides
+        or (resource.kind, metadata["name"]) in _CREATED_IN_EVERY_NAMESPACE
+        or _TOKEN_OF in (metadata.get("annotations") or {})
+        or _IMPORTED in (metadata.get("labels") or {})
+    )
+
+
+async def namespace_content(member: ApiClient, name: str, *, requested: bool) -> str:
+    """Return why the Namespace must be kept, or an empty string. Raises ApiError."""
+    found, missing = await preferred_resources(member)
+    slots = asyncio.Semaphore(CONCURRENCY)
+
+    async def search(resource: Resource) -> str:
+        async with slots:
+            return await _first(member, resource, name, lambda obj: keeps_namespace(resource, obj, requested=requested))
+
+    kinds = [one for one in found if one.namespaced and {"list", "delete"} <= one.verbs]
+    reasons = await asyncio.gather(*(search(one) for one in kinds if one.kind not in _DERIVED_KINDS))
+    unknown = f"its objects in {', '.join(missing)} cannot be listed" if missing and not requested else ""
+    return next(filter(None, reasons), unknown)
+
+
+async def definition_content(member: ApiClient, definition: Object, *, requested: bool) -> str:
+    """Return why the CustomResourceDefinition must be kept, or an empty string. Raises ApiError."""
+    spec = definition["spec"]
+    version = next((one["name"] for one in spec["versions"] if one.get("served")), None)
+    if version is None:
+        return "its objects cannot be listed, because no version is served"
+    names = spec["names"]
+    resource = Resource(spec["group"], version, names["plural"], names["kind"], spec["scope"] == "Namespaced")
+
+    def keeps(obj: Object) -> bool:
+        return not obj["metadata"].get("deletionTimestamp") and not (requested and is_managed(obj))
+
+    return await _first(member, resource, "", keeps)
+
+
+async def _first(member: ApiClient, resource: Resource, namespace: str, keeps: Callable[[Object], bool]) -> str:
+    """Name the first object for which `keeps` is true."""
+    continue_ = ""
+    while True:
+        try:
+            page = await member.list(resource, namespace=namespace, limit=PAGE, continue_=continue_, metadata_only=True)
+        except Forbidden:
+            return f"its {resource.kind} objects cannot be listed"
+        except ApiError as error:
+            if error.http_code in _NO_OBJECTS:
+                return ""
+            raise
+        for obj in page.get("items") or ():
+            if keeps(obj):
+                return f"it contains {resource.kind} {obj['metadata']['name']}"
+        continue_ = (page.get("metadata") or {}).get("continue") or ""
+        if not continue_:
+            return ""

@@ -1,0 +1,48 @@
+"""
+The label and annotations of an object that the federation retains in a member instead of deleting it. Pure.
+
+A retained object is no longer managed. It is reused if its template is placed in the member again.
+"""
+
+import datetime as dt
+
+from cluster.machinery.objects import Object
+from cluster.machinery.timestamps import format_time
+
+MANAGED = "federation.hanse.io/managed"
+RETAINED = "federation.hanse.io/retained"
+"""Label, set to "true"."""
+REASON, SINCE = "federation.hanse.io/retained-reason", "federation.hanse.io/retained-since"
+CLAIM, NAMESPACE = ("", "PersistentVolumeClaim"), ("", "Namespace")
+DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
+DATA_KINDS = frozenset(
+    {
+        CLAIM,
+        ("", "PersistentVolume"),
+        ("snapshot.storage.k8s.io", "VolumeSnapshot"),
+        ("snapshot.storage.k8s.io", "VolumeSnapshotContent"),
+    }
+)
+"""Kinds whose deletion destroys stored data."""
+RETAINABLE_KINDS = DATA_KINDS | {NAMESPACE, DEFINITION}
+
+
+def is_managed(obj: Object) -> bool:
+    return (obj["metadata"].get("labels") or {}).get(MANAGED) == "true"
+
+
+def is_retained(obj: Object) -> bool:
+    return (obj["metadata"].get("labels") or {}).get(RETAINED) == "true"
+
+
+def retain_patch(obj: Object, reason: str) -> Object:
+    """Return the JSON merge patch that marks the object as retained."""
+    annotations = {REASON: reason, SINCE: format_time(dt.datetime.now(dt.UTC))}
+    labels = {MANAGED: None, RETAINED: "true"}
+    return {"metadata": {"uid": obj["metadata"]["uid"], "labels": labels, "annotations": annotations}}
+
+
+def reuse_patch(obj: Object) -> Object:
+    """Return the JSON merge patch that removes the marks."""
+    marks = {"labels": {RETAINED: None}, "annotations": {REASON: None, SINCE: None}}
+    return {"metadata": {"uid": obj["metadata"]["uid"], **marks}}

@@ -1,0 +1,107 @@
+"""The step before every deletion of a copy in a member, which keeps the data that no user asked to delete."""
+
+import contextlib
+
+from cluster.api.resources import Resource, by_kind
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import NotFound
+from federation.membership.retention.claims import MemberClaims
+from federation.membership.retention.contents import definition_content, namespace_content
+from federation.membership.retention.marks import (
+    DATA_KINDS,
+    DEFINITION,
+    NAMESPACE,
+    RETAINABLE_KINDS,
+    is_managed,
+    is_retained,
+    retain_patch,
+)
+from federation.membership.retention.stateful_sets import (
+    DELETE,
+    POLICY_FIELD,
+    RETAIN,
+    has_claims,
+    ordinals_of,
+    recorded_policy,
+    scaled_away,
+)
+
+REQUESTED = "was deleted"
+"""The `cause` of a deletion that a user requested."""
+
+
+async def protect_data(
+    member: ApiClient,
+    resource: Resource,
+    namespace: str,
+    name: str,
+    *,
+    uid: str,
+    cause: str,
+    template: Object | None = None,
+) -> bool:
+    """
+    Prepare the deletion of a copy. Return True if the copy was retained and must not be deleted. Raises ApiError.
+
+    Args:
+        uid: UID of the copy.
+        cause: completes the sentence "The object …", such as "was evicted". REQUESTED if a user deleted the template.
+        template: the copy's template, if it still exists.
+    """
+    kind = (resource.group, resource.kind)
+    may_own_claims = kind == ("apps", "StatefulSet") or by_kind(resource.api_version, resource.kind) is None
+    if kind not in RETAINABLE_KINDS and not may_own_claims:
+        return False
+    try:
+        live = await member.get(resource, name, namespace=namespace)
+    except NotFound:
+        return False
+    if live["metadata"]["uid"] != uid:
+        return False  # the precondition of the deletion fails too
+    if is_retained(live) and not is_managed(live):
+        return True
+    if kind not in RETAINABLE_KINDS:
+        await _protect_claims(member, resource, live, cause, template)
+        return False
+    if reason := await _reason_to_retain(member, kind, live, cause):
+        await member.patch(resource, name, retain_patch(live, reason), namespace=namespace)
+    return bool(reason)
+
+
+async def remove_copy(member: ApiClient, resource: Resource, metadata: Object, cause: str) -> None:
+    """Delete a copy, or retain it if it holds data. Raises ApiError."""
+    namespace, name, uid = metadata.get("namespace") or "", metadata["name"], metadata["uid"]
+    if not await protect_data(member, resource, namespace, name, uid=uid, cause=cause):
+        options = {"propagationPolicy": "Background", "preconditions": {"uid": uid}}
+        with contextlib.suppress(NotFound):
+            await member.delete(resource, name, namespace=namespace, options=options)
+
+
+async def _reason_to_retain(member: ApiClient, kind: tuple[str, str], live: Object, cause: str) -> str:
+    requested = cause == REQUESTED
+    if kind == NAMESPACE:
+        return await namespace_content(member, live["metadata"]["name"], requested=requested)
+    if kind == DEFINITION:
+        return await definition_content(member, live, requested=requested)
+    return f"it {cause}" if kind in DATA_KINDS and not requested else ""
+
+
+async def _protect_claims(
+    member: ApiClient, resource: Resource, live: Object, cause: str, template: Object | None
+) -> None:
+    claims, metadata = MemberClaims(member), live["metadata"]
+    reason = f"{resource.kind} {metadata['name']} {cause}"
+    if cause != REQUESTED:
+        if has_claims(live) and (live["spec"].get(POLICY_FIELD) or {}).get("whenDeleted") == DELETE:
+            # An earlier version wrote this copy. Its controller would restore the owner references.
+            change = {"spec": {POLICY_FIELD: {"whenDeleted": RETAIN}}}
+            await member.patch(resource, metadata["name"], change, namespace=metadata["namespace"])
+        await claims.detach_from(live, reason)
+    if not has_claims(live):
+        return
+    await claims.retain_all(live, reason)
+    if cause == REQUESTED and recorded_policy(live).get("whenDeleted") == DELETE:
+        await claims.delete(live, ordinals_of(live))
+    elif template is not None:
+        await claims.delete(live, scaled_away(live, template))
