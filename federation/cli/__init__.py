@@ -9,6 +9,7 @@ import click
 from cluster.cli_support.lazy_commands import LazyCommand, LazyGroup
 
 _CONTROL_PLANE, _MEMBERS, _OBJECTS = (f"federation.cli.{module}" for module in ("control_plane", "members", "objects"))
+_RECOVERY = "federation.cli.recovery"
 COMMANDS = {
     "init": LazyCommand(f"{_CONTROL_PLANE}:init", "Create a federation control plane, or restart failed services."),
     "status": LazyCommand(f"{_CONTROL_PLANE}:status", "Show the status of member clusters, placements and DNS."),
@@ -18,6 +19,14 @@ COMMANDS = {
         "federation.cli.grafana:grafana", "Write a Grafana data source and dashboards for all member clusters."
     ),
     "stop": LazyCommand(f"{_CONTROL_PLANE}:stop", "Stop the federation's services."),
+    "backup": LazyCommand(f"{_RECOVERY}:backup", "Back up a federation while it runs."),
+    "restore": LazyCommand(f"{_RECOVERY}:restore", "Restore a federation from a backup."),
+    "recover": LazyCommand(
+        f"{_RECOVERY}:recover", "Compare a restored or empty store with the members, and resume writing to them."
+    ),
+    "upgrade": LazyCommand(
+        f"{_RECOVERY}:upgrade", "Back up a federation and upgrade it to the installed version of Hanse."
+    ),
     "destroy": LazyCommand(f"{_CONTROL_PLANE}:destroy", "Delete a federation and its data."),
     "join": LazyCommand(f"{_MEMBERS}:join", "Register a member cluster."),
     "cordon": LazyCommand(f"{_MEMBERS}:cordon", "Mark a member cluster as unschedulable."),

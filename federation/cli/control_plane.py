@@ -12,19 +12,19 @@ import click
 
 from cluster.cli_support.options import ASK_BECOME_PASS, FEDERATION_CLOUD_OPTIONS, federation_init_options, pop_flags
 from cluster.shell_quoting import export_command
-from federation.cli.frame import JSON, age, print_json, report_errors
+from federation.cli.frame import JSON, age, print_json, progress_printer, report_errors
 from federation.dns.providers.choose import PROVIDERS
 from federation.errors import FederateError, WrongInputError
-from federation.host import control_plane, home as homes, hosts as hosts_of_its_own
+from federation.host import control_plane, home as homes, hosts as hosts_of_its_own, members
 from federation.host.dashboard import login
 from federation.host.dns_provider import PROVIDER_DEFAULTS, ProviderFiles
 from federation.host.home import FederationConfig, Home
 from federation.host.hosts import HostOptions
-from federation.host.provisioning import ProgressCallback
+from federation.host.lifecycle import boot
 from federation.host.services import context_name, url
 from federation.wording import pluralize
 
-LOCAL_ONLY_OPTIONS = ("data_dir", "bind_address", "secure_port", "metrics_port", "dns_port")
+LOCAL_ONLY_OPTIONS = ("data_dir", "bind_address", "secure_port", "metrics_port", "dns_port", "start_at_boot")
 """Options that apply only to a control plane on the local host."""
 
 
@@ -41,6 +41,11 @@ LOCAL_ONLY_OPTIONS = ("data_dir", "bind_address", "secure_port", "metrics_port",
     help="Controller manager metrics port (default 0: disabled).",
 )
 @click.option("--dns-port", type=click.IntRange(1, 65535), default=None, help="DNS server port (default 10053).")
+@click.option(
+    "--start-at-boot/--no-start-at-boot",
+    default=None,
+    help="Start the services after a reboot, with systemd (default).",
+)
 @JSON
 def init(
     name: str,
@@ -84,19 +89,31 @@ def init(
             if options.given or (present is not None and present.on_hosts):
                 _init_hosts(home, {**given, "data_dir": data_dir}, options, files, as_json)
                 return
+            at_boot = given.pop("start_at_boot")
             wanted = _desired_config(home, {**given, "data_dir": str(data_dir.absolute()) if data_dir else None})
             started, warnings = asyncio.run(control_plane.init(home, wanted, files))
+            no_boot = boot.configure(home, at_boot)
         key = home.transfer_key(wanted)
         if as_json:
             found = {"federation": name, "server": url(wanted), "kubeconfig": str(home.kubeconfig)}
             keys = {"dnsTransferKeyFile": str(key)} if key else {}
-            print_json({**found, "started": started, "warnings": list(warnings), **keys})
+            print_json(
+                {
+                    **found,
+                    "started": started,
+                    "warnings": list(warnings),
+                    "startsAtBoot": boot.is_enabled(home) and not no_boot,
+                    **keys,
+                }
+            )
             return
         _warn(warnings)
         click.echo(f"Started {', '.join(started)}." if started else "All services are already running.")
         click.echo(f"Federation {name} is available at {url(wanted)}, context {context_name(name)}:")
         click.echo(f"  {export_command('KUBECONFIG', home.kubeconfig)}")
         _print_transfer_key(wanted, key)
+        if no_boot and started:
+            click.echo(f"After a reboot, run `federate init {name}`: {no_boot}.")
 
 
 def _warn(warnings: Sequence[str]) -> None:
@@ -130,7 +147,7 @@ def _init_hosts(
             next_step="Remove one of the options.",
         )
     wanted = _desired_config(home, given, provider=options.chosen_provider)
-    config, changes, warnings = hosts_of_its_own.init(home, wanted, options, _progress_printer(as_json), files)
+    config, changes, warnings = hosts_of_its_own.init(home, wanted, options, progress_printer(as_json), files)
     key = home.transfer_key(config)
     if as_json:
         found = {"federation": home.name, "server": config.server, "kubeconfig": str(home.kubeconfig)}
@@ -142,10 +159,6 @@ def _init_hosts(
     click.echo(f"The API is available at {config.server}, context {context_name(home.name)}:")
     click.echo(f"  {export_command('KUBECONFIG', home.kubeconfig)}")
     _print_transfer_key(config, key)
-
-
-def _progress_printer(as_json: bool) -> "ProgressCallback":
-    return (lambda _: None) if as_json else (lambda line: click.echo(line, err=True))
 
 
 def _desired_config(home: Home, given: dict[str, Any], **more: str) -> FederationConfig:
@@ -183,9 +196,10 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
         with home.lock():
             if description.on_hosts:
                 stopped = hosts_of_its_own.stop(
-                    home, _progress_printer(as_json), ["--ask-become-pass"] if ask_become_pass else []
+                    home, progress_printer(as_json), ["--ask-become-pass"] if ask_become_pass else []
                 )
             else:
+                boot.disable(home)
                 stopped = control_plane.stop(home)
         if as_json:
             print_json({"federation": name, "stopped": stopped})
@@ -209,11 +223,14 @@ def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable:
         if not (sure or as_json) and sys.stdin.isatty() and sys.stdout.isatty():
             _confirm_by_name(home)
         with home.lock():
+            if description.on_hosts or control_plane.is_running(home):
+                asyncio.run(members.give_up_all(home))
             if description.on_hosts:
                 hosts_of_its_own.destroy(
-                    home, _progress_printer(as_json), [flag for flag, given in flags.items() if given]
+                    home, progress_printer(as_json), [flag for flag, given in flags.items() if given]
                 )
             else:
+                boot.disable(home)
                 control_plane.destroy(home)
         if as_json:
             print_json({"federation": name, "destroyed": True})

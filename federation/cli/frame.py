@@ -10,7 +10,7 @@ import contextlib
 import datetime as dt
 import json
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import click
@@ -23,6 +23,10 @@ from federation.errors import FederateError
 JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON, for scripts.")
 FEDERATION = click.option("--federation", default=None, help="Federation name, if this host has more than one.")
 YES = click.option("--yes", "sure", is_flag=True, help="Skip the confirmation prompt.")
+
+
+def progress_printer(as_json: bool) -> Callable[[str], None]:
+    return (lambda _: None) if as_json else (lambda line: click.echo(line, err=True))
 
 
 def confirm(question: str) -> None:

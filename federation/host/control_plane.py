@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import time
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -34,10 +34,14 @@ SETTLE_SECONDS = 1.5
 
 
 async def init(
-    home: Home, wanted: FederationConfig, files: ProviderFiles = NO_FILES
+    home: Home,
+    wanted: FederationConfig,
+    files: ProviderFiles = NO_FILES,
+    *,
+    before_controllers: Callable[[], Awaitable[None]] | None = None,
 ) -> tuple[list[str], Sequence[str]]:
     """
-    Create the control plane or restart failed services. Return the started services and DNS warnings.
+    Create the control plane or restart failed and outdated services. Return the started services and DNS warnings.
 
     `files` holds the credentials of an external DNS provider, which are copied. Raises WrongInputError if the
     federation exists with a different zone or data directory; also UnfitHostError and FederateError.
@@ -69,6 +73,8 @@ async def init(
             raise UnfitHostError(f"cannot start {service.name}", why=str(error), next_step="Try again.") from error
         if service.name == APISERVER:
             await _wait_ready(home, wanted, running)
+            if before_controllers is not None:
+                await before_controllers()
     await check_alive(running, [name for name in started if name != APISERVER])
     return started, warnings
 
@@ -125,6 +131,15 @@ def client(home: Home) -> ApiClient:
             why=str(error),
             next_step=f"Run `federate init {home.name}` with the original options to recreate it.",
         ) from error
+
+
+def is_running(home: Home) -> bool:
+    return processes(home).running(APISERVER) is not None
+
+
+def is_up_to_date(home: Home) -> bool:
+    """Return whether all services run the installed version of Hanse."""
+    return all(processes(home).runs_installed_code(name) for name in expected(home.require()))
 
 
 def stop(home: Home) -> list[str]:

@@ -176,12 +176,7 @@ class Home:
     def read(self) -> FederationConfig | None:
         """Return the configuration, or None if there is none. Raises FederateError if it is corrupt."""
         _read(federations_folder().with_name(home_layout.FILE), HOME, dict, next_step=home_layout.CORRUPT_FILE_HINT)
-        return _read(
-            self.path / "federation.json",
-            FEDERATION,
-            _parse_config,
-            next_step="Restore it, or remove the directory and run `federate init` again.",
-        )
+        return read_config(self.path / "federation.json")
 
     def require(self) -> FederationConfig:
         """Return the configuration. Raises WrongInputError if the federation does not exist."""
@@ -236,6 +231,12 @@ class Home:
                     next_step="Wait for it to finish, then try again.",
                 ) from error
             yield
+
+
+def read_config(path: Path) -> FederationConfig | None:
+    """Return the configuration in a file, or None if it is missing. Raises FederateError if it is corrupt."""
+    next_step = "Restore it, or remove the directory and run `federate init` again."
+    return _read(path, FEDERATION, _parse_config, next_step=next_step)
 
 
 def _read(path: Path, format_: Format, parse: Callable[[Content], Parsed], *, next_step: str) -> Parsed | None:

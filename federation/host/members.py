@@ -1,5 +1,7 @@
 """Membership operations for the command line. Converts internal errors to errors with a next step."""
 
+import asyncio
+import contextlib
 import datetime as dt
 import shutil
 from collections.abc import Sequence
@@ -17,6 +19,7 @@ from federation.dns.providers.choose import EMBEDDED
 from federation.dns.secondaries import read_secondary
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
 from federation.host.control_plane import client
+from federation.host.fleet import fleet
 from federation.host.home import Home
 from federation.host.member_kubeconfig import is_loopback, load_member_config, reachable_from_hosts
 from federation.membership import invite as inviting, join as joining, leave as leaving
@@ -24,8 +27,10 @@ from federation.membership.agent_manifest import agent_objects, arguments, manif
 from federation.membership.bootstrap_tokens import LIFETIME
 from federation.membership.corefile import MemberDnsError, MemberDnsSettings
 from federation.membership.member_dns import configure
-from federation.membership.ownership.claim import NO_CLAIM, Claim
+from federation.membership.ownership.claim import NO_CLAIM, Claim, give_up
+from federation.membership.ownership.mark import federation_id
 
+GIVE_UP_SECONDS = 5.0
 READY_WAIT = 15.0  # maximum seconds to wait for Ready after joining
 
 
@@ -205,6 +210,15 @@ async def leave(home: Home, name: str, *, force: bool) -> LeaveResult:
             ) from error
     shutil.rmtree(_invitation(home, name), ignore_errors=True)  # the token is no longer valid
     return LeaveResult(remains, keeps)
+
+
+async def give_up_all(home: Home) -> None:
+    """Remove the federation's mark from the members that respond, so that another one can register them."""
+    # A member that keeps the mark only needs `join --take-over`, so no failure may stop `destroy`.
+    with contextlib.suppress(FederateError, ApiError, TimeoutError):
+        async with asyncio.timeout(GIVE_UP_SECONDS), fleet(home) as found:
+            own = await federation_id(found.federation)
+            await asyncio.gather(*(give_up(one.client, own) for one in found.members.values()), return_exceptions=True)
 
 
 def _invitation(home: Home, name: str) -> Path:

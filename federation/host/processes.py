@@ -4,12 +4,14 @@ Background processes that outlive the command that started them, identified by P
 A PID alone is not enough, because it may be reused after a crash or a reboot.
 """
 
+import functools
+import hashlib
 import json
 import subprocess
 import time
-from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import psutil
 
@@ -56,10 +58,10 @@ class Processes:
         return lines[-1] if lines else "the log is empty"
 
     def start(self, service: Service) -> bool:
-        """Start the service unless it already runs with these arguments. Return whether it started. Raises OSError."""
+        """Start the service unless it runs this code with these arguments. Return whether it did. Raises OSError."""
         present = self.running(service.name)
         if present is not None:
-            if self._argv(service.name) == list(service.argv):
+            if self._record(service.name)["argv"] == list(service.argv) and self.runs_installed_code(service.name):
                 return False
             self.stop(service.name)
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -67,13 +69,17 @@ class Processes:
             child = subprocess.Popen(
                 service.argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True, cwd="/"
             )
-        record = {"pid": child.pid, "started": _start_time(child.pid), "argv": service.argv}
+        record = {"pid": child.pid, "started": _start_time(child.pid), "argv": service.argv, "code": installed_code()}
         write_atomically(self.folder / f"{service.name}.pid", json.dumps(record).encode())
         child.returncode = 0  # the child is detached and is never waited for
         return True
 
-    def _argv(self, name: str) -> Sequence[str]:
-        found: list[str] = json.loads((self.folder / f"{name}.pid").read_text())["argv"]
+    def runs_installed_code(self, name: str) -> bool:
+        """Return whether the process runs, and Hanse has not been upgraded since it started."""
+        return self.running(name) is not None and self._record(name).get("code") == installed_code()
+
+    def _record(self, name: str) -> dict[str, Any]:
+        found: dict[str, Any] = json.loads((self.folder / f"{name}.pid").read_text())
         return found
 
     def stop(self, name: str) -> bool:
@@ -91,6 +97,16 @@ class Processes:
                 pass
         (self.folder / f"{name}.pid").unlink(missing_ok=True)
         return process is not None
+
+
+@functools.cache
+def installed_code() -> str:
+    """Return a digest of the services' source. The version number is not enough, because it covers many commits."""
+    digest, root = hashlib.sha256(), Path(__file__).parents[2]
+    for package in ("cluster", "federation"):
+        for path in sorted(one for one in (root / package).rglob("*") if one.suffix in (".py", ".yaml", ".js")):
+            digest.update(path.read_bytes())
+    return digest.hexdigest()[:16]
 
 
 def _start_time(pid: int) -> float:

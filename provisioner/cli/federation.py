@@ -7,9 +7,11 @@ from typing import Any
 import click
 
 from cluster.cli_support.options import federation_init_options
-from inventory.model import ZoneSettings
+from inventory.model import Role, ZoneSettings
+from provisioner.actions.cluster.federation_store import back_up_store, restore_store
 from provisioner.actions.cluster.stop import stop_services
 from provisioner.actions.describe import ClusterOptions
+from provisioner.actions.etcd.snapshot import prune_local_snapshots, take_snapshot
 from provisioner.cli import lifecycle
 from provisioner.cli.certs import certs
 from provisioner.cli.cloud_options import read_cloud_options
@@ -30,6 +32,7 @@ from provisioner.cli.frame import (
     sudo_password,
     working_on,
 )
+from provisioner.cli.snapshots import KEEP
 from provisioner.cli.state import state
 from provisioner.cli.upgrade import upgrade
 from provisioner.phases import zone_keys
@@ -151,6 +154,41 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Show machines, etcd members, apiservers and certificates. Read-only."""
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         lifecycle.show_status(work)
+
+
+@federation.command()
+@NAME
+@KEEP
+@JSON
+@ASK_BECOME_PASS
+def backup(name: str, keep: int, as_json: bool, ask_become_pass: bool) -> None:
+    """Back up the store to a verified, encrypted snapshot on this machine."""
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+        run = work.run()
+        taken = work.finish(run, take_snapshot(run, keep=keep) if run.spec.with_role(Role.ETCD) else back_up_store(run))
+        prune_local_snapshots(run, keep)
+        message = f"Snapshot of revision {taken.revision}: {taken.path}"
+        work.print_result(message, snapshot=str(taken.path), revision=taken.revision)
+
+
+@federation.command()
+@NAME
+@click.argument("snapshot", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@JSON
+@ASK_BECOME_PASS
+@click.pass_context
+def restore(context: click.Context, name: str, snapshot: Path, as_json: bool, ask_become_pass: bool) -> None:
+    """Restore the store from a snapshot. Everything written after the snapshot is lost."""
+    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+        has_etcd = bool(work.cluster.spec.with_role(Role.ETCD))
+    if has_etcd:
+        given = {"snapshot": str(snapshot.absolute()), "as_json": as_json, "ask_become_pass": ask_become_pass}
+        context.invoke(etcd.commands["restore"], name=name, **given)
+        return
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+        run = work.run()
+        work.finish(run, restore_store(run, snapshot))
+        work.print_result(f"Federation {name} was restored from {snapshot.name}.", snapshot=str(snapshot))
 
 
 @federation.command()

@@ -18,7 +18,7 @@ WINDOW = 600.0  # seconds within which successive deletions count as one batch
 DELETIONS_WAIT = "DeletionsWait"
 """Type of the Cluster condition."""
 HELD = "TooMany"
-"""This guard's reason for that condition. write_guard.py has others."""
+"""This guard's reason for that condition. guards/write_guard.py has others."""
 
 
 class DeletionGuard:

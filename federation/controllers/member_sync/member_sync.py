@@ -28,7 +28,8 @@ from federation.controllers.member_sync.deletion_brake import (
     is_confirmed,
 )
 from federation.controllers.member_sync.failures import Failure, failure_of
-from federation.controllers.member_sync.field_support import FieldSupport
+from federation.controllers.member_sync.guards.field_support import FieldSupport
+from federation.controllers.member_sync.guards.write_guard import WriteGuard
 from federation.controllers.member_sync.member_api import MemberApi
 from federation.controllers.member_sync.prune import Pruner
 from federation.controllers.member_sync.reachability import Reachability
@@ -36,7 +37,6 @@ from federation.controllers.member_sync.reports import Condition, Reporter
 from federation.controllers.member_sync.served_kinds import ServedKinds
 from federation.controllers.member_sync.sources import Sources
 from federation.controllers.member_sync.waiting import ForDeletionsAllowed, ForKind, ForObject
-from federation.controllers.member_sync.write_guard import WriteGuard
 from federation.controllers.member_sync.writes import Writer
 from federation.controllers.priority_queue import PriorityQueue
 from federation.membership.health import LEAVING, READY, SUSPECT, UNREACHABLE

@@ -21,9 +21,9 @@ from federation.controllers.assignments import cluster_assignment
 from federation.controllers.member_sync.context import SyncContext
 from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.deletion_brake import is_confirmed
+from federation.controllers.member_sync.guards.stale_store import hold_message, newer_copies, relink_patch
 from federation.controllers.member_sync.member_api import REQUEST_TIMEOUT
 from federation.controllers.member_sync.reports import Condition, Reporter
-from federation.controllers.member_sync.stale_store import hold_message, newer_copies, relink_patch
 from federation.controllers.member_sync.waiting import ForDeletionsAllowed
 from federation.membership.health import LEAVING
 from federation.membership.ownership import mark as marks

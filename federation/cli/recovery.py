@@ -1,0 +1,214 @@
+"""Commands that back up, restore and upgrade a federation, and that reconcile a restored store with the members."""
+
+import asyncio
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from cluster.cli_support.options import ASK_BECOME_PASS
+from cluster.machinery.status_errors import ApiError
+from federation.api.resources import CLUSTERS
+from federation.cli.frame import (
+    FEDERATION,
+    JSON,
+    YES,
+    confirm,
+    format_columns,
+    print_json,
+    progress_printer,
+    report_errors,
+)
+from federation.errors import FederateError, WrongInputError
+from federation.host import home as homes
+from federation.host.fleet import Fleet, fleet
+from federation.host.lifecycle import backups, boot
+from federation.membership.ownership.mark import hold_of
+from federation.migration.recovery import run
+from federation.migration.recovery.survey import Survey, survey
+
+RESUME_SECONDS, POLL_SECONDS = 30.0, 0.3
+_CONSEQUENCES = {
+    run.ADOPT: "Change the federation's objects to match the members?",
+    run.OVERWRITE: "Overwrite the members with the federation's objects?",
+}
+
+
+def _password(ask: bool) -> list[str]:
+    return ["--ask-become-pass"] if ask else []
+
+
+@click.command()
+@click.argument("name", required=False)
+@click.option("-o", "--output", type=click.Path(path_type=Path, dir_okay=False), help="File to write the backup to.")
+@ASK_BECOME_PASS
+@JSON
+def backup(name: str | None, output: Path | None, ask_become_pass: bool, as_json: bool) -> None:
+    """Back up a federation while it runs. The file contains its Secrets and the members' credentials."""
+    with report_errors(as_json):
+        home = homes.select_home(name)
+        with home.lock():
+            file = backups.backup(home, output, progress_printer(as_json), _password(ask_become_pass))
+        if as_json:
+            print_json({"federation": home.name, "backup": str(file)})
+        else:
+            click.echo(f"Federation {home.name} was backed up to {file}")
+
+
+@click.command()
+@click.argument("name")
+@click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@YES
+@ASK_BECOME_PASS
+@JSON
+def restore(name: str, file: Path, sure: bool, ask_become_pass: bool, as_json: bool) -> None:
+    """Restore a federation from a backup. Nothing is written to its members until you run `federate recover`."""
+    with report_errors(as_json):
+        home = homes.select_home(name)
+        if home.read() is not None and not (sure or as_json):
+            confirm(f"Replace all objects of federation {name} with those in {file}?")
+        with home.lock():
+            config = backups.restore(home, file, progress_printer(as_json), _password(ask_become_pass))
+            no_boot = "" if config.on_hosts else boot.configure(home)
+        if as_json:
+            print_json({"federation": name, "restored": str(file), "kubeconfig": str(home.kubeconfig)})
+            return
+        click.echo(f"Federation {name} was restored from {file}")
+        click.echo("Nothing is written to its members until you review the differences with `federate recover`.")
+        if no_boot:
+            click.echo(f"After a reboot, run `federate init {name}`: {no_boot}.", err=True)
+
+
+@click.command()
+@click.argument("name", required=False)
+@click.option("--to", "release", default="", metavar="RELEASE", help="On dedicated hosts: an imported release.")
+@click.option("--back", is_flag=True, help="On dedicated hosts: roll back the last upgrade.")
+@ASK_BECOME_PASS
+@JSON
+def upgrade(name: str | None, release: str, back: bool, ask_become_pass: bool, as_json: bool) -> None:
+    """Back up a federation and upgrade it to the installed version of Hanse. Workloads keep running."""
+    with report_errors(as_json):
+        if release and back:
+            raise WrongInputError("nothing was upgraded", why="--to excludes --back", next_step="Remove one of them.")
+        home = homes.select_home(name)
+        more = [*([f"--to={release}"] if release else []), *(["--back"] if back else [])]
+        with home.lock():
+            done = backups.upgrade(home, progress_printer(as_json), _password(ask_become_pass), more)
+            if done.restarted:
+                boot.configure(home)  # the unit names the Python interpreter, which may have changed
+        if as_json:
+            about = {"backup": str(done.backup or ""), "restarted": list(done.restarted), "release": done.release}
+            print_json({"federation": home.name, **about})
+        elif done.backup is None:
+            click.echo(f"Nothing to do: federation {home.name} runs the installed version.")
+        else:
+            click.echo(f"Federation {home.name} was backed up to {done.backup}")
+            click.echo(
+                f"It runs release {done.release}." if done.release else f"Restarted {', '.join(done.restarted)}."
+            )
+            click.echo("To upgrade the agent of a pull-mode member, run `federate join --pull` for it again.")
+
+
+@click.command()
+@click.option("--adopt", is_flag=True, help="Change the federation's objects to match what the members run.")
+@click.option("--overwrite", is_flag=True, help="Change the members to match the federation's objects.")
+@click.option("--prefer", multiple=True, metavar="CLUSTER", help="With --adopt: use its version where members differ.")
+@click.option("--prune", is_flag=True, help="With --overwrite: delete copies that the federation does not know.")
+@YES
+@FEDERATION
+@JSON
+def recover(
+    adopt: bool,
+    overwrite: bool,
+    prefer: tuple[str, ...],
+    prune: bool,
+    sure: bool,
+    federation: str | None,
+    as_json: bool,
+) -> None:
+    """
+    Compare a restored or empty store with the members, and resume writing to them.
+
+    Without --adopt or --overwrite, the command only lists the differences.
+    """
+    choice = run.ADOPT if adopt else run.OVERWRITE if overwrite else ""
+
+    async def work() -> tuple[Survey, list[str]]:
+        async with fleet(homes.select_home(federation)) as members:
+            for name in prefer:
+                members.member(name)
+            found = await survey(members.federation, {name: one.client for name, one in members.members.items()})
+            found.skipped |= members.errors
+            if not as_json:
+                _print_survey(found)
+            if not (choice and found.held):
+                return found, []
+            if not (sure or as_json):
+                confirm(_CONSEQUENCES[choice])
+            if adopt:
+                await run.adopt(members.federation, found, prefer=prefer)
+            else:
+                await run.overwrite(members.federation, found, prune=prune)
+            return found, await _resumed(members, sorted(found.held))
+
+    with report_errors(as_json):
+        if (adopt and overwrite) or (prefer and not adopt) or (prune and not overwrite):
+            raise WrongInputError(
+                "these options cannot be combined",
+                why="the choices are --adopt, optionally with --prefer, and --overwrite, optionally with --prune",
+                next_step="Run `federate recover` without options to see the differences.",
+            )
+        try:
+            found, resumed = asyncio.run(work())
+        except run.Contradiction as error:
+            raise FederateError(
+                "nothing was adopted",
+                why=f"the members have different versions of {error}",
+                next_step="Apply the OverridePolicies that explain this, or choose a version with --prefer CLUSTER.",
+            ) from error
+        except ApiError as error:
+            raise FederateError(
+                "the recovery did not finish", why=str(error), next_step="Fix the error and run the command again."
+            ) from error
+        _print_result(found, choice, resumed, as_json)
+
+
+async def _resumed(members: Fleet, names: Sequence[str]) -> list[str]:
+    """Wait until the Clusters no longer report a hold. Raises FederateError if one still does."""
+    deadline = time.monotonic() + RESUME_SECONDS
+    for name in names:
+        while hold := hold_of(await members.federation.get(CLUSTERS, name)):
+            if time.monotonic() > deadline:
+                raise FederateError(
+                    f"writes to cluster {name} have not resumed",
+                    why=hold["message"],
+                    next_step="Run the command again.",
+                )
+            await asyncio.sleep(POLL_SECONDS)
+    return list(names)
+
+
+def _print_survey(found: Survey) -> None:
+    for name, why in sorted(found.skipped.items()):
+        click.echo(f"Warning: cluster {name} was not compared: {why}", err=True)
+    if rows := [(one.cluster, str(one.ref), one.state, one.details) for one in found.differences()]:
+        click.echo("\n".join(format_columns([("CLUSTER", "OBJECT", "STATE", "DETAILS (STORE -> MEMBER)"), *rows])))
+    elif found.held:
+        click.echo("The store and the members do not differ.")
+
+
+def _print_result(found: Survey, choice: str, resumed: Sequence[str], as_json: bool) -> None:
+    if as_json:
+        differences = [
+            {"cluster": one.cluster, **one.ref._asdict(), "state": one.state, "details": one.details}
+            for one in found.differences()
+        ]
+        about = {"held": sorted(found.held), "skipped": found.skipped, "differences": differences}
+        print_json({**about, "choice": choice, "resumed": list(resumed)})
+    elif resumed:
+        click.echo(f"Writes to {', '.join(resumed)} have resumed.")
+    elif found.held:
+        click.echo(f"Nothing is written to {', '.join(sorted(found.held))} until you choose --adopt or --overwrite.")
+    else:
+        click.echo(f"Nothing to do: writes to no {'other ' if found.skipped else ''}member are held.")

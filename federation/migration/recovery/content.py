@@ -1,0 +1,89 @@
+"""Reads back what the federation applied to a copy, compares it with a rendered template, and merges the two. Pure."""
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import orjson
+
+from cluster.api.defaults import apply_defaults
+from cluster.api.resources import by_kind
+from cluster.machinery.objects import Object, copy_object
+from federation.controllers.member_sync.copies import LAST_APPLIED, item_of, own_fields
+from federation.membership.retention.stateful_sets import POLICY_FIELD, users_policy
+from federation.placement.kind_rules import Path, value_at
+from federation.placement.rendering import member_owned
+
+_ABSENT: Any = object()
+
+
+def applied_of(live: Object) -> Object:
+    """Return the fields of a member's object that the federation wrote, without those that the member added."""
+    fields, metadata = own_fields(live), live["metadata"]
+    applied: Object = orjson.loads(metadata["annotations"][LAST_APPLIED]) if fields is None else _owned(live, fields)
+    identity = {name: metadata[name] for name in ("name", "namespace") if name in metadata}
+    head = {"apiVersion": live["apiVersion"], "kind": live["kind"]}
+    return {**applied, **head, "metadata": {**(applied.get("metadata") or {}), **identity}}
+
+
+def _owned(value: Any, fields: Object) -> Any:
+    """Return the parts of the value that `fields` names. Lists keep their order, or Pods would be restarted."""
+    if fields and isinstance(value, dict):
+        return {name: _owned(below, fields[f"f:{name}"]) for name, below in value.items() if f"f:{name}" in fields}
+    if fields and isinstance(value, list):
+        items = [(item_of(value, key), node) for key, node in fields.items() if key != "."]
+        return [_owned(item, node) for item in value for owned, node in items if owned == item]
+    return value
+
+
+def comparable(applied: Object, ignored: Iterable[Path] = ()) -> Object:
+    """Return an applied or rendered object with defaults, without the federation's marks and the `ignored` paths."""
+    found = copy_object(applied)
+    if policy := users_policy(found):
+        found["spec"][POLICY_FIELD] = policy
+    metadata = found["metadata"]
+    for field, table in (("labels", member_owned.LABELS), ("annotations", member_owned.ANNOTATIONS)):
+        prefixes = tuple(name for name, _ in table if name.endswith("/"))
+        metadata[field] = {
+            key: value for key, value in (metadata.get(field) or {}).items() if not key.startswith(prefixes)
+        }
+    if (resource := by_kind(found["apiVersion"], found["kind"])) is not None:
+        apply_defaults(resource, found)
+    found.pop("status", None)
+    for path in ignored:
+        parent = value_at(found, path[:-1]) if len(path) > 1 else found
+        if isinstance(parent, dict):
+            parent.pop(path[-1], None)
+    return found
+
+
+def changes(before: Any, after: Any, path: str = "") -> Iterator[tuple[str, Any, Any]]:
+    """Yield the path and both values of each difference. An absent value and an empty one are equal."""
+    if isinstance(before, dict | None) and isinstance(after, dict | None):
+        one, other = before or {}, after or {}
+        for name in sorted(one.keys() | other.keys()):
+            yield from changes(one.get(name), other.get(name), f"{path}.{name}" if path else name)
+    elif isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
+        for index, pair in enumerate(zip(before, after, strict=True)):
+            yield from changes(*pair, f"{path}[{index}]")
+    elif before != after and (before not in (None, []) or after not in (None, [])):
+        yield path, before, after
+
+
+def differs(before: Any, after: Any) -> bool:
+    return next(changes(before, after), None) is not None
+
+
+def merged(template: Any, rendered: Any, live: Any) -> Any:
+    """Return the template with the changes that lead from its rendered form to the live one. Overrides stay out."""
+    if not differs(None if rendered is _ABSENT else rendered, None if live is _ABSENT else live):
+        return template
+    if isinstance(rendered, dict) and isinstance(live, dict):
+        base = template if isinstance(template, dict) else {}
+        found = {
+            name: merged(base.get(name, _ABSENT), rendered.get(name, _ABSENT), live.get(name, _ABSENT))
+            for name in {**base, **live}
+        }
+        return {name: value for name, value in found.items() if value is not _ABSENT}
+    if all(isinstance(one, list) for one in (template, rendered, live)) and len(template) == len(rendered) == len(live):
+        return [merged(*three) for three in zip(template, rendered, live, strict=True)]
+    return live

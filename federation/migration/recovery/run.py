@@ -1,0 +1,230 @@
+"""
+Ends the hold on writes after a restore, by adopting what the members run or by overwriting it with the store.
+
+Either way, Placements start from the replicas that run, so that no workload runs twice. The hold ends last, so an
+interrupted run has changed no workload and can be repeated.
+"""
+
+import asyncio
+import contextlib
+import datetime as dt
+import time
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
+from itertools import groupby
+from typing import TypeVar
+
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, Invalid, NotFound
+from cluster.machinery.timestamps import format_time
+from federation.api.refs import Ref, placement_key, placement_resource
+from federation.api.resources import CLUSTERS
+from federation.controllers.assignments import clusters_of
+from federation.controllers.member_sync.copies import copy_of
+from federation.controllers.member_sync.guards.stale_store import relink_patch
+from federation.controllers.member_sync.rendering import release_patch
+from federation.membership.ownership.mark import read_mark, sequence_of, set_sequence
+from federation.membership.retention.marks import DEFINITION, NAMESPACE
+from federation.membership.retention.protect import remove_copy
+from federation.migration.recovery.compare import Comparison
+from federation.migration.recovery.content import differs
+from federation.migration.recovery.survey import Survey, survey
+from federation.placement.dependencies import rank
+from federation.placement.record import NOT_SELECTED
+from federation.placement.workloads import AUTOSCALER
+
+T = TypeVar("T")
+
+ADOPT, OVERWRITE = "adopt", "overwrite"
+RETRY_SECONDS, POLL_SECONDS = 60.0, 0.2
+SETTLE_SECONDS = 1.0
+"""Seconds for the syncs to receive the rewritten Placements before the hold ends."""
+CONCURRENCY = 8
+
+
+class Contradiction(Exception):
+    """The members have different versions of these objects, so none can be adopted. Nothing was changed."""
+
+    def __init__(self, refs: Sequence[Ref]) -> None:
+        super().__init__(", ".join(map(str, refs)))
+        self.refs = refs
+
+
+async def recover(federation: ApiClient, members: Mapping[str, ApiClient], choice: str) -> Survey:
+    """Survey the members and execute ADOPT or OVERWRITE. Raises Contradiction or ApiError."""
+    found = await survey(federation, members)
+    await (adopt if choice == ADOPT else overwrite)(federation, found)
+    return found
+
+
+async def adopt(federation: ApiClient, found: Survey, *, prefer: Sequence[str] = ()) -> None:
+    """Change the store to match the members. Raises Contradiction or ApiError."""
+    running = [one for one in found.objects if one.copies]
+    wanted = {one.ref: one.adopted(prefer) for one in running}
+    if contradictory := [ref for ref, template in wanted.items() if template is None]:
+        raise Contradiction(contradictory)
+
+    async def take(one: Comparison) -> None:
+        template = wanted[one.ref] or {}
+        is_changed = one.template is None or differs(one.template, template)
+        stored = await _store(federation, one, template) if is_changed else template
+        await _link(federation, found, one, stored, is_changed=is_changed)
+
+    await _in_order(running, take)
+    await _in_order(_deleted(found.objects), lambda one: _delete_template(federation, one, "Background"), reverse=True)
+    await _end_hold(federation, found)
+
+
+async def overwrite(federation: ApiClient, found: Survey, *, prune: bool = False) -> None:
+    """Let the store win. Unknown copies stay as unmanaged objects, or are deleted with `prune`. Raises ApiError."""
+
+    async def drop(one: Comparison) -> None:
+        for name, live in one.copies.items():
+            member = found.held[name]
+            if prune:
+                await remove_copy(member, one.resource, live["metadata"], "was pruned after a restore")
+            else:
+                await _retried(partial(_release, member, one), Conflict)
+
+    known = [one for one in found.objects if one.copies and one.template is not None]
+    await _in_order(known, lambda one: _link(federation, found, one, one.template or {}, is_changed=False))
+    await _in_order([one for one in found.objects if one.template is None], drop, reverse=True)
+    await _end_hold(federation, found)
+
+
+def _deleted(objects: Sequence[Comparison]) -> list[Comparison]:
+    """Return the templates to delete, without Namespaces and CRDs whose deletion would take other templates along."""
+    kept = [one for one in objects if not one.was_deleted()]
+    needed = {Ref(*NAMESPACE, "", one.ref.namespace) for one in kept}
+    needed |= {Ref(*DEFINITION, "", one.resource.qualified) for one in kept}
+    return [one for one in objects if one.was_deleted() and one.ref not in needed]
+
+
+async def _in_order(
+    objects: Iterable[Comparison], do: Callable[[Comparison], Awaitable[None]], *, reverse: bool = False
+) -> None:
+    """Process the objects in the order of creation. An autoscaler precedes the workload whose replicas it owns."""
+
+    def order(one: Comparison) -> int:
+        kind = ("", "ConfigMap") if one.ref[:2] == AUTOSCALER else one.ref[:2]
+        return rank({"apiVersion": f"{kind[0]}/v1".lstrip("/"), "kind": kind[1]})
+
+    for _, group in groupby(sorted(objects, key=order, reverse=reverse), key=order):
+        some = list(group)
+        for start in range(0, len(some), CONCURRENCY):
+            await asyncio.gather(*map(do, some[start : start + CONCURRENCY]))
+
+
+async def _retried(attempt: Callable[[], Awaitable[T]], *errors: type[ApiError]) -> T:
+    deadline = time.monotonic() + RETRY_SECONDS
+    while True:
+        try:
+            return await attempt()
+        except errors:
+            if time.monotonic() > deadline:
+                raise
+        await asyncio.sleep(POLL_SECONDS)
+
+
+# Templates.
+
+
+async def _store(federation: ApiClient, one: Comparison, template: Object) -> Object:
+    async def update() -> Object:
+        present = await federation.get(one.resource, one.ref.name, namespace=one.ref.namespace)
+        version = {"resourceVersion": present["metadata"]["resourceVersion"]}
+        return await federation.update(one.resource, {**template, "metadata": template["metadata"] | version})
+
+    if one.template is not None:
+        try:
+            return await _retried(update, Conflict)
+        except Invalid:  # an immutable field differs, because the object was recreated after the backup
+            await _check_creatable(federation, one, template := _as_new(template))
+            await _delete_template(federation, one, "Orphan")
+    # A new CRD is not served immediately, and the previous template may still be terminating.
+    transient = (NotFound,) if one.template is None else (AlreadyExists,)
+    return await _retried(partial(federation.create, one.resource, template), *transient)
+
+
+def _as_new(template: Object) -> Object:
+    kept = ("name", "namespace", "labels", "annotations")
+    return {**template, "metadata": {name: value for name, value in template["metadata"].items() if name in kept}}
+
+
+async def _check_creatable(federation: ApiClient, one: Comparison, template: Object) -> None:
+    """Raise Invalid if the template is invalid in itself, before its predecessor is deleted."""
+    with contextlib.suppress(AlreadyExists):
+        await federation.create(one.resource, template, params={"dryRun": "All"})
+
+
+async def _delete_template(federation: ApiClient, one: Comparison, propagation: str) -> None:
+    options = {"propagationPolicy": propagation, "preconditions": {"uid": (one.template or {})["metadata"]["uid"]}}
+    with contextlib.suppress(NotFound):
+        await federation.delete(one.resource, one.ref.name, namespace=one.ref.namespace, options=options)
+
+
+# Copies and Placements.
+
+
+async def _release(member: ApiClient, one: Comparison) -> None:
+    with contextlib.suppress(NotFound):
+        live = await member.get(one.resource, one.ref.name, namespace=one.ref.namespace)
+        await member.patch(one.resource, one.ref.name, release_patch(live), namespace=one.ref.namespace)
+
+
+async def _link(federation: ApiClient, found: Survey, one: Comparison, template: Object, *, is_changed: bool) -> None:
+    """Make the copies those of the template, and make the Placement assign what runs."""
+    metadata = template["metadata"]
+    for name, live in one.copies.items():
+        copy = copy_of(live)
+        if copy.template_uid != metadata["uid"] or copy.template_generation > (metadata.get("generation") or 0):
+            patch = relink_patch(copy.uid, metadata["uid"])
+            await found.held[name].patch(one.resource, one.ref.name, patch, namespace=one.ref.namespace)
+    if is_changed or one.running != one.recorded:
+        await _retried(
+            lambda: _start_from_running(federation, one, template, is_changed=is_changed), NotFound, Conflict
+        )
+
+
+async def _start_from_running(federation: ApiClient, one: Comparison, template: Object, *, is_changed: bool) -> None:
+    """Rewrite the Placement. The placement controller then plans from it, and moves only what the policy requires."""
+    resource, key = placement_resource(one.ref), placement_key(one.ref)
+    placement = await federation.get(resource, key.name, namespace=key.namespace)
+    spec, metadata = placement["spec"], template["metadata"]
+    planned = spec["template"]
+    if planned.get("uid") != metadata["uid"] or (planned.get("generation") or 0) < (metadata.get("generation") or 0):
+        raise Conflict(f"{one.ref} has not been placed; check that the federation's controller manager is running")
+    held, now = one.surroundings.held, format_time(dt.datetime.now(dt.UTC))
+    evicting = [entry for entry in spec.get("evicting") or () if entry["name"] not in {*held, *one.running}]
+    tombstones = [entry for entry in spec.get("tombstones") or () if entry["cluster"] not in held]
+    # Since the survey, the controller may have assigned the object to a member that is not held.
+    others = (
+        clusters_of(placement)
+        - {*held, *one.running}
+        - clusters_of({"spec": {"evicting": evicting, "tombstones": tombstones}})
+    )
+    tombstones += [
+        {"cluster": name, "uid": metadata["uid"], "why": NOT_SELECTED, "since": now} for name in sorted(others)
+    ]
+    lists = {
+        "clusters": [one.running[name] for name in sorted(one.running)],
+        "evicting": evicting,
+        "tombstones": tombstones,
+    }
+    # The members already run the adopted revision, so there is nothing to roll out.
+    dropped = {"where", "displaced", *lists, *(["rollout"] if is_changed else [])}
+    wanted = {name: value for name, value in spec.items() if name not in dropped}
+    await federation.update(
+        resource, {**placement, "spec": wanted | {name: some for name, some in lists.items() if some}}
+    )
+
+
+async def _end_hold(federation: ApiClient, found: Survey) -> None:
+    async def end(name: str) -> None:
+        mark, cluster = await read_mark(found.held[name]), await federation.get(CLUSTERS, name)
+        await set_sequence(federation, cluster, max(mark.sequence if mark else 0, sequence_of(cluster)) + 1)
+
+    await asyncio.sleep(SETTLE_SECONDS if found.held else 0)
+    for name in found.held:
+        await _retried(partial(end, name), Conflict)

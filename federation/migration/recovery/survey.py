@@ -1,0 +1,142 @@
+"""Reads the store and the held members, and pairs each template with its copies. Changes nothing."""
+
+import asyncio
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from cluster.api.resources import Resource
+from cluster.client.discovery import preferred_resources, served_resources
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, key_of
+from cluster.machinery.status_errors import ApiError
+from federation.api import resources as own
+from federation.api.refs import Ref, ref_of, ref_of_template
+from federation.controllers.member_sync.copies import copy_of
+from federation.controllers.member_sync.served_kinds import NO_OBJECT_CODES
+from federation.membership.ownership.mark import federation_id, is_behind, read_mark
+from federation.migration.recovery.compare import Comparison, Difference, Surroundings
+from federation.placement.kind_rules import NO_RULE, effective_rules, kind_rule_of
+from federation.placement.members import member_of
+from federation.placement.not_propagated import is_propagated, is_propagated_kind
+from federation.placement.policies import override_policy_of, propagation_policy_of
+from federation.placement.rendering.render import MANAGED
+
+PAGE, CONCURRENCY = 500, 8
+MEMBER_SECONDS = 15.0
+"""Timeout for a member's first response, and for the federation's first check of a member that has just joined."""
+POLL_SECONDS = 0.3
+
+
+@dataclass
+class Survey:
+    held: dict[str, ApiClient] = field(default_factory=dict)
+    skipped: dict[str, str] = field(default_factory=dict)
+    """The members that could not be compared, with the reason. Writes to them stay held, if they are."""
+    objects: list[Comparison] = field(default_factory=list)
+
+    def differences(self) -> list[Difference]:
+        return sorted(
+            (one for obj in self.objects for one in obj.differences()), key=lambda one: (one.ref, one.cluster)
+        )
+
+
+async def survey(federation: ApiClient, members: Mapping[str, ApiClient]) -> Survey:
+    """Compare the store with the held members. Raises ApiError if the federation cannot be read."""
+    found, own_id = Survey(), await federation_id(federation)
+    kinds = [one for one in (await preferred_resources(federation))[0] if is_propagated_kind(one)]
+    copies: dict[str, list[tuple[Resource, Object]]] = {}
+
+    async def read(name: str, member: ApiClient) -> None:
+        try:
+            if await _is_held(federation, name, member, own_id):
+                copies[name] = await _copies(member, kinds)
+                found.held[name] = member
+        except (ApiError, TimeoutError) as error:
+            found.skipped[name] = str(error) or "the request timed out"
+
+    await asyncio.gather(*(read(name, member) for name, member in members.items()))
+    if found.held:
+        found.objects = await _compare(federation, kinds, copies)
+    return found
+
+
+async def _is_held(federation: ApiClient, name: str, member: ApiClient, own_id: str) -> bool:
+    deadline = time.monotonic() + MEMBER_SECONDS
+    while True:
+        async with asyncio.timeout(MEMBER_SECONDS):
+            mark = await read_mark(member)
+        cluster = await federation.get(own.CLUSTERS, name)
+        if mark is not None and mark.is_foreign(own_id):
+            raise ApiError(f"it is a member of {mark.title}")
+        if is_behind(cluster, mark):
+            return True
+        if mark is None or mark.is_of(cluster):
+            return False
+        if time.monotonic() > deadline:
+            raise ApiError("the federation has not checked it yet; see `federate status`")
+        await asyncio.sleep(POLL_SECONDS)
+
+
+async def _copies(member: ApiClient, kinds: list[Resource]) -> list[tuple[Resource, Object]]:
+    """Return the member's copies, each in the version that the federation reads if the member serves that."""
+    served, _ = await served_resources(member)
+    versions = {(one.group, one.kind, one.version) for one in kinds}
+    chosen: dict[tuple[str, str], Resource] = {}
+    for one in filter(is_propagated_kind, served):
+        if (one.group, one.kind) not in chosen or (one.group, one.kind, one.version) in versions:
+            chosen[one.group, one.kind] = one
+    found = await _list_kinds(member, list(chosen.values()), f"{MANAGED}=true")
+    return [(resource, obj) for resource, obj in found if (copy := copy_of(obj)).owned and not copy.deleting]
+
+
+async def _compare(
+    federation: ApiClient, kinds: list[Resource], copies: Mapping[str, list[tuple[Resource, Object]]]
+) -> list[Comparison]:
+    async def read(*resources: Resource) -> list[Object]:
+        return [obj for _, obj in await _list_kinds(federation, list(resources))]
+
+    surroundings = Surroundings(
+        {key_of(one).name: member_of(one) for one in await read(own.CLUSTERS) if key_of(one).name in copies},
+        [propagation_policy_of(one) for one in await read(own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)],
+        [override_policy_of(one) for one in await read(own.OVERRIDE_POLICIES, own.CLUSTER_OVERRIDE_POLICIES)],
+    )
+    rules = effective_rules(map(kind_rule_of, await read(own.KIND_RULES)))
+    placements = {ref_of_template(one): one for one in await read(own.CLUSTER_PLACEMENTS, own.PLACEMENTS)}
+    found: dict[Ref, Comparison] = {}
+
+    def comparison(resource: Resource, obj: Object) -> Comparison:
+        ref = ref_of(obj)
+        if ref not in found:
+            paths = rules.get((ref.group, ref.kind), NO_RULE).paths
+            found[ref] = Comparison(ref, resource, surroundings, placement=placements.get(ref), paths=paths)
+        return found[ref]
+
+    for resource, template in await _list_kinds(federation, kinds):
+        if is_propagated(template):
+            comparison(resource, template).template = template
+    for name, some in copies.items():
+        for resource, live in some:
+            comparison(resource, live).copies[name] = live
+    return [one for one in found.values() if not one.is_being_deleted()]
+
+
+async def _list_kinds(client: ApiClient, kinds: list[Resource], selector: str = "") -> list[tuple[Resource, Object]]:
+    slots = asyncio.Semaphore(CONCURRENCY)
+
+    async def list_kind(resource: Resource) -> list[tuple[Resource, Object]]:
+        found: list[tuple[Resource, Object]] = []
+        continue_, head = "", {"apiVersion": resource.api_version, "kind": resource.kind}
+        while True:
+            try:
+                async with slots:
+                    page = await client.list(resource, label_selector=selector, limit=PAGE, continue_=continue_)
+            except ApiError as error:
+                if selector and error.http_code in NO_OBJECT_CODES:
+                    return found  # the federation cannot have written this kind to the member
+                raise
+            found += [(resource, {**head, **one}) for one in page.get("items") or ()]
+            if not (continue_ := (page.get("metadata") or {}).get("continue") or ""):
+                return found
+
+    return [one for found in await asyncio.gather(*map(list_kind, kinds)) for one in found]

@@ -1,0 +1,120 @@
+"""Backs up and restores the store file of a federation on a single host, in the format of etcd snapshots."""
+
+import asyncio
+import datetime as dt
+import inspect
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from cluster.snapshots import store_file
+from cluster.snapshots.keep import Snapshot, file_name
+from cluster.snapshots.seal import PIECE, SnapshotLabel, opened, sealed
+from provisioner.actions.etcd.restore import check_snapshot, highest_revision
+from provisioner.errors import ProvisionError
+from provisioner.facts.host_facts import FEDERATION_UNITS
+from provisioner.operations.units import stop_units
+from provisioner.phases.connect import connect_hosts, locked_hosts
+from provisioner.phases.gather_facts import gather_facts
+from provisioner.phases.start_control_plane import start_control_plane
+from provisioner.run import Run
+from provisioner.snapshots.fetch import fetch_file
+from provisioner.snapshots.keys import ensure_keys, private_key
+from provisioner.transports.base import CommandResult, Transport
+
+STORE = "/var/lib/hanse-federation/store.db"
+_COPY = f"{STORE}.copy"
+_UPLOAD = 'umask 077; cat > "$1.restoring" && chown hanse-federation: "$1.restoring" && sync "$1.restoring"'
+_SWAP = r"""
+set -eu
+if [ -e "$1" ]; then
+    rm -f "$1.replaced-wal"; mv "$1" "$1.replaced"
+fi
+[ ! -e "$1-wal" ] || mv "$1-wal" "$1.replaced-wal"
+mv "$1.restoring" "$1"
+"""
+
+
+async def back_up_store(run: Run) -> Snapshot:
+    """Copy the store while it is in use, verify the copy here, and encrypt it. Raises ProvisionError."""
+    [host] = run.spec.hosts
+    await connect_hosts(run, [host], booting=False)
+    with tempfile.TemporaryDirectory(dir=run.home.path) as scratch:
+        copy = Path(scratch, "store.db")
+        revision = await _download(run.transport(host), copy)
+        taken = dt.datetime.now(dt.UTC)
+        label = SnapshotLabel(run.spec.name, revision, 0, taken.isoformat(timespec="seconds"))
+        partial, target = Path(scratch, "sealed"), run.home.snapshots / file_name(run.spec.name, taken, revision)
+        await asyncio.to_thread(_write, partial, sealed(_chunks(copy), ensure_keys(run.home.pki), label))
+        run.home.snapshots.mkdir(mode=0o700, exist_ok=True)
+        await asyncio.to_thread(partial.replace, target)
+    return Snapshot(target, run.spec.name, taken, revision)
+
+
+async def restore_store(run: Run, snapshot: Path) -> None:
+    """Replace the store and restart the services. The snapshot is verified first. Raises ProvisionError."""
+    await asyncio.to_thread(check_snapshot, run.home, snapshot)
+    [host] = run.spec.hosts
+    await connect_hosts(run, [host], booting=False)
+    transport = run.transport(host)
+    async with locked_hosts(run, [host]):
+        with run.progress.phase("Restore the store"), tempfile.TemporaryDirectory(dir=run.home.path) as scratch:
+            try:
+                revision = await _download(transport, Path(scratch, "present.db"))
+            except ProvisionError as error:
+                run.progress.line(f"the present store cannot be read: {error.why}", host.name)
+                revision = highest_revision(run.home)
+            copy = Path(scratch, "store.db")
+            await asyncio.to_thread(_write, copy, opened(snapshot, private_key(run.home.pki)))
+            await _seal(copy, above=revision)
+            _check(transport, await transport.stream_in(["sh", "-c", _UPLOAD, "sh", STORE], _chunks(copy)), "upload")
+            await stop_units(transport, FEDERATION_UNITS[::-1])
+            _check(transport, await transport.run(["sh", "-c", _SWAP, "sh", STORE], once=True), "replace")
+            await gather_facts(run, [host])
+            await start_control_plane(run)
+
+
+async def _download(transport: Transport, copy: Path) -> int:
+    """Download a consistent copy of the store and return its revision."""
+    suffixes: Sequence[str] = ("", store_file.LOG)
+    argv = ["sh", "-c", 'umask 077; exec python3 -c "$@"', "sh", inspect.getsource(store_file), STORE, _COPY]
+    try:
+        _check(transport, await transport.run(argv), "copy")
+        for suffix in suffixes:
+            size = _check(transport, await transport.run(["stat", "-c", "%s", _COPY + suffix]), "copy")
+            await fetch_file(transport, _COPY + suffix, Path(f"{copy}{suffix}"), int(size))
+    finally:
+        await transport.run(["rm", "-f", *(_COPY + suffix for suffix in suffixes)])
+    return await _seal(copy)
+
+
+async def _seal(copy: Path, above: int | None = None) -> int:
+    try:
+        return await asyncio.to_thread(store_file.seal_copy, copy, above=above)
+    except OSError as error:
+        raise ProvisionError(
+            "the federation's store is not usable", why=str(error), next_step="Restore an earlier backup."
+        ) from error
+
+
+def _check(transport: Transport, result: CommandResult, verb: str) -> str:
+    if result.exit_code != 0:
+        raise ProvisionError(
+            f"cannot {verb} the federation's store",
+            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
+            next_step="Check the free space in /var/lib on the host, then run again.",
+            host=transport.host,
+        )
+    return result.stdout
+
+
+def _chunks(path: Path) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        while piece := file.read(PIECE):
+            yield piece
+
+
+def _write(path: Path, pieces: Iterator[bytes]) -> None:
+    path.touch(mode=0o600)
+    with path.open("wb") as file:
+        file.writelines(pieces)

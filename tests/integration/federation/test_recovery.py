@@ -1,0 +1,270 @@
+"""Backups, restores and empty stores with real members: nothing is written until the operator adopts or overwrites."""
+
+import base64
+import shutil
+import stat
+
+import pytest
+
+from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS
+from cluster.testing import control_plane
+from federation.api.resources import CLUSTERS, PLACEMENTS
+from federation.membership.ownership.mark import hold_of
+from tests.integration.federation.agents import agent
+from tests.integration.federation.members import config_map, deployment
+from tests.integration.federation.operated import CLAIMS, Api, operated
+from tests.long_runs import long_run
+from tests.waiting import eventually
+
+pytestmark = pytest.mark.timeout(600)
+
+WIKI = """
+apiVersion: v1
+kind: Namespace
+metadata: {name: wiki}
+---
+apiVersion: federation.hanse.io/v1beta1
+kind: PropagationPolicy
+metadata: {name: east-else-west, namespace: wiki}
+spec:
+  resourceSelectors: [{apiVersion: apps/v1, kind: Deployment}, {apiVersion: v1, kind: PersistentVolumeClaim}]
+  placement:
+    clusterAffinities: [{affinityName: home, clusterNames: [east]}, {affinityName: spare, clusterNames: [west]}]
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: pages, namespace: wiki}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: wiki, namespace: wiki}
+spec:
+  selector: {matchLabels: {app: wiki}}
+  template:
+    metadata: {labels: {app: wiki}}
+    spec:
+      containers: [{name: wiki, image: registry.test/wiki:1, volumeMounts: [{name: pages, mountPath: /data}]}]
+      volumes: [{name: pages, persistentVolumeClaim: {claimName: pages}}]
+"""
+
+
+@pytest.fixture
+def east():
+    with control_plane(hollow_nodes=1) as plane:
+        yield Api(plane.kubeconfig)
+
+
+@pytest.fixture
+def west():
+    with control_plane(hollow_nodes=1) as plane:
+        yield Api(plane.kubeconfig)
+
+
+@pytest.fixture
+def prod(tmp_path):
+    with operated(tmp_path / "hanse") as operator:
+        yield operator
+
+
+def secret(word):
+    metadata = {"name": "password", "namespace": "default"}
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {"word": word}}
+
+
+def word_in(api):
+    return base64.b64decode(api.get(SECRETS, "password")["data"]["word"]).decode()
+
+
+def runs(*members):
+    """Return the images and the total ready replicas of each Deployment whose copies have finished their rollouts."""
+    found = {}
+    for one in (one for member in members for one in member.items(DEPLOYMENTS, "default")):
+        status, wanted = one["status"], one["spec"]["replicas"]
+        is_done = status.get("observedGeneration") == one["metadata"]["generation"] and all(
+            status.get(count, 0) == wanted for count in ("replicas", "updatedReplicas", "readyReplicas")
+        )
+        images, total = found.get(one["metadata"]["name"], (set(), 0))
+        image = one["spec"]["template"]["spec"]["containers"][0]["image"][-1] if is_done else "?"
+        found[one["metadata"]["name"]] = (images | {image}, total + wanted)
+    return {name: ("".join(sorted(images)), total) for name, (images, total) in found.items()}
+
+
+def is_settled(api):
+    """Return whether every member has applied the current generation of every Placement."""
+    for one in api.items(PLACEMENTS):
+        status = one.get("status") or {}
+        if one["spec"].get("tombstones") or one["spec"].get("evicting"):
+            return False
+        if not any(each["type"] == "Applied" and each["status"] == "True" for each in status.get("conditions") or ()):
+            return False
+    return True
+
+
+def deploy(api, *members):
+    web = deployment("web", replicas=2)
+    web["spec"]["template"]["spec"]["containers"][0] |= {
+        "env": [{"name": "Z", "value": "1"}, {"name": "A", "value": "$(Z)"}],
+        "resources": {},
+    }
+    api.create(web, deployment("old", replicas=1), secret("first"))
+    eventually(lambda: runs(*members) == {"web": ("1", 2), "old": ("1", 1)} and is_settled(api), "the first version")
+
+
+def change(api, *members):
+    image = {"containers": [{"name": "web", "image": "registry.test/web:2"}]}
+    api.patch(DEPLOYMENTS, "web", {"spec": {"replicas": 5, "template": {"spec": image}}})
+    api.patch(SECRETS, "password", secret("second"))
+    api.delete(DEPLOYMENTS, "old")
+    api.create(deployment("new", replicas=1))
+    eventually(lambda: runs(*members) == CHANGED and {word_in(one) for one in members} == {"second"}, "the changes")
+
+
+CHANGED = {"web": ("2", 5), "new": ("1", 1)}
+
+
+def wait_held(api, *names):
+    eventually(lambda: all(hold_of(api.get(CLUSTERS, name)) for name in names), "writes are held")
+
+
+def test_restored_store_writes_nothing_and_adopts_what_runs(prod, east, tmp_path):
+    prod.join("east", east)
+    deploy(prod.api, east)
+    file = tmp_path / "backup"
+    prod.run("backup", "--output", file)
+    assert stat.S_IMODE(file.stat().st_mode) == 0o600
+    change(prod.api, east)
+    pods = east.pods()
+
+    prod.run("restore", "prod", file)
+    prod.api.create(config_map("later"))
+    wait_held(prod.api, "east")
+    listed = prod.run("recover")
+    assert "replicas: 2 -> 5" in listed
+    assert "registry.test/web:1 -> registry.test/web:2" in listed
+    assert "data.word" in listed
+    assert base64.b64encode(b"second").decode() not in listed
+    assert (runs(east), word_in(east), east.get(CONFIG_MAPS, "later")) == (CHANGED, "second", None)
+
+    done = prod.json("recover", "--adopt")
+    states = {one["name"]: one["state"] for one in done["differences"]}
+    missing = dict.fromkeys(("old", "later"), "OnlyInStore")
+    assert states == {"web": "Changed", "password": "Changed", "new": "OnlyInMember", **missing}
+    eventually(lambda: is_settled(prod.api) and east.get(CONFIG_MAPS, "later"), "writes resume")
+    assert (runs(east), word_in(east), east.pods()) == (CHANGED, "second", pods)
+    assert word_in(prod.api) == "second"
+    assert {one["metadata"]["name"]: one["spec"]["replicas"] for one in prod.api.items(DEPLOYMENTS)} == {"web": 5, "new": 1}
+
+
+@long_run
+def test_store_copied_back_by_hand_is_noticed_in_push_and_pull_mode(prod, east, west, tmp_path):
+    prod.join("east", east)
+    invited = prod.json("join", "west", "--pull", "--image=", f"--kubeconfig={west.kubeconfig}")
+    with agent(tmp_path / "agent.log", west.kubeconfig, invited["arguments"]):
+        eventually(lambda: (prod.api.get(CLUSTERS, "west").get("status") or {}).get("nodes"), "the agent reports")
+        deploy(prod.api, east, west)
+        prod.run("stop", "prod")
+        shutil.copytree(prod.folder / "data", tmp_path / "data")
+        prod.run("init", "prod")
+        change(prod.api, east, west)
+        pods = east.pods() | west.pods()
+        prod.run("stop", "prod")
+        shutil.rmtree(prod.folder / "data")
+        shutil.copytree(tmp_path / "data", prod.folder / "data")
+        prod.run("init", "prod")
+
+        wait_held(prod.api, "east", "west")
+        assert "federate recover" in prod.run("status")
+        eventually(lambda: prod.json("recover")["held"] == ["east", "west"], "the tunnel is open", timeout=120)
+        assert (east.pods() | west.pods(), word_in(east), word_in(west)) == (pods, "second", "second")
+
+        prod.run("recover", "--overwrite", "--prune")
+        eventually(lambda: runs(east, west) == {"web": ("1", 2), "old": ("1", 1)}, "the members are rolled back")
+        eventually(lambda: word_in(east) == word_in(west) == "first", "the Secret is rolled back")
+
+
+@long_run
+@pytest.mark.parametrize("choice", ["--adopt", "--overwrite"])
+def test_empty_store_starts_from_what_runs(prod, east, west, choice):
+    prod.join("east", east)
+    prod.join("west", west)
+    prod.run("cordon", "west")
+    names = [f"app{number}" for number in range(4)]
+    prod.api.create(*(deployment(name, replicas=1) for name in names))
+    eventually(lambda: runs(east) == dict.fromkeys(names, ("1", 1)), "east runs everything")
+    prod.run("uncordon", "west")
+    deploy_later = deployment("web", replicas=4)
+    prod.api.create(deploy_later, secret("first"))
+    everything = dict.fromkeys(names, ("1", 1)) | {"web": ("1", 4)}
+    eventually(lambda: runs(east, west) == everything and is_settled(prod.api), "both run their share")
+    pods = east.pods(), west.pods()
+
+    prod.run("destroy", "prod")
+    prod.init()
+    prod.join("east", east)
+    prod.join("west", west)
+    if choice == "--overwrite":
+        prod.api.create(*(deployment(name, replicas=1) for name in names), deploy_later)
+    wait_held(prod.api, "east", "west")
+    prod.run("recover", choice)
+
+    eventually(lambda: is_settled(prod.api), "writes resume")
+    assert (runs(east, west), (east.pods(), west.pods()), word_in(west)) == (everything, pods, "first")
+    assert prod.api.get(DEPLOYMENTS, "web")["spec"]["replicas"] == 4
+    assert (prod.api.get(SECRETS, "password") is not None) == (choice == "--adopt")
+    prod.run("stop", "prod")
+    prod.run("init", "prod")
+    prod.api.delete(DEPLOYMENTS, "web")
+    eventually(lambda: "web" not in runs(east, west), "no hold returns after a restart")
+
+
+@long_run
+def test_second_federation_needs_take_over_and_a_backup_moves_to_another_host(prod, east, tmp_path):
+    prod.join("east", east)
+    prod.api.create(config_map("settings"))
+    eventually(lambda: east.get(CONFIG_MAPS, "settings"), "the object arrives")
+    file = prod.json("backup")["backup"]
+    prod.run("stop", "prod")
+    elsewhere = type(prod)(tmp_path / "other host")
+    try:
+        elsewhere.run("restore", "prod", file)
+        assert elsewhere.json("recover", "--adopt")["differences"] == []
+        with operated(tmp_path / "stage", "stage") as stage:
+            assert "is a member of federation prod" in stage.join("east", east, code=1)
+            assert stage.api.items(CLUSTERS) == []
+            elsewhere.api.create(config_map("still"))
+            eventually(lambda: east.get(CONFIG_MAPS, "still"), "the first federation keeps its member")
+
+            assert "loses access" in stage.join("east", east, "--take-over")
+            wait_held(stage.api, "east")
+            elsewhere.run("leave", "east", "--force")
+            assert stage.json("recover", "--adopt")["resumed"] == ["east"]
+    finally:
+        elsewhere.run("stop", "prod")
+
+
+@long_run
+def test_evicted_claim_keeps_its_volume_is_listed_and_is_reused(prod, east, west):
+    def volume(member):
+        return (member.get(CLAIMS, "pages", "wiki") or {"spec": {}})["spec"].get("volumeName")
+
+    def retained():
+        return {(one["cluster"], one["name"], one["usedBy"]) for one in prod.json("retained", "list")["retained"]}
+
+    prod.join("east", east)
+    prod.join("west", west)
+    prod.api.create_yaml(WIKI)
+    first = eventually(lambda: volume(east), "the claim is bound")
+    prod.run("taint", "east", "maintenance:NoExecute")
+    eventually(lambda: retained() == {("east", "pages", ""), ("east", "wiki", "")}, "the data stays", timeout=120)
+    assert "persistentvolumeclaim/pages" in prod.run("retained", "list", "--cluster=east")
+
+    prod.run("taint", "east", "maintenance-")
+    eventually(lambda: retained() == {("west", "pages", "")}, "the workload returns", timeout=120)
+    assert volume(east) == first
+    assert "no retained" in prod.run("retained", "delete", "pvc/pages", "-n", "wiki", "--cluster=east", code=2)
+    prod.run("retained", "delete", "pvc/pages", "-n", "wiki", "--cluster=west")
+    eventually(lambda: west.get(CLAIMS, "pages", "wiki") is None, "the leftover is deleted")
+
+    prod.api.delete(NAMESPACES, "wiki")
+    eventually(lambda: east.get(NAMESPACES, "wiki") is None, "a user's deletion removes the data")

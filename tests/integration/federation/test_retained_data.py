@@ -1,0 +1,155 @@
+"""The member sync deletes data only for a user's deletion, retains it otherwise, and reuses it on return."""
+
+import pytest
+
+from cluster.api import resources
+from cluster.client.rest import ApiClient
+from federation.membership.retention.marks import REASON, is_managed, is_retained
+from federation.membership.retention.protect import remove_copy
+from tests.fakes.fake_member import FakeMember
+from tests.integration.federation.member_syncs import fresh_name, linked
+from tests.integration.federation.members import config_map, deployment
+from tests.integration.federation.processes import federation_apiserver
+from tests.integration.federation.test_member_sync import WIDGET, namespace, widget_definition
+from tests.waiting import until
+
+CLAIMS, VOLUMES = resources.named("persistentvolumeclaims"), resources.named("persistentvolumes")
+SETS = resources.named("statefulsets.apps")
+DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
+STORAGE = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+
+
+@pytest.fixture(scope="module")
+def endpoint(tmp_path_factory):
+    with federation_apiserver(tmp_path_factory.mktemp("federation")) as running:
+        yield running
+
+
+@pytest.fixture
+async def east():
+    return FakeMember(fresh_name("east"))
+
+
+def claim(name, space="default", **metadata):
+    metadata = {"name": name, "namespace": space, **metadata}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": dict(STORAGE)}
+
+
+async def placed(links, member, template, **share):
+    await links.place(template, {"name": member.name, **share})
+    await links.reported(template, member.name, "Applied")
+
+
+async def removed(links, member, template, why):
+    await links.add_tombstones(template, member.name, why=why)
+    await links.reported(template, member.name, "Gone")
+
+
+async def test_claims_and_volumes_survive_everything_but_a_deletion(endpoint, east):
+    spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}}
+    volume = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk"}, "spec": spec}
+    async with linked(endpoint, east) as links:
+        for resource, wanted, space in ((CLAIMS, claim("pages"), "default"), (VOLUMES, volume, "")):
+            template, name = await links.federation.create(resource, wanted), wanted["metadata"]["name"]
+            await placed(links, east, template)
+            uid = east.get(resource, name, space)["metadata"]["uid"]
+            for why in ("Evicted", "NotSelected", "Missing", "Left"):
+                await removed(links, east, template, why)
+                kept = east.get(resource, name, space)
+                assert (is_retained(kept), is_managed(kept)) == (True, False), why
+                await placed(links, east, template)
+                back = east.get(resource, name, space)
+                assert (back["metadata"]["uid"], is_retained(back), is_managed(back)) == (uid, False, True)
+            await removed(links, east, template, "Deleted")
+            assert east.get(resource, name, space) is None
+
+
+@pytest.mark.parametrize(
+    ("content", "why", "stays"),
+    [("own", "Deleted", True), ("data", "NotSelected", True), ("data", "Deleted", False), ("", "Evicted", False)],
+)
+async def test_namespace_stays_for_what_is_in_it(endpoint, east, content, why, stays):
+    async with linked(endpoint, east) as links:
+        name = fresh_name("team")
+        template = await links.federation.create(resources.NAMESPACES, namespace(name))
+        await placed(links, east, template)
+        east.put(resources.CONFIG_MAPS, config_map("kube-root-ca.crt", name))
+        if content == "own":
+            east.put(resources.CONFIG_MAPS, config_map("theirs", name))
+        if content == "data":
+            east.put(CLAIMS, claim("pages", name, labels={"federation.hanse.io/retained": "true"}))
+        await removed(links, east, template, why)
+        found = east.get(resources.NAMESPACES, name)
+        assert (found is not None) == stays
+        if stays:
+            assert found["metadata"]["annotations"][REASON].startswith("it contains ")
+            await placed(links, east, template)
+            assert not is_retained(east.get(resources.NAMESPACES, name))
+
+
+async def test_definition_stays_while_the_member_has_objects_of_its_own(endpoint, east):
+    widgets = resources.Resource("own.test", "v1", "widgets", "Widget", True)
+    async with linked(endpoint, east) as links, ApiClient(east.config) as member:
+        template = await links.federation.create(DEFINITIONS, widget_definition("own.test"))
+        await placed(links, east, template)
+        await member.create(widgets, {**WIDGET, "apiVersion": "own.test/v1"}, namespace="default")
+        await removed(links, east, template, "Deleted")
+        assert is_retained(east.get(DEFINITIONS, "widgets.own.test"))
+        await placed(links, east, template)
+        await member.delete(widgets, "one", namespace="default")
+        await removed(links, east, template, "Deleted")
+        assert east.get(DEFINITIONS, "widgets.own.test") is None
+
+
+def stateful_set(name, replicas):
+    found = {**deployment(name, replicas=replicas), "kind": "StatefulSet"}
+    found["spec"] |= {
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": STORAGE}],
+        "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete", "whenDeleted": "Delete"},
+    }
+    return found
+
+
+async def test_retention_policy_applies_to_the_users_changes_and_not_to_moves(endpoint, east):
+    def claims():
+        return {one["metadata"]["name"][-1]: is_retained(one) for one in east.objects(CLAIMS)}
+
+    async with linked(endpoint, east) as links:
+        template = await links.federation.create(SETS, stateful_set("db", 4))
+        await placed(links, east, template, replicas=4, ordinalStart=0)
+        policy = east.get(SETS, "db", "default")["spec"]["persistentVolumeClaimRetentionPolicy"]
+        assert policy == {"whenScaled": "Retain", "whenDeleted": "Retain"}
+        for ordinal in range(4):
+            east.put(CLAIMS, claim(f"data-db-{ordinal}", labels={"app": "db"}))
+
+        template = await links.federation.patch(SETS, "db", {"spec": {"replicas": 3}}, namespace="default")
+        await links.place(template, {"name": east.name, "replicas": 2, "ordinalStart": 0})  # db-2 moves, db-3 ends
+        await until(lambda: claims() == {"0": False, "1": False, "2": True}, "only the claim of db-3 is deleted")
+        await removed(links, east, template, "Evicted")
+        assert claims() == {"0": True, "1": True, "2": True}
+        await placed(links, east, template, replicas=2, ordinalStart=0)
+        assert claims() == {"0": False, "1": False, "2": True}
+        await removed(links, east, template, "Deleted")
+        assert claims() == {"2": True}
+
+
+async def test_claims_that_garbage_collection_would_take_along_are_detached(east):
+    def owned_by(obj):
+        identity = {name: obj["metadata"][name] for name in ("name", "uid")}
+        return [{"apiVersion": obj["apiVersion"], "kind": obj["kind"], **identity}]
+
+    widgets = resources.Resource("db.test", "v1", "widgets", "Widget", True)
+    async with east, ApiClient(east.config) as member:
+        await member.create(DEFINITIONS, widget_definition("db.test"))
+        database = await member.create(widgets, {**WIDGET, "apiVersion": "db.test/v1"}, namespace="default")
+        wanted = stateful_set("db", 1)
+        wanted["metadata"]["ownerReferences"] = owned_by(database)
+        below, other = await member.create(SETS, wanted), await member.create(SETS, stateful_set("other", 1))
+        for name, owner in (("direct", database), ("indirect", below), ("unrelated", other)):
+            await member.create(CLAIMS, claim(name, ownerReferences=owned_by(owner)))
+
+        await remove_copy(member, widgets, database["metadata"], "was evicted")
+
+        found = {one["metadata"]["name"]: one for one in east.objects(CLAIMS)}
+        assert [name for name, one in found.items() if one["metadata"].get("ownerReferences")] == ["unrelated"]
+        assert found["indirect"]["metadata"]["annotations"][REASON] == "Widget one was evicted"
