@@ -8,9 +8,9 @@ import click
 
 from cluster.cli_support.options import federation_init_options
 from inventory.model import Role, ZoneSettings
-from provisioner.actions.cluster.federation_store import back_up_store, restore_store
 from provisioner.actions.cluster.stop import stop_services
 from provisioner.actions.describe import ClusterOptions
+from provisioner.actions.etcd.federation_store import back_up_store, restore_store
 from provisioner.actions.etcd.snapshot import prune_local_snapshots, take_snapshot
 from provisioner.cli import lifecycle
 from provisioner.cli.certs import certs

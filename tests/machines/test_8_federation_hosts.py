@@ -97,6 +97,23 @@ def test_single_host_is_upgraded_and_rolled_back(one: Federation, other: Callabl
     assert (rejected.code, "its single host stores its data in a file" in rejected.err) == (2, True)
 
 
+def back_up_and_restore(federation: Federation) -> None:
+    federation.kubectl("create", "namespace", "in-the-backup")
+    snapshot = json.loads(federation.must("backup", "NAME", "--json").splitlines()[-1])["snapshot"]
+    later = federation.kubectl("create", "namespace", "after-the-backup")
+
+    federation.must("restore", "NAME", snapshot)
+
+    names = {item["metadata"]["name"] for item in federation.kubectl("get", "namespaces")["items"]}
+    assert ("in-the-backup" in names, "after-the-backup" in names) == (True, False)
+    again = federation.kubectl("create", "namespace", "after-the-backup")
+    assert int(again["metadata"]["resourceVersion"]) > int(later["metadata"]["resourceVersion"])
+
+
+def test_single_host_is_restored_from_a_backup(one: Federation) -> None:
+    back_up_and_restore(one)
+
+
 class DnsPoller:
     """Queries the zone's name servers continuously, failing over to the next like a resolver."""
 
@@ -172,3 +189,8 @@ def test_three_hosts_are_restored_from_a_snapshot(three: Federation) -> None:
     again = three.kubectl("create", "namespace", "after-the-restore")
     assert int(again["metadata"]["resourceVersion"]) > int(later["metadata"]["resourceVersion"])
     three.hosts()
+
+
+@long_run
+def test_three_hosts_are_restored_from_a_backup(three: Federation) -> None:
+    back_up_and_restore(three)

@@ -153,7 +153,10 @@ def test_restored_store_writes_nothing_and_adopts_what_runs(prod, east, tmp_path
     eventually(lambda: is_settled(prod.api) and east.get(CONFIG_MAPS, "later"), "writes resume")
     assert (runs(east), word_in(east), east.pods()) == (CHANGED, "second", pods)
     assert word_in(prod.api) == "second"
-    assert {one["metadata"]["name"]: one["spec"]["replicas"] for one in prod.api.items(DEPLOYMENTS)} == {"web": 5, "new": 1}
+    assert {one["metadata"]["name"]: one["spec"]["replicas"] for one in prod.api.items(DEPLOYMENTS)} == {
+        "web": 5,
+        "new": 1,
+    }
 
 
 @long_run

@@ -67,7 +67,10 @@ def test_federation_of_the_released_version_is_upgraded_without_touching_a_pod(t
         old.api.create_yaml(f"{WIKI}---{MORE}")
 
         def running():
-            return {name: (member.pods(), {each["metadata"]["uid"] for each in member.items(CLAIMS)}) for name, member in members.items()}
+            return {
+                name: (member.pods(), {each["metadata"]["uid"] for each in member.items(CLAIMS)})
+                for name, member in members.items()
+            }
 
         eventually(lambda: sum(len(pods) for pods, _ in running().values()) == PODS, "all Pods run", timeout=180)
         eventually(lambda: is_settled(old.api), "everything is applied")
