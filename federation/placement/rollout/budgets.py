@@ -110,7 +110,8 @@ def grants_for(
 
 
 def _unavailable(copy: Copy, grant: Budget | None) -> int:
-    return copy.pods.wanted if copy.lost else max(copy.pods.missing, grant.unavailable if grant else 0)
+    down = copy.pods.wanted if copy.lost or copy.doubted else copy.pods.missing
+    return max(down, grant.unavailable if grant else 0)
 
 
 def _wish(workload: Workload, copy: Copy) -> Budget:

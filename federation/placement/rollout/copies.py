@@ -49,6 +49,8 @@ class Copy:
     healthy: bool = True
     """Whether its Pods, or those of the workloads that use it, are available."""
     lost: bool = False
+    doubted: bool = False
+    """The cluster misses probes or has just recovered, so that its Pod counts may be stale."""
     suspended: bool = False
     absent: bool = False
     """The cluster rejected the object and has no copy."""

@@ -6,6 +6,7 @@ A cluster that is held back reports all its Pods as updated, because its copy ha
 
 from cluster.machinery.objects import Object
 from federation.placement.rollout.budgets import ROLLING, workload_of
+from federation.placement.rollout.disruptions import DISRUPTION_BUDGET, desired_healthy
 from federation.placement.rollout.revisions import DEPLOYMENT, ROLLING_KINDS, history_name
 from federation.placement.rollout.state import COMPLETE, FAILED_PHASES, PAUSED, UPDATED, UPDATING
 from federation.placement.status.conditions import number
@@ -37,6 +38,8 @@ def without_updated_pods(status: Object | None) -> Object | None:
 def with_progress(template: Object, placement: Object, status: Object) -> Object:
     """Return an aggregated status with the conditions and revisions of the rollout as a whole."""
     kind, rollout = group_kind(template), placement["spec"].get("rollout")
+    if rollout and kind == DISRUPTION_BUDGET:
+        return _shared_budget(template, status)
     if not rollout or kind not in ROLLING_KINDS:
         return status
     unfinished = any(one.get("state") != UPDATED for one in rollout.get("clusters") or ())
@@ -48,6 +51,19 @@ def with_progress(template: Object, placement: Object, status: Object) -> Object
         return status
     conditions = [_as_whole(one, template, placement, status) for one in status["conditions"]]
     return status | {"conditions": conditions}
+
+
+def _shared_budget(template: Object, status: Object) -> Object:
+    """Describe the whole budget rather than the clusters' turns."""
+    desired = desired_healthy(template["spec"], number(status, "expectedPods"))
+    allowed = max(0, number(status, "currentHealthy") - desired)
+    verdict = {"status": str(bool(allowed)), "reason": "SufficientPods" if allowed else "InsufficientPods", "message": ""}
+    conditions = [
+        one | verdict if one.get("reason") in ("SufficientPods", "InsufficientPods") else one
+        for one in status.get("conditions") or ()
+    ]
+    whole = {"desiredHealthy": desired, "disruptionsAllowed": allowed}
+    return status | whole | ({"conditions": conditions} if conditions else {})
 
 
 def _as_whole(condition: Object, template: Object, placement: Object, status: Object) -> Object:

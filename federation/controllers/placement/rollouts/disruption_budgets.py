@@ -1,7 +1,7 @@
 """Gathers the inputs for sharing a PodDisruptionBudget among clusters. No I/O."""
 
 import datetime as dt
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from cluster.client.informer import Informer
@@ -14,7 +14,8 @@ from federation.controllers.placement.rollouts.observation import confirmed_step
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.templates import Templates
-from federation.placement.policies import DIVIDED
+from federation.placement.policies import DIVIDED, OverridePolicy
+from federation.placement.rendering.overrides import override
 from federation.placement.record import Record, record_of
 from federation.placement.rollout.disruptions import Guarded, share_budget
 from federation.placement.rollout.state import Rollout
@@ -33,18 +34,20 @@ class DisruptionBudgets:
     fleet: Fleet
     clusters: Informer
 
-    def share(self, info: TemplateInfo, record: Record, now: dt.datetime) -> tuple[Rollout | None, float | None]:
+    def share(self, info: TemplateInfo, record: Record, overrides: Sequence[OverridePolicy], now: dt.datetime) -> tuple[Rollout | None, float | None]:
         """
         Return the clusters' parts of the budget and the seconds until a recheck.
 
-        Each cluster gets the whole budget if it or its workloads are duplicated, or if no federated workload matches.
+        The budget is not shared if it or its workloads are duplicated, if no federated workload matches, or if an
+        override changes it.
         """
         spec = info.template.get("spec") or {}
         limited = spec.get("minAvailable") is not None or spec.get("maxUnavailable") is not None
         if not limited or info.policy.division.mode != DIVIDED or len(record.clusters) < 2:
             return None, None
         workloads = list(self._workloads(info.ref.namespace, spec))
-        if not workloads:
+        members = (self.fleet.members[one.cluster] for one in record.clusters if overrides)
+        if not workloads or any(override(info.template, one, overrides).obj.get("spec") != spec for one in members):
             return None, None
         assigned = {one.cluster for workload in workloads for one in workload.clusters if one.replicas}
         old = info.before.rollout if info.before is not None else None

@@ -1,6 +1,6 @@
 """Describes the copy in each cluster for a rollout, from the template, its overrides and the reports. Pure."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cluster.machinery.objects import Object
@@ -34,6 +34,7 @@ class Observer:
     members: Mapping[str, Member]
     overrides: Sequence[OverridePolicy]
     stages: Stages
+    unconfirmed: Collection[str]
 
     def version(self, given: Assignment, revision: str, content: Object) -> tuple[Version, int | None] | None:
         """Return a cluster's version of a revision and its replicas after overrides, or None if these fail."""
@@ -65,6 +66,7 @@ class Observer:
             if kind in ROLLING_KINDS
             else is_ready(self.info.ref, given, report, self.info.rule),
             lost=not member.reachable,
+            doubted=given.cluster in self.unconfirmed,
             suspended=self.record.suspended or given.cluster in self.record.suspended_in,
             absent=report.state in (CONFLICT, FAILED) and report.status is None,
             problem=report.message if report.state in (CONFLICT, FAILED) else "",

@@ -93,7 +93,7 @@ class Rollouts:
     def _next(self, info: TemplateInfo, template: Object, record: Record) -> tuple[Rollout | None, float | None]:
         kind, old = (info.ref.group, info.ref.kind), info.before.rollout if info.before is not None else None
         if kind == DISRUPTION_BUDGET:
-            return self.budgets.share(info, record, self.now())
+            return self.budgets.share(info, record, self.index.overrides_for(template), self.now())
         if kind == JOB:
             return _job_limits(info, record, old), None
         policy = info.policy
@@ -109,7 +109,8 @@ class Rollouts:
         self, info: TemplateInfo, template: Object, record: Record, policy: PropagationPolicy
     ) -> tuple[Rollout, float | None]:
         overrides = self.index.overrides_for(template) if record.overrides_hash else ()
-        update = Update(Observer(info, template, record, self.fleet.members, overrides, policy.rollout))
+        unconfirmed, _ = self.fleet.unconfirmed(one.cluster for one in record.clusters)
+        update = Update(Observer(info, template, record, self.fleet.members, overrides, policy.rollout, unconfirmed))
         approved = frozenset[str]()
         if (info.ref.group, info.ref.kind) in SNAPSHOT_KINDS:
             users = self.configuration.users_of(info.ref)
