@@ -40,6 +40,7 @@ CONNECT_TIMEOUT = 5.0  # seconds until the next server is tried
 KEEPALIVE = 50.0  # idle timeout in seconds; below the server's, so that no write hits a closed connection
 MAX_RETRIES = 10
 """Maximum number of retries after responses with Retry-After. Source: client-go, rest/with_retry.go."""
+QUEUED_WARNING = 10.0  # seconds after which a request that had to wait for a connection is logged
 MAX_RETRY_AFTER = 30  # seconds; caps Retry-After so that a huge value cannot stall a controller
 
 DISCONNECTED = (aiohttp.ClientConnectionError, aiohttp.ClientPayloadError, ConnectionError, TimeoutError)
@@ -85,6 +86,8 @@ class ServerPool:
         self._credentials = Credentials(config, token_source)
         self._sessions: dict[bool, aiohttp.ClientSession] = {}
         """One for requests, and one without a connection limit for streams, so that watches never delay requests."""
+        self._in_flight = 0
+        self._warned_at = -REQUEST_TIMEOUT
         self._server = 0
         self._servers_file: ServersFile | None = None
         self._disconnected = False
@@ -151,6 +154,8 @@ class ServerPool:
             if self._credentials.uses_exec_plugin:
                 await self._log_in(refused=was_unauthorized)
             address, began, status = self.server, time.perf_counter(), None
+            self._in_flight += 1
+            queued = 0 < self._connections < self._in_flight
             try:
                 async with self._open(method, path, params, body, headers) as response:
                     status = response.status
@@ -177,7 +182,10 @@ class ServerPool:
                     raise self._unreachable(method, path, failure) from failure
                 continue
             finally:
+                self._in_flight -= 1
                 request_metrics.count(method, address, began, status)
+                if queued:
+                    self._warn_if_slow(method, path, began)
             if (
                 error.http_code == HTTPStatus.UNAUTHORIZED
                 and self._credentials.uses_exec_plugin
@@ -229,6 +237,15 @@ class ServerPool:
         self.returns += 1
         waiting, self._returned = self._returned, asyncio.Event()
         waiting.set()
+
+    def _warn_if_slow(self, method: str, path: str, began: float) -> None:
+        """Log a slow request that found all connections in use, at most once per REQUEST_TIMEOUT."""
+        now = time.perf_counter()
+        if now - began >= QUEUED_WARNING and now - self._warned_at >= REQUEST_TIMEOUT:
+            self._warned_at = now
+            log.warning(
+                "%s %s took %.0f s; all %d connections were in use", method, path, now - began, self._connections
+            )
 
     def _mark_reachable(self) -> None:
         if self._disconnected:

@@ -63,7 +63,9 @@ class RootCaPublisher:
             except (OSError, UnicodeDecodeError) as error:
                 log.warning("cannot read the root CA, keeping the previous one: %s", error)
                 continue
-            if data != self._data:
+            if not data["ca.crt"].strip():
+                log.warning("the root CA file %s is empty, keeping the previous CA", self._file)
+            elif data != self._data:
                 self._data = data
                 for namespace in self._namespaces.list():
                     self.controller.queue.add(key_of(namespace))

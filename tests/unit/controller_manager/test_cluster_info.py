@@ -41,6 +41,8 @@ def test_it_follows_changes_until_a_user_takes_it_over(tmp_path: Path) -> None:
             ca_file.write_text("new")
             await admin.update(resources.ENDPOINTS, endpoints("10.0.0.2"))
             assert await published() == ("https://10.0.0.2:6443", b"new")
+            ca_file.write_text("")
+            assert await published() == ("https://10.0.0.2:6443", b"new")
             unlabelled = {"metadata": {"labels": None}}
             await admin.patch(resources.CONFIG_MAPS, "cluster-info", unlabelled, namespace="kube-public")
             await admin.update(resources.ENDPOINTS, endpoints("10.0.0.3"))
