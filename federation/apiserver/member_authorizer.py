@@ -28,7 +28,6 @@ _HIDDEN = frozenset(
     {
         ("coordination.k8s.io", "leases"),
         ("certificates.k8s.io", "certificatesigningrequests"),
-        ("apiregistration.k8s.io", "apiservices"),
         (GROUP, "dnsrecordsets"),
     }
 )
