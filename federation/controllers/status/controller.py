@@ -12,12 +12,12 @@ from collections.abc import Callable, Collection
 from cluster.client.controller import run_workers
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.client.workqueue import WorkQueue
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, placement_key, ref_of, ref_of_template
 from federation.controllers.assignments import references_cluster
 from federation.controllers.kind_rule_index import KindRuleIndex
+from federation.controllers.priority_queue import PriorityQueue
 from federation.controllers.templates import Change, Templates
 from federation.membership.health import UNREACHABLE
 from federation.placement.status.aggregate import SUMMED, Reported, aggregate
@@ -47,7 +47,7 @@ class StatusController:
         self._lost: set[str] = set()
         """Unreachable clusters."""
         self._placements, self._cluster_placements = placements, cluster_placements
-        self._queue: WorkQueue[Ref] = WorkQueue(base_backoff=0.1, max_backoff=30.0)
+        self._queue: PriorityQueue[Ref] = PriorityQueue(base_backoff=0.1, max_backoff=30.0)
         self._newest: dict[Ref, Object] = {}
         """Response to the last write, kept until the cache catches up."""
         self._without_status: set[tuple[str, str]] = set()
