@@ -377,8 +377,8 @@ spec:
                     type: array
                     minItems: 1
                     maxItems: 64
-                    x-kubernetes-validations:
-                    - {rule: 'self.all(a, self.exists_one(b, a.name == b.name))', message: stage names must be unique}
+                    x-kubernetes-list-type: map
+                    x-kubernetes-list-map-keys: [name]
                     description: A cluster belongs to the first stage that selects it. All other clusters are updated last.
                     items:
                       type: object
@@ -388,8 +388,6 @@ spec:
                           type: string
                           maxLength: 63
                           pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'
-                          x-kubernetes-validations:
-                          - {rule: "self != 'remaining'", message: the name remaining is reserved for the clusters that no stage selects}
                         soakSeconds: {type: integer, minimum: 0, description: Seconds that the stage must stay ready before the next starts.}
                         approval:
                           type: string
