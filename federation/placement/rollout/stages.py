@@ -6,8 +6,8 @@ from cluster.machinery.objects import Object
 from federation.placement.affinity import EVERYWHERE, Affinity, affinity_of
 from federation.placement.members import Member
 
-REMAINING = "remaining"
-"""The name of the implicit last stage, which has the clusters that no other stage selects."""
+REMAINING = "(others)"
+"""The name of the implicit last stage, which has the clusters that no other stage selects. No policy can use it."""
 DEFAULT_DEADLINE, DEFAULT_DRAIN = 600, 30  # seconds
 
 
@@ -56,8 +56,6 @@ def stages_of(given: Object | None) -> Stages:
     if not given:
         return NO_STAGES
     stages = tuple(_stage(one) for one in given.get("stages") or ())
-    if any(one.name == REMAINING for one in stages):
-        raise ValueError(f"the stage name {REMAINING} is reserved for the clusters that no stage selects")
     if len({one.name for one in stages}) < len(stages):
         raise ValueError("stage names must be unique")
     deadline = given.get("progressDeadlineSeconds") or DEFAULT_DEADLINE

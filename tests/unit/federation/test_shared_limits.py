@@ -124,7 +124,6 @@ def test_limits_apply_to_the_services_and_routes_in_front_of_the_pods() -> None:
     assert found == [{"a": 0}, {}, {"a": 0}, {"a": 0}]
 
 
-@pytest.mark.parametrize("names", [("a", "a"), ("remaining",)])
-def test_stage_names_are_unique_and_not_reserved(names: tuple[str, ...]) -> None:
-    spec = {"rollout": {"stages": [{"name": name} for name in names]}}
+def test_stage_names_are_unique() -> None:
+    spec = {"rollout": {"stages": [{"name": "a"}, {"name": "a"}]}}
     assert "stage name" in propagation_policy_of({"metadata": {"name": "web"}, "spec": spec}).fault
