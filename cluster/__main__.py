@@ -13,6 +13,7 @@ from pathlib import Path
 from cluster import settings
 from cluster.generated_files import REINSTALL_HINT, missing_generated
 from cluster.process.flag_values import address, port
+from cluster.process.open_files import raise_limit
 from cluster.shell_quoting import export_command
 
 
@@ -109,6 +110,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 1
     import uvloop
 
+    raise_limit()  # each watch needs a descriptor for the client and one for the server
     # As in the API server: most objects are long-lived and have no reference cycles.
     gc.set_threshold(50_000, 20, 100)
     failed = False

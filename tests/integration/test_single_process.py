@@ -109,7 +109,7 @@ def test_data_directory_is_locked_while_its_process_runs(tmp_path: Path) -> None
 
 
 FOREIGN = """
-import ssl, subprocess, urllib.request
+import pytest, ssl, subprocess, urllib.request
 
 def get(plane, path):
     request = urllib.request.Request(plane.url + path, headers={"Authorization": "Bearer " + plane.token})
@@ -133,6 +133,11 @@ def test_shared_keeps_its_objects(hanse_control_plane):
 def test_fresh_is_empty(fresh_hanse_control_plane, hanse_control_plane):
     assert "shared" not in kubectl(fresh_hanse_control_plane, "get", "namespaces")
     assert fresh_hanse_control_plane.url != hanse_control_plane.url
+
+@pytest.mark.hanse(controllers="", hollow_nodes=0)
+def test_marker_overrides_the_ini_file(fresh_hanse_control_plane):
+    assert kubectl(fresh_hanse_control_plane, "get", "nodes,serviceaccounts", "-o=name") == ""
+    assert "10.7.0.1" in kubectl(fresh_hanse_control_plane, "get", "service", "kubernetes")
 """
 
 
@@ -140,7 +145,10 @@ def test_external_suite_gets_the_fixtures_through_the_entry_point(tmp_path: Path
     suite, site = tmp_path / "suite", tmp_path / "site"
     (suite / "cluster").mkdir(parents=True)  # a package with the same name must not interfere
     (suite / "test_foreign.py").write_text(FOREIGN.replace("KUBECTL", str(KUBECTL)))
-    (suite / "pytest.ini").write_text("[pytest]\nhanse_nodes = 1\nfilterwarnings = error\n")
+    (suite / "pytest.ini").write_text(
+        "[pytest]\nhanse_nodes = 1\nhanse_apiserver_flags = --service-cluster-ip-range=10.7.0.0/24\n"
+        "filterwarnings = error\n"
+    )
     # The entry points, as an installation of this project writes them.
     points = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["entry-points"]["pytest11"]
     info = site / "hanse_under_test-1.dist-info"
@@ -153,7 +161,7 @@ def test_external_suite_gets_the_fixtures_through_the_entry_point(tmp_path: Path
         capture_output=True, text=True, timeout=120,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "4 passed" in done.stdout
+    assert "5 passed" in done.stdout
 
 
 def kill(plane: ControlPlane) -> None:

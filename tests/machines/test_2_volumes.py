@@ -5,7 +5,7 @@ fixed-size volume that is restored from a snapshot.
 
 import pytest
 
-from tests.machines.conftest import WEB, Operator, long_run
+from tests.machines.conftest import WEB, Operator, long_run, on_host
 from tests.waiting import eventually
 
 DATABASE = f"""
@@ -48,6 +48,16 @@ def test_data_outlives_its_pod(database: Operator) -> None:
     read = ("exec", "database-0", "--", "cat", "/data/file")
     eventually(lambda: database.try_kubectl(*read).out == "kept\n", "the data is there again", timeout=90)
     assert database.get("pod", "database-0")["spec"]["nodeName"] == home
+
+
+def test_container_is_visible_with_its_user_and_to_ctr(database: Operator) -> None:
+    pod = database.get("pod", "database-0")
+    (status,) = pod["status"]["containerStatuses"]
+    number = int(pod["spec"]["nodeName"].rpartition("-")[2])
+
+    assert status["user"] == {"linux": {"uid": 1001, "gid": 1001, "supplementalGroups": [1001]}}
+    assert status["containerID"].removeprefix("containerd://") in on_host(database, number, "ctr containers list -q")
+    on_host(database, number, "test -S $(sed -n 's|^runtime-endpoint: unix://||p' /etc/crictl.yaml)")
 
 
 def test_data_is_deleted_with_its_claim(database: Operator) -> None:
@@ -120,3 +130,42 @@ def test_full_volume_is_restored_from_a_snapshot(cluster: Operator) -> None:
         done = ("--for=jsonpath={.status.phase}=Succeeded", "--timeout=180s")
         cluster.kubectl("wait", f"pod/{pod}", *done, timeout=200)
     cluster.kubectl("delete", "-f", "-", "--timeout=120s", stdin=f"{COPY}---{DISK}", timeout=150)
+
+
+RECYCLED = f"""
+apiVersion: v1
+kind: PersistentVolume
+metadata: {{name: recycled}}
+spec:
+  capacity: {{storage: 1Mi}}
+  accessModes: [ReadWriteOnce]
+  persistentVolumeReclaimPolicy: Recycle
+  hostPath: {{path: /var/tmp/recycled, type: DirectoryOrCreate}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {{name: recycled}}
+spec: {{storageClassName: "", accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Mi}}}}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {{name: recycled}}
+spec:
+  restartPolicy: Never
+  volumes: [{{name: data, persistentVolumeClaim: {{claimName: recycled}}}}]
+  containers:
+  - {{name: main, image: "{WEB}", command: [touch, /data/.old], volumeMounts: [{{name: data, mountPath: /data}}]}}
+"""
+
+
+def test_recycled_volume_is_emptied_on_the_node_that_used_it(cluster: Operator) -> None:
+    cluster.kubectl("apply", "-f", "-", stdin=RECYCLED)
+    cluster.kubectl("wait", "pod/recycled", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=90s")
+    number = int(cluster.get("pod", "recycled")["spec"]["nodeName"].rpartition("-")[2])
+    assert on_host(cluster, number, "ls -A /var/tmp/recycled") == ".old\n"
+
+    cluster.kubectl("delete", "pod/recycled", "pvc/recycled")
+
+    cluster.kubectl("wait", "pv/recycled", "--for=jsonpath={.status.phase}=Available", "--timeout=90s")
+    on_host(cluster, number, "rmdir /var/tmp/recycled")
+    cluster.kubectl("delete", "pv/recycled")
