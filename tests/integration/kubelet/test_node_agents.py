@@ -62,7 +62,8 @@ async def test_running_pod_is_reported_with_its_probes_and_resources(node: NodeU
 
 
 async def test_recycler_pod_empties_only_its_volume(node: NodeUnderTest, tmp_path: Path) -> None:
-    data, other = tmp_path / "data", tmp_path / "other"
+    root = tmp_path / "host"
+    data, other = root / "data", root / "other"
     for file in (data / ".hidden", data / "deep" / "file", other / "kept"):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.touch()
@@ -72,7 +73,7 @@ async def test_recycler_pod_empties_only_its_volume(node: NodeUnderTest, tmp_pat
     del spec["containers"][0]["image"]  # the tests' image has the same busybox
     await node.create("recycler", spec)
     await node.until("recycler", lambda pod: pod["status"].get("phase") == "Succeeded")
-    assert await asyncio.to_thread(lambda: sorted(tmp_path.rglob("*"))) == [data, other, other / "kept"]
+    assert await asyncio.to_thread(lambda: sorted(root.rglob("*"))) == [data, other, other / "kept"]
 
 
 async def test_pod_outside_the_nodes_range_gets_a_new_sandbox(
