@@ -80,10 +80,6 @@ def plane() -> Iterator[ControlPlane]:
         )
         run_program(running, KUBECTL, "create", "-f", "-", stdin=json.dumps(CERTIFICATE))
         run_program(running, KUBECTL, "rollout", "status", "deployment/web")
-        for number, pod in enumerate(run_program(running, KUBECTL, "get", "pods", "-lapp=web", "-oname").split(), 1):
-            # hollow nodes assign no IPs
-            status = {"podIP": f"192.0.2.{number}", "podIPs": [{"ip": f"192.0.2.{number}"}]}
-            run_program(running, KUBECTL, "patch", pod, "--subresource=status", "-p", json.dumps({"status": status}))
         helm, release = helm_program([*PINS][-1]), ("store", HERE.parent / "charts" / "shop", "--set", "jobs=false")
         run_program(running, helm, "install", *release)
         run_program(running, helm, "upgrade", *release, "--set", "color=green", "--description", HOSTILE)
