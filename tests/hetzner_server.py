@@ -1,27 +1,44 @@
 """
 A simulation of the Hetzner Cloud API on loopback, starting with an empty project.
 
-As in the real API, names are unique, resources in use cannot be deleted, and each address is assigned once. Public
-addresses come from the documentation ranges.
-Source: docs.hetzner.cloud, "Servers", "Networks", "Firewalls", "Primary IPs", "Load Balancers", "Errors".
+It enforces clouds/hetzner_calls.toml, which names its sources. Public addresses come from the documentation ranges.
 """
 
 import contextlib
+import copy
 import http.server
 import ipaddress
 import itertools
 import json
+import pathlib
+import re
 import threading
+import tomllib
 import urllib.parse
 from collections.abc import Callable, Iterator
 from typing import Any
 
 SCARCE = "cx-scarce"
 """A server type that is always out of stock."""
+SCARCE_LATER = "cx-scarce-later"
+"""A server type for which the request is accepted and its action fails."""
+CALLS = tomllib.loads((pathlib.Path(__file__).parent / "clouds" / "hetzner_calls.toml").read_text())["calls"]
+PAGE_SIZE = 3
+ACTION_REQUESTS = 20
+"""An action ends when a client polls it, or after this many other requests."""
+_LABEL = re.compile(r"([a-zA-Z0-9]([\w.-]{0,61}[a-zA-Z0-9])?)?")
 
 LOCATIONS = [
     {"id": number, "name": name, "network_zone": "eu-central"} for number, name in enumerate(("a1", "b1", "c1"), 1)
 ]
+IMAGES = (
+    ("debian-13", "x86", 5),
+    ("debian-13", "arm", 5),
+    ("ubuntu-24.04", "x86", 5),
+    (None, "x86", 40),
+    (None, "x86", 80),
+)
+"""Name, architecture and disk size of the images with the IDs from 7. Snapshots have no name."""
 STAMP = "2026-01-01T00:00:00+00:00"
 
 
@@ -31,11 +48,31 @@ class RefusalError(Exception):
         self.status, self.code = status, code
 
 
-def _type(number: int, name: str, price: str) -> dict[str, Any]:
+def _type(number: int, name: str, price: str, architecture: str = "x86") -> dict[str, Any]:
     prices = [{"location": one["name"], "price_monthly": {"net": price, "gross": price}} for one in LOCATIONS]
     places = [{**one, "available": True, "recommended": True, "deprecation": None} for one in LOCATIONS]
-    known = {"cores": 2, "memory": 4.0, "disk": 40, "architecture": "x86"}
+    known = {"cores": 2, "memory": 4.0, "disk": 40, "architecture": architecture}
     return {"id": number, "name": name, **known, "prices": prices, "locations": places}
+
+
+def _image(number: int, known: tuple[str | None, str, int]) -> dict[str, Any]:
+    return {"id": number, "status": "available", **dict(zip(("name", "architecture", "disk_size"), known, strict=True))}
+
+
+def _rules(given: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    if any(len(rule["source_ips"]) > 100 or not all("/" in one for one in rule["source_ips"]) for rule in given):
+        raise RefusalError(422, "invalid_input", "source_ips must be at most 100 networks in CIDR notation")
+    return [{"destination_ips": [], "description": None, **rule} for rule in given]
+
+
+def _service(given: dict[str, Any]) -> dict[str, Any]:
+    check = given["health_check"]
+    return {**given, "health_check": {**check, "http": {"domain": None, "response": None, **check["http"]}}}
+
+
+def _is_selected(one: dict[str, Any], selector: str) -> bool:
+    wanted = [part.partition("=") for part in selector.split(",") if part]
+    return all((one["labels"].get(key) == value) if sign else (key in one["labels"]) for key, sign, value in wanted)
 
 
 class Project:
@@ -43,14 +80,27 @@ class Project:
 
     def __init__(self) -> None:
         self.things: dict[str, dict[int, dict[str, Any]]] = {
-            "server_types": {1: _type(1, "cx-small", "4.00"), 2: _type(2, SCARCE, "5.00")},
+            "server_types": {
+                1: _type(1, "cx-small", "4.00"),
+                2: _type(2, SCARCE, "5.00"),
+                3: _type(3, SCARCE_LATER, "6.00"),
+                4: _type(4, "cax-small", "3.00", "arm"),
+            },
             "locations": {one["id"]: one for one in LOCATIONS},
-            "images": {7: {"id": 7, "name": "debian-13", "architecture": "x86", "status": "available", "disk_size": 5}},
+            "images": {one["id"]: one for one in map(_image, itertools.count(7), IMAGES)},
         }
         self.lock = threading.Lock()
         self.calls: list[str] = []
         """The requests that changed a resource."""
-        self._numbers, self._addresses = itertools.count(100), ipaddress.ip_network("203.0.113.0/24").hosts()
+        self.requests: list[tuple[str, dict[str, Any]]] = []
+        """All requests, with their body or parameters."""
+        self.is_slow = False
+        self.is_read_only = False
+        self.fault, self.fault_at = "", 0
+        """As in clouds/aws_account.py. `fault_at` counts `requests`."""
+        self.actions: dict[int, dict[str, Any]] = {}
+        self.seen: set[str] = set()
+        self._numbers, self.addresses = itertools.count(100), ipaddress.ip_network("203.0.113.0/24").hosts()
 
     def of(self, kind: str) -> dict[int, dict[str, Any]]:
         return self.things.setdefault(kind, {})
@@ -72,17 +122,21 @@ class Project:
         return one
 
     def _address(self) -> str:
-        return str(next(self._addresses))
+        return str(next(self.addresses))
 
     def _new_primary_ips(self, one: dict[str, Any]) -> None:
         one |= {"ip": self._address(), "assignee_id": None, "blocked": False, "dns_ptr": []}
 
     def _new_firewalls(self, one: dict[str, Any]) -> None:
-        one["applied_to"] = []
-        one["rules"] = [{"destination_ips": [], "description": None, **rule} for rule in one.get("rules", ())]
+        one |= {"applied_to": [], "rules": _rules(one.get("rules", []))}
+
+    def _new_networks(self, one: dict[str, Any]) -> None:
+        network = ipaddress.ip_network(one["ip_range"])
+        if not network.is_private or network.prefixlen > 24:
+            raise RefusalError(422, "invalid_input", "ip_range must be private and at least a /24")
 
     def _new_load_balancers(self, one: dict[str, Any]) -> None:
-        one.pop("services"), one.pop("targets")  # the real API adds fields to them, and no client reads them
+        one["services"] = [_service(each) for each in one["services"]]
         address = {"ip": self._address(), "dns_ptr": None}
         one["public_net"] = {"enabled": one.pop("public_interface"), "ipv4": address, "ipv6": {"ip": "", "dns_ptr": ""}}
         network = self.find("networks", one.pop("network"))
@@ -94,20 +148,53 @@ class Project:
     def _new_servers(self, one: dict[str, Any]) -> None:
         if one["server_type"] == SCARCE:
             raise RefusalError(412, "resource_unavailable", "server type is not available")
+        kind = next(each for each in self.of("server_types").values() if each["name"] == one["server_type"])
+        image = self.find("images", one["image"])
+        if image["architecture"] != kind["architecture"] or image["disk_size"] > kind["disk"]:
+            raise RefusalError(422, "invalid_input", "the image does not fit the server type")
+        if len(one["user_data"]) > 32 * 1024:
+            raise RefusalError(422, "invalid_input", "user_data is too long")
+        self.require_valid_target(one)
         public = one["public_net"]
         if given := public.get("ipv4"):
             address = self.of("primary_ips")[given]
-            if address["assignee_id"]:
+            if address["assignee_id"] in self.of("servers"):
                 raise RefusalError(409, "primary_ip_assigned")
             if address["location"] != one["location"]:
-                raise RefusalError(422, "invalid_input", "the address is elsewhere")
+                raise RefusalError(422, "primary_ip_datacenter_mismatch")
             address["assignee_id"] = one["id"]
         address = self.of("primary_ips")[given]["ip"] if given else self._address()
         ip = {"id": given or 0, "ip": address, "blocked": False, "dns_ptr": ""}
         firewalls = [{"id": each["firewall"], "status": "applied"} for each in one.pop("firewalls")]
         one["public_net"] = {"ipv4": ip, "ipv6": None, "floating_ips": [], "firewalls": firewalls}
-        one |= {"status": "running" if one["start_after_create"] else "off", "private_net": []}
-        one |= {"image": None, "server_type": None}
+        one |= {"status": "initializing", "private_net": [], "image": None, "server_type": None}
+        self.actions[one["id"]] = {"left": ACTION_REQUESTS, "fails": kind["name"] == SCARCE_LATER}
+
+    def require_valid_target(self, server: dict[str, Any]) -> None:
+        selectors = [
+            t["label_selector"]["selector"]
+            for one in self.of("load_balancers").values()
+            for t in one.get("targets", ())
+        ]
+        if not server.get("private_net") and any(_is_selected(server, selector) for selector in selectors):
+            raise RefusalError(422, "server_not_attached_to_network")
+
+    def advance(self, polled: int | None) -> None:
+        """Count a request against the actions that create servers. Each has the ID of its server."""
+        for number, action in self.actions.items():
+            action["left"] = min(action["left"], 1) if number == polled else action["left"]
+            action["left"] -= 1
+            if action["left"] == 0 and (server := self.of("servers").get(number)):
+                server["status"] = "running" if server["start_after_create"] else "off"
+                if action["fails"]:
+                    self.delete("servers", number)
+
+    def action(self, number: int) -> dict[str, Any]:
+        known = self.actions.get(number)
+        if known and known["left"] > 0:
+            return ACTION | {"id": number, "status": "running"}
+        error = {"code": "resource_unavailable", "message": "server type is not available"}
+        return ACTION | ({"id": number, "status": "error", "error": error} if known and known["fails"] else {})
 
     def delete(self, kind: str, number: int) -> None:
         one = self.find(kind, number)
@@ -128,22 +215,48 @@ class Project:
 
     def act(self, kind: str, number: int, action: str, body: dict[str, Any]) -> None:
         one = self.find(kind, number)
-        if action == "set_rules":
-            one["rules"] = [{"destination_ips": [], "description": None, **rule} for rule in body["rules"]]
-        elif action == "poweron":
-            one["status"] = "running"
-        elif action == "attach_to_network":
-            network = self.find("networks", body["network"])
-            parts = [ipaddress.ip_network(part["ip_range"]) for part in network["subnets"]]
-            if not any(ipaddress.ip_address(body["ip"]) in part for part in parts):
-                raise RefusalError(422, "invalid_input", "ip is in no subnet")
-            taken = {part["ip"] for each in self.of("servers").values() for part in each["private_net"]
-                     if part["network"] == network["id"]}  # fmt: skip
-            if body["ip"] in taken:
-                raise RefusalError(409, "ip_not_available")
-            one["private_net"].append({"network": network["id"], "ip": body["ip"], "alias_ips": [], "mac_address": ""})
-        else:
-            raise RefusalError(404, "not_found", action)
+        if one.get("status") == "initializing":
+            raise RefusalError(423, "locked")
+        getattr(self, f"_{action}")(one, body)
+
+    def _set_rules(self, one: dict[str, Any], body: dict[str, Any]) -> None:
+        one["rules"] = _rules(body["rules"])
+
+    def _apply_to_resources(self, one: dict[str, Any], body: dict[str, Any]) -> None:
+        for each in body["apply_to"]:
+            self.find("servers", each["server"]["id"])["public_net"]["firewalls"].append(
+                {"id": one["id"], "status": "applied"}
+            )
+
+    def _poweron(self, one: dict[str, Any], _body: dict[str, Any]) -> None:
+        one["status"] = "running"
+
+    def _add_subnet(self, one: dict[str, Any], body: dict[str, Any]) -> None:
+        one["subnets"].append(body)
+
+    def _add_service(self, one: dict[str, Any], body: dict[str, Any]) -> None:
+        one["services"].append(_service(body))
+
+    def _add_target(self, one: dict[str, Any], body: dict[str, Any]) -> None:
+        if not one["private_net"]:
+            raise RefusalError(422, "load_balancer_not_attached_to_network")
+        one["targets"].append(body)
+
+    def _attach_to_network(self, one: dict[str, Any], body: dict[str, Any]) -> None:
+        network = self.find("networks", body["network"])
+        address = body.get("ip") or str(ipaddress.ip_network(network["ip_range"])[1])
+        if any(part["network"] == network["id"] for part in one["private_net"]):
+            raise RefusalError(422, "server_already_attached")
+        if not any(
+            ipaddress.ip_address(address) in ipaddress.ip_network(part["ip_range"]) for part in network["subnets"]
+        ):
+            raise RefusalError(422, "invalid_input", "ip is in no subnet")
+        members = [*self.of("servers").values(), *self.of("load_balancers").values()]
+        if (network["id"], address) in {
+            (part["network"], part["ip"]) for each in members for part in each["private_net"]
+        }:
+            raise RefusalError(422, "ip_not_available")
+        one["private_net"].append({"network": network["id"], "ip": address, "alias_ips": [], "mac_address": ""})
 
 
 ACTION = {
@@ -158,32 +271,65 @@ ACTION = {
 }
 
 
-def _answer(project: Project, method: str, path: str, query: dict[str, str], body: dict[str, Any]) -> Any:
-    kind, *rest = path.removeprefix("/v1/").split("/")
-    single = kind.removesuffix("s")
-    if method != "GET":
-        project.calls.append(f"{method} {path}")
-    if kind == "actions":
-        return {"action": ACTION}
-    if method == "POST" and rest:
-        project.act(kind, int(rest[0]), rest[2], body)
-        return {"action": ACTION, "actions": [ACTION]}
+def _respond(project: Project, method: str, path: str, given: dict[str, Any]) -> Any:
+    """Answer a request, subject to its rules and the project's fault. `given` is its body or its parameters."""
+    project.requests.append((f"{method} {path}", copy.deepcopy(given)))
+    overdue = len(project.requests) - project.fault_at
+    fault = project.fault if overdue == 0 or (overdue > 0 and project.fault == "outage") else ""
+    if fault == "rejected" or (fault == "outage" and overdue):
+        raise RefusalError(400, "injected_fault")
+    rules = CALLS.get(f"{method} {re.sub('[0-9]+', 'ID', path)}")
+    if rules is None:
+        raise RefusalError(400, "unaudited_call", f"add {method} {path} to hetzner_calls.toml")
+    if project.is_read_only and method != "GET":
+        raise RefusalError(403, "token_readonly")
+    required = {*rules.get("required", ())}
+    if not required <= given.keys() <= {*required, *rules.get("optional", ())}:
+        raise RefusalError(422, "invalid_input", f"unexpected or missing fields: {sorted(given)}")
+    if not all(map(_LABEL.fullmatch, given.get("labels", {}).values())):
+        raise RefusalError(422, "invalid_input", "invalid label value")
+    if project.is_slow and "late" in rules and path not in project.seen:
+        project.seen.add(path)
+        raise RefusalError(422, rules["late"])
+    answer = _answer(project, method, path, given)
+    if fault:
+        raise RefusalError(500, "server_error") if fault == "lost" else RefusalError(400, "injected_fault")
+    return answer
+
+
+def _answer(project: Project, method: str, path: str, given: dict[str, Any]) -> Any:
+    kind, *rest = path.removeprefix("/").split("/")
+    single, number = kind.removesuffix("s"), int(rest[0]) if rest else 0
+    project.advance(number if kind == "actions" else None)
+    if method == "GET" and kind == "actions":
+        return {"action": project.action(number)}
+    if method == "GET":
+        return {single: project.find(kind, number)} if rest else _page(project, kind, given)
+    project.calls.append(f"{method} {path}")
+    if method == "POST" and not rest:
+        made = project.create(kind, given)
+        return {single: made, "action": project.action(made["id"]), "next_actions": [], "root_password": None}
+    if method == "PUT":
+        project.require_valid_target(project.find(kind, number) | given)
+        project.find(kind, number).update(given)
+        return {single: project.find(kind, number)}
     if method == "POST":
-        return {single: project.create(kind, body), "action": ACTION, "next_actions": [], "root_password": None}
-    if method == "DELETE":
-        project.delete(kind, int(rest[0]))
-        return {"action": ACTION}
-    if rest:
-        return {single: project.find(kind, int(rest[0]))}
-    wanted = [one.partition("=") for one in query.get("label_selector", "").split(",") if one]
+        project.act(kind, number, rest[2], given)
+    else:
+        project.delete(kind, number)
+    return {"action": ACTION, "actions": [ACTION]}
+
+
+def _page(project: Project, kind: str, query: dict[str, str]) -> Any:
     found = [
         one
         for one in project.of(kind).values()
-        if query.get("name", one.get("name")) == one.get("name")
-        and all((one["labels"].get(key) == value) if sign else (key in one["labels"]) for key, sign, value in wanted)
+        if all(query.get(key, one.get(key)) == one.get(key) for key in ("name", "architecture"))
+        and _is_selected(one, query.get("label_selector", ""))
     ]
-    pages = {"page": 1, "per_page": 50, "previous_page": None, "next_page": None, "last_page": 1}
-    return {kind: found, "meta": {"pagination": {**pages, "total_entries": len(found)}}}
+    page, last = int(query.get("page", 1)), max(-(-len(found) // PAGE_SIZE), 1)
+    pages = {"page": page, "per_page": PAGE_SIZE, "next_page": page + 1 if page < last else None, "last_page": last}
+    return {kind: found[(page - 1) * PAGE_SIZE : page * PAGE_SIZE], "meta": {"pagination": pages}}
 
 
 def _handler(project: Project) -> type[http.server.BaseHTTPRequestHandler]:
@@ -198,7 +344,12 @@ def _handler(project: Project) -> type[http.server.BaseHTTPRequestHandler]:
             status = 200
             with project.lock:
                 try:
-                    told = _answer(project, self.command, url.path, dict(urllib.parse.parse_qsl(url.query)), body)
+                    told = _respond(
+                        project,
+                        self.command,
+                        url.path.removeprefix("/v1"),
+                        body or dict(urllib.parse.parse_qsl(url.query)),
+                    )
                 except RefusalError as refusal:
                     status, told = refusal.status, {"error": {"code": refusal.code, "message": str(refusal)}}
                 content = json.dumps(told).encode()

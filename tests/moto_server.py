@@ -6,6 +6,7 @@ The environment is created once from pinned packages and cached.
 
 import contextlib
 import fcntl
+import json
 import os
 import pathlib
 import shutil
@@ -23,6 +24,7 @@ PACKAGES = ("moto[server]==5.2.5", "boto3==1.44.8")
 START_SECONDS = 120.0
 END_SECONDS = 60.0
 STRICT = pathlib.Path(__file__).with_name("moto_strict.py")
+IMAGES = pathlib.Path(__file__).parent / "clouds" / "aws_images.json"
 
 
 def _environment() -> pathlib.Path:
@@ -55,7 +57,7 @@ def moto_server(log: pathlib.Path) -> Iterator[str]:
     url = f"http://127.0.0.1:{port}"
     with log.open("wb") as out:
         argv = [str(python), str(STRICT), "-H", "127.0.0.1", "-p", str(port)]
-        running = subprocess.Popen(argv, stdout=out, stderr=out)
+        running = subprocess.Popen(argv, stdout=out, stderr=out, env=os.environ | {"MOTO_AMIS_PATH": str(IMAGES)})
     try:
         _wait_ready(f"{url}/moto-api/data.json", running, log)
         yield url
@@ -66,6 +68,12 @@ def moto_server(log: pathlib.Path) -> Iterator[str]:
         except subprocess.TimeoutExpired:
             running.kill()  # it has no state to save
             running.wait()
+
+
+def simulate(url: str, **settings: object) -> list[str]:
+    """Replace the account's settings (clouds/aws_request.py), and return the audited calls since the last time."""
+    with urllib.request.urlopen(f"{url}/simulation", json.dumps(settings).encode(), timeout=60) as response:
+        return list(json.load(response))
 
 
 def _wait_ready(url: str, running: "subprocess.Popen[bytes]", log: pathlib.Path) -> None:

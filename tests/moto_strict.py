@@ -12,6 +12,7 @@ import ipaddress
 import sys
 from typing import Any
 
+import clouds.aws_account  # noqa: F401 - patches moto
 import moto_strict_ec2  # noqa: F401 - patches moto
 from moto.route53.exceptions import Route53ClientError
 from moto.route53.models import RecordSet, Route53Backend

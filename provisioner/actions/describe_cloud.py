@@ -15,8 +15,8 @@ from provisioner.machines.aws import choose as aws_choices, cluster_resources as
 from provisioner.machines.aws.driver import AwsDriver
 from provisioner.machines.aws.session import Session
 from provisioner.machines.cloud.images import image_name
-from provisioner.machines.cloud.machines import CloudMachines
-from provisioner.machines.cloud.options import Choices, CloudOptions
+from provisioner.machines.cloud.machines import MACHINE, CloudMachines
+from provisioner.machines.cloud.options import Choices, CloudOptions, admin_networks
 from provisioner.machines.hetzner import choose as hetzner_choices, cluster_resources as hetzner_resources
 from provisioner.machines.hetzner.driver import HetznerDriver
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
@@ -45,11 +45,15 @@ def cloud_record(
     Return the record. An existing cluster's location and machine type are immutable. Raises InventoryError, CloudError.
     """
     _reject_aws_only_options(provider, options)
+    _require_networks([*options.admin_cidrs, *filter(None, [options.network])])
+    options = dataclasses.replace(options, admin_cidrs=admin_networks(options.admin_cidrs))
     if known is not None and known.cloud is not None:
         settings = dataclasses.replace(known.cloud, profile=options.profile or known.cloud.profile)
         if options.control_role == NONE and settings.control_role == MADE and not _has_role(home):
             settings = dataclasses.replace(settings, control_role="")
         settings = _with_admins(home, provider, settings, options)
+        if not known.quorum_formed and not _has_machines(home):
+            settings = _with_other_machines(provider, settings, options)
         _reject_immutable_changes(home, settings, options)
         if options.control_role and not settings.control_role:
             settings = dataclasses.replace(settings, control_role=_role(provider, options), is_prepared=False)
@@ -85,7 +89,6 @@ def _new_settings(provider: Provider, options: CloudOptions) -> CloudSettings:
             next_step="Specify your network, e.g. --admin-cidr 198.51.100.7/32, or use --ssh-via private if you "
             "have a VPN.",
         )
-    _require_networks([*options.admin_cidrs, *filter(None, [options.network])])
     if options.subnets and (options.network or options.zones or options.private):
         raise InventoryError(
             "--subnets cannot be combined with --network, --zones or --private",
@@ -132,9 +135,8 @@ def _require_networks(texts: Iterable[str]) -> None:
 
 def _with_admins(home: ClusterHome, provider: Provider, have: CloudSettings, options: CloudOptions) -> CloudSettings:
     """Apply changed admin CIDRs, which may be updated on an existing cluster. Raises InventoryError."""
-    if not have.is_public or not options.admin_cidrs or {*options.admin_cidrs} == {*have.admin_cidrs}:
+    if not have.is_public or not options.admin_cidrs or {*options.admin_cidrs} == {*admin_networks(have.admin_cidrs)}:
         return have
-    _require_networks(options.admin_cidrs)
     if provider is Provider.HETZNER and have.load_balancer and ANYWHERE not in options.admin_cidrs:
         raise InventoryError(
             f"{home.kind} {home.name} has a load balancer that is open to the Internet",
@@ -169,6 +171,39 @@ def _has_role(home: ClusterHome) -> bool:
     return any(made.kind == "cloud" and made.name == "role" for made in Journal(home.journal).entries())
 
 
+def _has_machines(home: ClusterHome) -> bool:
+    """Return whether a machine may exist. Requests that the cloud rejected are not in the journal."""
+    return any(made.kind == "cloud" and made.name.startswith(f"{MACHINE}/") for made in Journal(home.journal).entries())
+
+
+def _with_other_machines(provider: Provider, have: CloudSettings, options: CloudOptions) -> CloudSettings:
+    """Apply other instance types or another image to a cluster that has no machine yet. Raises InventoryError."""
+    types = (have.instance_type, *have.substitutes)
+    if options.instance_types in ((), types) and _is_same_image(have, options):
+        return have
+    image = options.image or have.image_name or have.image
+    chosen = _CHOOSING[provider](
+        CloudOptions(
+            region=have.region,
+            profile=have.profile,
+            zones=have.zones,
+            instance_types=options.instance_types or types,
+            image=image,
+        )
+    )
+    return dataclasses.replace(
+        have,
+        instance_type=chosen.instance_types[0],
+        substitutes=chosen.instance_types[1:],
+        type_of_host={},
+        architecture=chosen.architecture,
+        image=chosen.image,
+        image_name=image_name(image),
+        user=chosen.user,
+        is_prepared=False,
+    )
+
+
 def _role(provider: Provider, options: CloudOptions) -> str:
     if provider is not Provider.AWS or options.control_role == NONE:
         return ""
@@ -190,7 +225,7 @@ def _reject_immutable_changes(home: ClusterHome, have: CloudSettings, options: C
         "--dns-name": (options.dns_name, have.dns_name),
         "--private": (options.private, have.way_out),
         "--subnets": (tuple(sorted(options.subnets)), tuple(sorted(have.given.subnets.values())) if have.given else ()),
-        "--admin-cidr": (options.admin_cidrs, have.admin_cidrs),
+        "--admin-cidr": (tuple(sorted(options.admin_cidrs)), tuple(sorted(admin_networks(have.admin_cidrs)))),
         "--ssh-via": (options.ssh_via, "public" if have.is_public else "private"),
         "--control-role": (options.control_role if have.control_role else "", have.control_role),
     }

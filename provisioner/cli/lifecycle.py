@@ -16,6 +16,7 @@ from provisioner.actions.cluster.cloud import (
     ensure_endpoints,
     expected_cost,
     planned_network,
+    report_billing,
     with_fallback_placement,
 )
 from provisioner.actions.cluster.destroy import destroy_cluster
@@ -110,6 +111,7 @@ def reconcile(
                     home.remove()  # keep no state, so that the next run can use different options
                 found = with_fallback_placement(home, described, failure)
                 if found is None:
+                    report_billing(home, progress)
                     raise
                 progress.line(TRYING_FALLBACK)
                 described = found
@@ -205,7 +207,11 @@ def destroy(
             ending = destroy_cluster(
                 run, forget_unreachable=forget_unreachable, purge=purge, delete_volumes=delete_volumes
             )
-            run_to_end(connected(run, ending))
+            try:
+                run_to_end(connected(run, ending))
+            except BaseException:
+                report_billing(home, progress)
+                raise
     elif purge and home.has_snapshots():
         home.remove()
     elif not done_before:

@@ -11,7 +11,7 @@ import pytest
 from cluster.controller_manager.cloud.aws import CLUSTER_TAG, AwsCloud
 from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, HealthCheck, Port
 from provisioner.machines.aws.identity import control_policy
-from tests.moto_server import moto_server
+from tests.moto_server import moto_server, simulate
 
 pytestmark = pytest.mark.timeout(300)
 WEB = Port(port=80, node_port=30080, protocol="TCP")
@@ -25,8 +25,15 @@ def account(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
         given = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "made-up", "AWS_SECRET_ACCESS_KEY": "made-up"}
         for name, value in (given | {"AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": "eu-west-1"}).items():
             monkeypatch.setenv(name, value)
+        simulate(url, pending_looks=0)
         ec2 = boto3.client("ec2")
         vpc = ec2.create_vpc(CidrBlock="10.1.0.0/16")["Vpc"]["VpcId"]
+        gateway = {"InternetGatewayId": ec2.create_internet_gateway()["InternetGateway"]["InternetGatewayId"]}
+        ec2.attach_internet_gateway(VpcId=vpc, **gateway)
+        [table] = ec2.describe_route_tables(Filters=[{"Name": "vpc-id", "Values": [vpc]}])["RouteTables"]
+        ec2.create_route(
+            RouteTableId=table["RouteTableId"], DestinationCidrBlock="0.0.0.0/0", GatewayId=gateway["InternetGatewayId"]
+        )
         zone = {"AvailabilityZone": "eu-west-1a"}
         subnet = ec2.create_subnet(VpcId=vpc, CidrBlock="10.1.0.0/24", **zone)["Subnet"]["SubnetId"]
         tags = [{"Key": "kubernetes.io/cluster/prod", "Value": "owned"}, {"Key": CLUSTER_TAG, "Value": "one"}]

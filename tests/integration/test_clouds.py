@@ -19,7 +19,6 @@ from urllib.parse import urlsplit
 import pytest
 from botocore.awsrequest import AWSResponse
 
-import provisioner.machines.aws as aws_package
 import provisioner.machines.cloud as cloud_package
 from inventory.model import ClusterSpec
 from inventory.sources.cloud import MADE, ZONE_LABEL, CloudSettings, InternetAccess, cloud_cluster
@@ -35,24 +34,13 @@ from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.state import ClusterHome
 from tests.killed_runs import Act, KilledError, Reach, dying_at, kill_everywhere
 from tests.long_runs import LONG
-from tests.moto_server import moto_server
+from tests.moto_server import moto_server, simulate
 
 pytestmark = pytest.mark.timeout(7200 if LONG else 300)
 REGION = "eu-central-1"
 IMAGE = "ami-1ecc1e67"  # one that moto knows
 CLAIM = {"namespace": "default", "name": "data"}
 SCARCE = "x1e.xlarge"  # an instance type with no capacity in the simulation
-NAMING = ("ChangeResourceRecordSets", "ListHostedZonesByName", "ListResourceRecordSets")
-HIDING = (
-    "AssociateRouteTable",
-    "CreateNatGateway",
-    "CreateRouteTable",
-    "DeleteNatGateway",
-    "DeleteRouteTable",
-    "DescribeNatGateways",
-    "DisassociateRouteTable",
-)
-"""Calls that, like NAMING, are needed only with certain options and have their own tests."""
 BEHIND = 0.3  # seconds of simulated eventual consistency
 ALIVE = ("pending", "running", "stopping", "stopped")
 
@@ -68,6 +56,7 @@ def aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
             "AWS_SECRET_ACCESS_KEY": "made-up",
             "AWS_EC2_METADATA_DISABLED": "true",
         }
+        simulate(url, pending_looks=1)
         yield
     os.environ.clear()
     os.environ |= before
@@ -76,7 +65,8 @@ def aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 class Cluster:
     """Three masters and a worker."""
 
-    def __init__(self, folder: pathlib.Path, name: str) -> None:
+    def __init__(self, folder: pathlib.Path, name: str, *, shared: bool = True) -> None:
+        """A test that changes the session must not use the shared one."""
         self.home = ClusterHome(folder, name)
         self.settings = CloudSettings(
             cluster_id=f"{name}-0000",
@@ -89,7 +79,7 @@ class Cluster:
             control_role=MADE,
         )
         self.spec = cloud_cluster(name, 4, self.settings, "/key", masters=3)
-        self.session = Session(REGION)
+        self.session = shared_session() if shared else Session(REGION)
         self.home.make()
 
     def machines(
@@ -150,7 +140,7 @@ def account_resources() -> dict[str, Any]:
 
 def leave_behind(cluster: Cluster) -> str:
     """Create the resources that controllers would for a claim and a Service. Return the claim's disk."""
-    session, name = Session(REGION), cluster.spec.name
+    session, name = shared_session(), cluster.spec.name
     existing = cluster.machines().observe_all()
     owned = [{"Key": f"kubernetes.io/cluster/{name}", "Value": "owned"}]
     subnet = existing[f"subnet/{REGION}a"].id
@@ -178,12 +168,11 @@ def calls_of(session: Session) -> set[str]:
     return found
 
 
-def test_destroy_deletes_everything_and_calls_match_the_iam_policy(aws: None, tmp_path: pathlib.Path) -> None:
+def test_destroy_deletes_everything_and_nothing_else(aws: None, tmp_path: pathlib.Path) -> None:
     neighbour = Cluster(tmp_path, "neighbour")
     neighbour.create()
     before = account_resources()
     tried = Cluster(tmp_path, "tried")
-    requested = calls_of(tried.session)
     tried.create()
     tried.create(lambda name: pytest.fail(f"a second run calls {name}"))
     assert set(tried.machines().observe(tried.spec.hosts).values()) == {MachineState.RUNNING}
@@ -192,30 +181,11 @@ def test_destroy_deletes_everything_and_calls_match_the_iam_policy(aws: None, tm
     assert [one.claim for one in tried.machines().volumes([])] == ["default/data"]
     tried.machines().delete_volume(disk, lambda _: None)
     assert account_resources() == before
-    policy = json.loads((pathlib.Path(aws_package.__file__).parent / "policy.json").read_text())
-    naming = {f"route53:{call}" for call in NAMING} | {f"ec2:{call}" for call in HIDING}
-    choosing = {
-        "ec2:DescribeNetworkInterfaces",
-        "servicequotas:GetServiceQuota",
-        "ec2:StartInstances",  # for a manually stopped instance
-        "ec2:DescribeInstanceTypeOfferings",
-        "ec2:DescribeInstanceTypes",
-        "ec2:DescribeAvailabilityZones",
-    }
-    tagging = {"ec2:CreateTags", "elasticloadbalancing:AddTags", "iam:TagRole", "iam:TagInstanceProfile"}
-    passing = {"iam:PassRole"}  # both are needed by create calls
-    asking, own, starting = policy["Statement"]
-    assert requested | choosing | tagging | passing | naming == {*asking["Action"], *own["Action"]}
-    # Permission to write or pass any role would amount to full access.
-    assert not [action for action in asking["Action"] if action.startswith("iam:")]
-    assert own["Resource"] == ["arn:aws:iam::*:role/hanse-*", "arn:aws:iam::*:instance-profile/hanse-*"]
-    # AWS requires this in accounts that never had a load balancer or a Spot Instance.
-    assert starting["Action"] == ["iam:CreateServiceLinkedRole"]
 
 
 def test_plan_matches_the_actions_and_contains_no_secrets(aws: None, tmp_path: pathlib.Path, dialled: set[str]) -> None:
     before = account_resources()
-    cluster = Cluster(tmp_path, "told")
+    cluster = Cluster(tmp_path, "told", shared=False)
     prices = json.loads((pathlib.Path(cloud_package.__file__).parent / "prices.json").read_text())
     requested, message = calls_of(cluster.session), list[str]()
 
@@ -262,7 +232,7 @@ class Refusal(io.BytesIO):
 
 def test_throttled_calls_are_retried_and_take_effect_once(aws: None, tmp_path: pathlib.Path) -> None:
     before = account_resources()
-    cluster = Cluster(tmp_path, "throttled")
+    cluster = Cluster(tmp_path, "throttled", shared=False)
     rejected: set[str] = set()
 
     def throttle(event_name: str, request: Any, **_: Any) -> AWSResponse | None:
@@ -277,7 +247,6 @@ def test_throttled_calls_are_retried_and_take_effect_once(aws: None, tmp_path: p
         client.meta.events.register("before-send", throttle)
 
     machines = cluster.machines()
-    machines._visibility_timeout = 10.0
     asyncio.run(machines.create(cluster.spec.hosts, lambda _: None))
 
     assert {"RunInstances", "CreateVpc", "AllocateAddress"} <= rejected
@@ -291,7 +260,7 @@ def test_throttled_calls_are_retried_and_take_effect_once(aws: None, tmp_path: p
 
 
 def test_all_insufficient_quotas_are_reported_before_creating_anything(aws: None, tmp_path: pathlib.Path) -> None:
-    before, cluster = account_resources(), Cluster(tmp_path, "poor")
+    before, cluster = account_resources(), Cluster(tmp_path, "poor", shared=False)
     cluster.session.quotas = mock.Mock(get_service_quota=lambda **_: {"Quota": {"Value": 1.0}})
 
     with pytest.raises(CloudError, match=r"VPCs: .*; Elastic IP addresses: .*; vCPUs") as failure:
@@ -384,7 +353,7 @@ def test_killed_runs_resume_under_eventual_consistency(aws: None, tmp_path: path
     assert account_resources() == before
 
 
-@pytest.mark.parametrize("late_looks", [2, 3], ids=["until the run has begun", "until its call"])
+@pytest.mark.parametrize("late_looks", [1, 2], ids=["until the run has begun", "until its call"])
 def test_machine_is_created_once_while_its_predecessor_is_still_listed(
     aws: None, tmp_path: pathlib.Path, late_looks: int
 ) -> None:

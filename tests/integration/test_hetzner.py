@@ -2,8 +2,11 @@
 
 import asyncio
 import dataclasses
+import ipaddress
+import itertools
 import os
 import pathlib
+import socket
 import sys
 from collections.abc import Callable, Iterator
 from urllib.parse import urlsplit
@@ -27,17 +30,20 @@ from provisioner.actions.etcd.restore_on_new_hosts import (
 from provisioner.cli.frame import ConnectionOptions, new_run
 from provisioner.errors import InventoryError
 from provisioner.machines.base import MachineState
-from provisioner.machines.cloud.driver import CapacityError
+from provisioner.machines.cloud.driver import CapacityError, UncertainError
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.machines.cloud.options import CloudOptions
+from provisioner.machines.hetzner import session
 from provisioner.progress import PlainProgress
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
-from tests.hetzner_server import SCARCE, Project, hetzner_server
+from tests.clouds.commands import Commands, documented
+from tests.clouds.faults import DESTROY, FAULTS, fail_everywhere
+from tests.hetzner_server import SCARCE, SCARCE_LATER, Project, hetzner_server
 from tests.killed_runs import Reach, kill_everywhere
 from tests.long_runs import LONG
 
 pytest.importorskip("hcloud")
-pytestmark = pytest.mark.timeout(1800 if LONG else 300)
+pytestmark = pytest.mark.timeout(7200 if LONG else 300)
 
 
 @pytest.fixture
@@ -200,3 +206,132 @@ def test_taken_names_and_unavailable_types_are_rejected(project: Project, tmp_pa
     with pytest.raises(CapacityError) as failure:
         crowded.create()
     assert failure.value.machines == ("crowded-1",)
+
+
+@pytest.fixture
+def commands(project: Project, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, dialled: set[str]) -> Commands:
+    project.is_slow = True
+    return Commands(tmp_path, monkeypatch)
+
+
+DRY_RUN, CREATE = documented("hetzner")
+OPEN = ("cluster", "prod", "--provider=hetzner", "--admin-cidr=0.0.0.0/0", "--nodes=3", "--masters=3")
+
+
+def test_documented_commands_succeed_at_first(commands: Commands, project: Project) -> None:
+    assert "EUR per month" in commands.succeed(*DRY_RUN)
+    assert not project.calls
+
+    commands.succeed(*CREATE)
+
+    commands.require_converged()
+    changes = len(project.calls)
+    commands.succeed(*CREATE, "--image=debian-13", "--admin-cidr=198.51.100.7")
+    assert len(project.calls) == changes
+    project.create(
+        "volumes", {"name": "pvc", "size": 10, "labels": {"hanse/cluster-id": commands.cluster.record.cloud.cluster_id}}
+    )
+    assert "is kept: 10 GiB" in commands.succeed(*DESTROY)
+    assert project.made() == {"volumes": ["pvc"]}
+
+
+def test_rerun_repairs_drift(commands: Commands, project: Project) -> None:
+    commands.succeed(*OPEN)
+    [balancer], [network] = project.of("load_balancers").values(), project.of("networks").values()
+    first, second, third = project.of("servers").values()
+    balancer |= {"services": [], "targets": [], "private_net": []}
+    network["subnets"].pop()
+    first["public_net"]["firewalls"], second["private_net"] = [], []
+    del third["labels"]["hanse/serves-api"]
+
+    commands.succeed("cluster", "prod")
+
+    commands.require_converged()
+    assert all([*(balancer[part] for part in ("services", "targets", "private_net")), second["private_net"]])
+    assert (len(network["subnets"]), len(first["public_net"]["firewalls"]), third["labels"]["hanse/serves-api"]) == (
+        3,
+        1,
+        "yes",
+    )
+    first["public_net"]["ipv4"] = None
+    failure = commands.fail("cluster", "prod")
+    assert "does not have its Primary IP" in failure
+    assert "billed: 3 machines with their disks, 1 load balancer, 3 public addresses" in failure
+
+
+def test_late_lack_of_capacity_and_a_taken_address_are_worked_around(commands: Commands, project: Project) -> None:
+    commands.succeed(*OPEN, "--zones=a1", f"--instance-type={SCARCE_LATER},cx-small")
+    [balancer] = project.of("load_balancers").values()
+    balancer["private_net"][0]["ip"] = "10.90.0.14"
+
+    commands.succeed("cluster", "prod", "--nodes=4")
+
+    commands.require_converged()
+    found = {one["name"]: one["private_net"][0]["ip"] for one in project.of("servers").values()}
+    assert found == {host.name: host.address for host in commands.cluster.spec.hosts}
+    assert found["prod-4"] == "10.90.32.0"
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (["--instance-type=cx-small,cax-small"], "cx-small is amd64, cax-small is arm64"),
+        (["--instance-type=cx-small,absent"], "no server type absent"),
+        (["--instance-type=cax-small", "--image=10"], "image 10 is amd64"),
+        (["--instance-type=cx-small", "--image=11"], "needs a disk of 80 GB"),
+        (["--image=99"], "numeric ID of a snapshot"),
+        (["--zones=ash"], "has no location ash"),
+        (["--network=100.64.0.0/16"], "cannot be used on Hetzner"),
+        ([], "the name prod-5 is already used"),
+    ],
+)
+def test_problems_are_found_before_anything_is_created(
+    commands: Commands, project: Project, options: list[str], message: str
+) -> None:
+    project.of("servers")[1] = {"id": 1, "name": "prod-5", "labels": {}}
+
+    assert message in commands.fail(*CREATE, *options)
+
+    assert not project.calls
+    assert not commands.home.path.exists()
+
+
+def test_read_only_token_leaves_no_state(commands: Commands, project: Project) -> None:
+    project.is_read_only = True
+
+    assert "read and write token" in commands.fail(*CREATE)
+
+    assert not commands.home.path.exists()
+
+
+@pytest.mark.parametrize(
+    ("option", "image"), [("--instance-type=cax-small", 8), ("--image=ubuntu", 9), ("--image=10", 10)]
+)
+def test_image_is_found_by_name_and_architecture_or_by_id(
+    commands: Commands, project: Project, option: str, image: int
+) -> None:
+    commands.succeed("cluster", "prod", "--provider=hetzner", "--admin-cidr=198.51.100.7", option)
+
+    assert [body["image"] for call, body in project.requests if call == "POST /servers"] == [image]
+
+
+def test_stalled_connection_ends_with_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(session, "TIMEOUT", 0.05)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        monkeypatch.setenv("HCLOUD_ENDPOINT", f"http://127.0.0.1:{silent.getsockname()[1]}/v1")
+        monkeypatch.setenv("HCLOUD_TOKEN", "made-up")
+        client = session.open_client()
+        client._client._retry_max_retries = 0
+        with pytest.raises(UncertainError, match="timed out"), session.translate_errors("list servers"):
+            client.servers.get_all()
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_rerun_converges_after_a_fault_at_any_call(commands: Commands, project: Project, fault: str) -> None:
+    def inject(kind: str, number: int) -> list[str]:
+        calls, project.requests = [call for call, _ in project.requests], []
+        project.fault, project.fault_at, project.addresses = kind, number, addresses
+        return calls
+
+    addresses = itertools.cycle(ipaddress.ip_network("203.0.113.0/24").hosts())
+    fail_everywhere(commands, OPEN, inject, project.made, fault=fault, samples=2)

@@ -6,6 +6,7 @@ listen on the address of the machines' gateway.
 import asyncio
 import collections
 import contextlib
+import ipaddress
 import random
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -14,7 +15,7 @@ import boto3
 from botocore.exceptions import ClientError
 
 from provisioner.machines.hetzner.cluster_resources import API_PORT
-from provisioner.machines.hetzner.driver import MASTER_LABEL
+from provisioner.machines.hetzner.observe import MASTER_LABEL
 from tests.hetzner_server import Project
 
 REACH = 2.0  # seconds for a target to accept a connection
@@ -59,6 +60,30 @@ def balanced(address: str, listening: Listening = of_aws) -> Iterator[None]:
     finally:
         over.set()
         thread.join(30)
+
+
+@contextlib.contextmanager
+def forwarded(addresses: Callable[[], Mapping[str, str]]) -> Iterator[None]:
+    """Forward SSH and the API from loopback addresses that stand in for public ones. `addresses`: public -> private."""
+    over, known = threading.Event(), dict[str, str]()
+
+    def follow() -> None:
+        with contextlib.ExitStack() as stack:
+            while not over.wait(1.0):
+                for public, private in addresses().items():
+                    assert ipaddress.ip_address(public).is_loopback
+                    if known.get(public) is None:
+                        targets = {port: [(private, port)] for port in (22, API_PORT)}
+                        known[public] = private
+                        stack.enter_context(balanced(public, targets.copy))
+
+    thread = threading.Thread(target=follow, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        over.set()
+        thread.join(60)
 
 
 class _Balancers:

@@ -21,15 +21,16 @@ import pytest
 from cluster.settings import REGION_LABEL, ZONE_LABEL
 from federation.trial import APPLICATION
 from provisioner.machines.subnets import choose_subnet
+from tests.clouds.commands import documented
 from tests.hetzner_server import SCARCE as SCARCE_AT_HETZNER, Project, hetzner_server
 from tests.long_runs import long_run
-from tests.machines.balancers import balanced, of_hetzner
+from tests.machines.balancers import balanced, forwarded, of_aws, of_hetzner
 from tests.machines.conftest import BIN, WEB, Done, Operator, address_of, run
 from tests.machines.instances import Instances, Look, at_aws, at_hetzner, booted
 from tests.machines.other_releases import other_release
 from tests.machines.test_8_os_update import ARCHIVE, ONLY_THAT_ARCHIVE
 from tests.machines.writes import writing
-from tests.moto_server import moto_server
+from tests.moto_server import moto_server, simulate
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(2700)
@@ -56,8 +57,20 @@ class Aws:
     substituted = f"--instance-type={SCARCE_AT_AWS},t3.medium"
     """An unavailable instance type, followed by a fallback."""
 
+    page, listening = "aws", staticmethod(of_aws)
+
     def __init__(self) -> None:
-        self.look = at_aws()
+        self.look, self._ec2 = at_aws(), boto3.client("ec2")
+
+    def be_strict(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        """Subject commands to the operator's policy. This process has already loaded its credentials."""
+        simulate(os.environ["AWS_ENDPOINT_URL"], pending_looks=10)
+        monkeypatch.setenv("AWS_ACCESS_KEY_ID", "operator")
+
+    def public_addresses(self) -> dict[str, str]:
+        private = {name: one.address for name, one in self.look().items()}
+        listed = self._ec2.describe_addresses()["Addresses"]
+        return {one["PublicIp"]: private[one["InstanceId"]] for one in listed if one.get("InstanceId") in private}
 
     def running(self) -> set[str]:
         """Return the IDs of the running instances."""
@@ -77,6 +90,15 @@ class Hetzner:
 
     def __init__(self, project: Project) -> None:
         self.project, self.look = project, at_hetzner(project)
+        self.page, self.listening = "hetzner", of_hetzner(project)
+
+    def be_strict(self, _monkeypatch: pytest.MonkeyPatch) -> None:
+        self.project.is_slow, self.project.addresses = True, ipaddress.ip_network("127.77.0.0/24").hosts()
+
+    def public_addresses(self) -> dict[str, str]:
+        with self.project.lock:
+            servers = self.project.of("servers").values()
+            return {one["public_net"]["ipv4"]["ip"]: part["ip"] for one in servers for part in one["private_net"]}
 
     def running(self) -> set[str]:
         return {name for name, one in self.look().items() if one.has_power}
@@ -135,6 +157,26 @@ def doing(person: Operator, hosts: Instances) -> Callable[..., Done]:
         return done
 
     return must
+
+
+@long_run
+def test_documented_command_creates_a_public_cluster_at_first(
+    person: Operator, cloud: Aws | Hetzner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only the network differs from the manual. Public addresses are on loopback, and are forwarded to the hosts."""
+    before, url = cloud.left(), os.environ["AWS_ENDPOINT_URL"] if isinstance(cloud, Aws) else ""
+    hosts = instances_of(person, "prod", cloud.look, asked=url)
+    must, router = doing(person, hosts), str(ipaddress.ip_network(hosts.network)[1])
+    cloud.be_strict(monkeypatch)
+    _, command = documented(cloud.page)
+
+    with booted(hosts), balanced(router, cloud.listening), forwarded(cloud.public_addresses):
+        must(*command, f"--network={hosts.network}")
+        assert len(cloud.running()) == 5
+        must("status", "prod")
+        assert "Nothing to do" in must(*command, "--dry-run").out
+        must("destroy", "prod", "--purge")
+    assert cloud.left() == before
 
 
 @long_run

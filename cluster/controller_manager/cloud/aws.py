@@ -14,7 +14,9 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from cluster.controller_manager.cloud.balancer_annotations import PREFIX, PRESERVE_CLIENT_IP
 from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, CloudError, Port
+from cluster.net.aws_subnets import public_subnets
 
 log = logging.getLogger(__name__)
 
@@ -80,14 +82,17 @@ class AwsCloud:
             if not nodes:
                 raise CloudError("no node is ready to receive traffic yet")
             vpc = nodes[0]["VpcId"]
+            # Target groups come first: they are free, and AWS rejects most invalid settings there.
+            groups = {port: self._targets(wanted, port, vpc) for port in wanted.ports}
             balancer = self._balancer(wanted, nodes)
             self._open(wanted, vpc)
             arn = balancer["LoadBalancerArn"]
             if wanted.attributes:
                 self._set_attributes(arn, wanted.attributes)
-            listening = {one["Port"]: one for one in self._elb.describe_listeners(LoadBalancerArn=arn)["Listeners"]}
-            for port in wanted.ports:
-                targets = self._targets(wanted, port, vpc)
+            listening = {
+                one["Port"]: one for one in _every(self._elb, "describe_listeners", "Listeners", LoadBalancerArn=arn)
+            }
+            for port, targets in groups.items():
                 self._register(targets, port, {one["InstanceId"] for one in nodes})
                 self._ensure_listener(wanted, port, arn, targets, listening.pop(port.port, None))
             for stale in listening.values():
@@ -114,22 +119,44 @@ class AwsCloud:
     def _balancer(self, wanted: Balancer, nodes: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
         name, scheme = _name(wanted.uid), "internal" if wanted.is_internal else "internet-facing"
         known = self._describe_by_name("describe_load_balancers", "LoadBalancers", name)
-        if known and known["Scheme"] != scheme:  # the scheme is immutable
-            self._elb.delete_load_balancer(LoadBalancerArn=known["LoadBalancerArn"])
-            known = None
         of_nodes = {one["Placement"]["AvailabilityZone"]: one["SubnetId"] for one in nodes}
-        if known:
+        vpc = nodes[0]["VpcId"]
+        if known and known["Scheme"] == scheme:
             served = {one["ZoneName"]: one["SubnetId"] for one in known["AvailabilityZones"]}
-            if not wanted.subnets and of_nodes.keys() - served.keys():  # add the zones of new nodes
-                subnets = sorted((of_nodes | served).values())
-                self._elb.set_subnets(LoadBalancerArn=known["LoadBalancerArn"], Subnets=subnets)
+            new = [subnet for zone, subnet in of_nodes.items() if zone not in served and not wanted.subnets]
+            if new and (added := self._suitable(wanted, new, vpc)):
+                self._elb.set_subnets(
+                    LoadBalancerArn=known["LoadBalancerArn"], Subnets=sorted([*served.values(), *added])
+                )
             return known
-        subnets = list(wanted.subnets) or sorted(of_nodes.values())
+        candidates = wanted.subnets or tuple(of_nodes.values())
+        subnets = self._suitable(wanted, candidates, vpc)
+        if not subnets or len(subnets) < len(set(wanted.subnets)):
+            raise CloudError(
+                f"{', '.join(sorted({*candidates} - {*subnets}))}: no route to an Internet gateway; set the annotation "
+                f"{PREFIX}internal to true, or list public subnets in {PREFIX}subnets"
+            )
+        if known:  # the scheme is immutable
+            self._elb.delete_load_balancer(LoadBalancerArn=known["LoadBalancerArn"])
         made = self._elb.create_load_balancer(
             Name=name, Type="network", Scheme=scheme, Subnets=subnets, Tags=self._tags(wanted)
         )
         first: Mapping[str, Any] = made["LoadBalancers"][0]
         return first
+
+    def _suitable(self, wanted: Balancer, subnets: Collection[str], vpc: str) -> list[str]:
+        """Return those of the subnets in which the load balancer can be reached."""
+        if wanted.is_internal:
+            return sorted(set(subnets))
+        try:
+            in_vpc = [{"Name": "vpc-id", "Values": [vpc]}]
+            tables = _every(self._ec2, "describe_route_tables", "RouteTables", Filters=in_vpc)
+        except ClientError as error:
+            if error.response["Error"]["Code"] != "UnauthorizedOperation":
+                raise
+            log.warning("cannot check that subnets are public: the masters' IAM role lacks ec2:DescribeRouteTables")
+            return sorted(set(subnets))
+        return sorted(public_subnets(subnets, tables))
 
     def _targets(self, wanted: Balancer, port: Port, vpc: str) -> str:
         health, name = wanted.health, _targets_name(wanted.uid, port)
@@ -156,10 +183,13 @@ class AwsCloud:
         elif any(known.get(key) != value for key, value in check.items()):
             self._elb.modify_target_group(TargetGroupArn=known["TargetGroupArn"], **check)
         arn = str(known["TargetGroupArn"])
-        if wanted.target_attributes:
+        attributes = dict(wanted.target_attributes)
+        if port.protocol == "UDP":  # AWS always preserves client IPs for UDP
+            attributes.pop(PRESERVE_CLIENT_IP, None)
+        if attributes:
             given = self._elb.describe_target_group_attributes(TargetGroupArn=arn)["Attributes"]
             have = {one["Key"]: one["Value"] for one in given}
-            if missing := {key: value for key, value in wanted.target_attributes.items() if have.get(key) != value}:
+            if missing := {key: value for key, value in attributes.items() if have.get(key) != value}:
                 self._elb.modify_target_group_attributes(TargetGroupArn=arn, Attributes=_pairs(missing))
         return arn
 
@@ -225,8 +255,7 @@ class AwsCloud:
             {"Name": f"tag:{self._owned}", "Values": ["owned"]},
             {"Name": f"tag:{CLUSTER_TAG}", "Values": [self._cluster_id]},
         ]
-        found: Sequence[Mapping[str, Any]] = self._ec2.describe_security_groups(Filters=requested)["SecurityGroups"]
-        return found
+        return _every(self._ec2, "describe_security_groups", "SecurityGroups", Filters=requested)
 
     def _open(self, wanted: Balancer, vpc: str) -> None:
         """
@@ -234,12 +263,13 @@ class AwsCloud:
 
         Health checks come from the VPC, as does all traffic when client IPs are not preserved.
         """
-        network = self._ec2.describe_vpcs(VpcIds=[vpc])["Vpcs"][0]["CidrBlock"]
-        health = {("tcp", int(wanted.health.port), network)} if wanted.health.port.isdecimal() else set()
+        blocks = self._ec2.describe_vpcs(VpcIds=[vpc])["Vpcs"][0]["CidrBlockAssociationSet"]
+        networks = {one["CidrBlock"] for one in blocks if one["CidrBlockState"]["State"] == "associated"}
+        health = {("tcp", int(wanted.health.port), one) for one in networks if wanted.health.port.isdecimal()}
         rules: set[_Rule] = set() if wanted.health.port == PROXY_HEALTH else set(health)
         for port in wanted.ports:
             protocol = "udp" if port.protocol == "UDP" else "tcp"
-            rules |= {(protocol, port.node_port, source) for source in {network, *wanted.sources}}
+            rules |= {(protocol, port.node_port, source) for source in {*networks, *wanted.sources}}
         for group in self._groups():
             self._revoke(group, _rules_of(group, wanted.uid) - rules, wanted.uid)
             existing = {rule for rule, _ in _all_rules(group)}  # AWS rejects duplicate rules
@@ -256,6 +286,10 @@ class AwsCloud:
 
 _Rule = tuple[str, int, str]
 """Protocol, port, network."""
+
+
+def _every(client: Any, call: str, where: str, **parameters: Any) -> list[Mapping[str, Any]]:
+    return [one for page in client.get_paginator(call).paginate(**parameters) for one in page[where]]
 
 
 def _all_rules(group: Mapping[str, Any]) -> set[tuple[_Rule, str]]:

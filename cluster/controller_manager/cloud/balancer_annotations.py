@@ -16,6 +16,7 @@ PREFIX = "service.beta.kubernetes.io/aws-load-balancer-"
 EXTERNALLY_MANAGED_TYPES = ("external", "nlb-ip")
 """Types that belong to the AWS Load Balancer Controller."""
 EXCLUDED = "node.kubernetes.io/exclude-from-external-load-balancers"
+PRESERVE_CLIENT_IP = "preserve_client_ip.enabled"
 _TRUE = ("true", "0.0.0.0/0", "yes")
 
 
@@ -37,8 +38,10 @@ def read_balancer(service: Object, nodes: Iterable[Object]) -> Balancer:
     ports = _ports(spec.get("ports") or (), annotations)
     is_internal = annotations.text("scheme") == "internal" or annotations.text("internal").lower() in _TRUE
     target = annotations.pairs("target-group-attributes")
+    if target.get(PRESERVE_CLIENT_IP) == "false" and all(port.protocol == "UDP" for port in ports):
+        raise ValueError(f"{PREFIX}target-group-attributes cannot disable {PRESERVE_CLIENT_IP} for UDP")
     if is_internal:  # otherwise hairpin connections to a Pod's own node hang
-        target = {"preserve_client_ip.enabled": "false", **target}
+        target = {PRESERVE_CLIENT_IP: "false", **target}
     if proxy := annotations.text("proxy-protocol"):
         if proxy != "*":
             raise ValueError(f"{PREFIX}proxy-protocol must be *, got {proxy!r}")

@@ -2,12 +2,19 @@
 
 import asyncio
 import dataclasses
+import ipaddress
+import itertools
+from collections.abc import Collection, Mapping, Set
 
-from inventory.sources.cloud import has_load_balancer, home_zone
+from inventory.model import ClusterSpec, HostSpec
+from inventory.sources.cloud import FIRST_HOST, ZONE_LABEL, CloudSettings, home_zone, is_control, zone_networks
 from inventory.sources.placement import with_next_placement, with_preferred_placement
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
-from provisioner.machines.cloud.driver import CapacityError
+from provisioner.errors import ProvisionError
+from provisioner.journal import Journal
+from provisioner.machines.cloud.driver import CapacityError, ExistingResource
 from provisioner.machines.cloud.machines import CloudMachines, admin_access_message
+from provisioner.machines.cloud.options import admin_networks
 from provisioner.phase_titles import CREATE_NETWORK
 from provisioner.plan import Change
 from provisioner.progress import Progress
@@ -15,19 +22,25 @@ from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 
 NETWORK = CREATE_NETWORK
-TRYING_FALLBACK = "the cloud has no capacity for some machines; trying another instance type or zone"
+TRYING_FALLBACK = "the cloud has no capacity for some machines; trying another instance type, zone or address"
 
 
 async def planned_network(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
     """Return the network changes that `ensure_endpoints` would make. Changes nothing."""
-    if not isinstance(run.provider, CloudMachines):
+    if not isinstance(run.provider, CloudMachines) or record.cloud is None:
         return ()
-    await asyncio.to_thread(run.provider.require_quota, run.spec.hosts)
-    left = await asyncio.to_thread(run.provider.missing_network)
-    changes = [Change(NETWORK, f"create {resource.name}") for resource in left]
-    if record.cloud and not await asyncio.to_thread(run.provider.admits, record.cloud.admin_cidrs):
-        changes.append(Change(NETWORK, admin_access_message(record.cloud.admin_cidrs)))
-    return tuple(changes)
+    pending, _ = await asyncio.to_thread(_inspect, run.provider, run.spec, record.cloud)
+    return tuple(Change(NETWORK, what) for what in pending)
+
+
+def _inspect(
+    machines: CloudMachines, spec: ClusterSpec, settings: CloudSettings
+) -> tuple[list[str], Mapping[str, ExistingResource]]:
+    """Return the pending changes and the existing resources. Raises ProvisionError if the changes are bound to fail."""
+    existing, admins = machines.observe_all(), admin_networks(settings.admin_cidrs)
+    machines.require_quota(spec.hosts, existing)
+    access = [] if machines.admits(admins, existing) else [admin_access_message(admins)]
+    return [*machines.pending_changes(spec.hosts, existing), *access], existing
 
 
 def expected_cost(run: Run) -> str:
@@ -35,32 +48,58 @@ def expected_cost(run: Run) -> str:
     return run.provider.monthly_cost(run.spec.hosts) if isinstance(run.provider, CloudMachines) else ""
 
 
+def report_billing(home: ClusterHome, progress: Progress) -> None:
+    """After a failure, say which cloud resources cost money and how to remove them."""
+    record = home.read_record()
+    if record is None or record.cloud is None or not Journal(home.journal).entries():
+        return
+    try:
+        machines = machine_provider(home, record)
+    except ProvisionError:
+        return  # the failure that is being reported says why the cloud cannot be used
+    if isinstance(machines, CloudMachines) and (billed := machines.billed()):
+        destroy = f"`{home.command('destroy')}`"
+        advice = (
+            f"Run {destroy} again to remove them."
+            if record.destroying
+            else f"Run the same command to continue, or {destroy} to delete the {home.kind} and all its data."
+        )
+        progress.line(f"warning: these resources of {home.kind} {home.name} are being billed: {billed}. {advice}")
+
+
 async def ensure_endpoints(home: ClusterHome, cluster: DescribedCluster, progress: Progress) -> DescribedCluster:
     """
-    Create the cloud endpoints if needed, and return the cluster with their addresses. Other clusters are unchanged.
+    Create or repair everything in the cloud except machines, and return the cluster with the addresses of its
+    endpoints. Other clusters are unchanged.
     """
-    if not _lacks_endpoints(cluster):
+    if cluster.record.cloud is None:
         return cluster
-    home.write_record(cluster.record)  # stores the tag by which a later run finds this run's resources
+    if not cluster.record.cloud.is_prepared:
+        home.write_record(cluster.record)  # stores the tag by which a later run finds this run's resources
     record = await record_with_endpoints(home, cluster.record, progress)
+    if record == cluster.record:
+        return cluster
     home.write_record(record)
     return DescribedCluster(describe_record(home, record), record)
 
 
 async def record_with_endpoints(home: ClusterHome, record: ClusterRecord, progress: Progress) -> ClusterRecord:
-    """Create any missing cloud endpoints of the masters and return the updated record."""
-    spec = describe_record(home, record)
-    if record.cloud is None or not _lacks_endpoints(DescribedCluster(spec, record)):
+    """Compare the cloud with the record, create or repair what differs, and return the record with the endpoints."""
+    if record.cloud is None:
         return record
-    machines = machine_provider(home, record)
+    spec, machines = describe_record(home, record), machine_provider(home, record)
     assert isinstance(machines, CloudMachines)  # noqa: S101 - the record has cloud settings
-    with progress.phase(NETWORK):
-        await asyncio.to_thread(machines.require_quota, spec.hosts)
-        existing = await machines.make_network(spec.hosts, progress.line)
-        await asyncio.to_thread(machines.admit, record.cloud.admin_cidrs, progress.line)
+    pending, existing = await asyncio.to_thread(_inspect, machines, spec, record.cloud)
+    if pending:
+        with progress.phase(NETWORK):
+            existing = await machines.make_network(spec.hosts, progress.line)
+            await asyncio.to_thread(machines.admit, admin_networks(record.cloud.admin_cidrs), progress.line)
     addresses = {
         host.name: existing[f"address/{host.name}"] for host in spec.masters if f"address/{host.name}" in existing
     }
+    for name, old in record.cloud.addresses.items():
+        if name in addresses and addresses[name].address != old:  # someone released the old one
+            machines.move_pin(old, addresses[name].address)
     settings = dataclasses.replace(
         record.cloud,
         load_balancer=existing["load-balancer"].address if "load-balancer" in existing else "",
@@ -77,6 +116,9 @@ def with_fallback_placement(
     Return the cluster with fallback placements for hosts that lacked capacity, or None for other errors or if none is
     left.
     """
+    members = {host.name for host in cluster.spec.hosts if is_control(host) and cluster.record.quorum_formed}
+    if members & _taken_addresses(failure).keys():  # etcd knows them by their address
+        return None
     if (found := next_placement_record(cluster, failure)) is None:
         return None
     record, is_full = found
@@ -93,16 +135,17 @@ def next_placement_record(cluster: DescribedCluster, failure: BaseException) -> 
     crowded = _hosts_without_capacity(failure)
     if cluster.record.cloud is None or not crowded:
         return None
-    settings = cluster.record.cloud
-    for host in cluster.spec.hosts:
-        if host.name in crowded:
+    settings, taken = cluster.record.cloud, _taken_addresses(failure)
+    for host in (host for host in cluster.spec.hosts if host.name in crowded):
+        if host.name in taken:
+            moved = _with_free_address(settings, cluster.spec, host, {*taken[host.name]})
+        else:
             moved = with_next_placement(settings, host, home_zone(settings, host.name))
-            if moved is None:
-                return dataclasses.replace(
-                    cluster.record, cloud=with_preferred_placement(cluster.record.cloud, crowded)
-                ), True
-            settings = moved
-    return dataclasses.replace(cluster.record, cloud=settings), False
+        if moved is None:
+            reset = with_preferred_placement(cluster.record.cloud, crowded)
+            return dataclasses.replace(cluster.record, cloud=_in_their_subnets(reset)), True
+        settings = moved
+    return dataclasses.replace(cluster.record, cloud=_in_their_subnets(settings)), False
 
 
 def _hosts_without_capacity(failure: BaseException) -> set[str]:
@@ -115,11 +158,36 @@ def _hosts_without_capacity(failure: BaseException) -> set[str]:
     return set().union(*found) if all(found) else set()
 
 
-def _lacks_endpoints(cluster: DescribedCluster) -> bool:
-    settings = cluster.record.cloud
-    if settings is None:
-        return False
-    masters = {host.name for host in cluster.spec.masters}
-    has_addresses = not settings.is_public or masters == settings.addresses.keys()
-    lacks_balancer = not settings.load_balancer and has_load_balancer(cluster.spec.provider, settings, len(masters))
-    return not settings.is_prepared or not has_addresses or lacks_balancer
+def _with_free_address(
+    settings: CloudSettings, spec: ClusterSpec, host: HostSpec, taken: Set[str]
+) -> CloudSettings | None:
+    """
+    Return settings that give the host another address of its subnet, or None if there is none.
+
+    Hosts are numbered from both ends of a subnet, so addresses near its middle are the last that they need.
+    """
+    subnet = ipaddress.ip_network(zone_networks(settings)[host.labels[ZONE_LABEL]])
+    used = {*taken, *settings.address_of_host.values(), *(one.address for one in spec.hosts)}
+    middle = subnet.num_addresses // 2
+    for index in itertools.chain(range(middle, FIRST_HOST, -1), range(middle, subnet.num_addresses - 1)):
+        if (address := str(subnet[index])) not in used:
+            return dataclasses.replace(settings, address_of_host={**settings.address_of_host, host.name: address})
+    return None
+
+
+def _taken_addresses(failure: BaseException) -> dict[str, Collection[str]]:
+    """Return the hosts whose address was taken, each with the addresses that are in use in its subnet."""
+    if isinstance(failure, BaseExceptionGroup):
+        return {host: used for one in failure.exceptions for host, used in _taken_addresses(one).items()}
+    return dict(failure.taken) if isinstance(failure, CapacityError) else {}
+
+
+def _in_their_subnets(settings: CloudSettings) -> CloudSettings:
+    """Drop the substitute addresses of hosts that moved to another zone."""
+    subnets = {zone: ipaddress.ip_network(text) for zone, text in zone_networks(settings).items()}
+    kept = {
+        host: address
+        for host, address in settings.address_of_host.items()
+        if ipaddress.ip_address(address) in subnets[settings.zone_of_host.get(host) or home_zone(settings, host)]
+    }
+    return dataclasses.replace(settings, address_of_host=kept)

@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from provisioner.machines.aws.cluster_resources import API_PORT
-from provisioner.machines.aws.session import Session, translate_errors
+from provisioner.machines.aws.observe import API_PORT
+from provisioner.machines.aws.session import Session, every, translate_errors
 from provisioner.machines.cloud.driver import ExistingResource
 
 SSH_PORT = 22
@@ -23,21 +23,21 @@ class AccessDiff(NamedTuple):
 
 
 def admin_access_diffs(
-    session: Session, existing: Mapping[str, ExistingResource], admins: Collection[str], inside: str
+    session: Session, existing: Mapping[str, ExistingResource], admins: Collection[str], inside: Collection[str]
 ) -> Iterator[AccessDiff]:
     """
-    Yield the rule changes per group and port. `inside`, the cluster network, always reaches the API. Raises CloudError.
+    Yield the rule changes per group and port. The networks `inside` always reach the API. Raises CloudError.
     """
     groups = {which: existing[f"group/{which}"].id for which, _ in _ADMIN_PORTS if f"rules/{which}" in existing}
     if not groups:
         return
     with translate_errors("read security group rules"):
-        reported = session.ec2.describe_security_groups(GroupIds=[*groups.values()])["SecurityGroups"]
+        reported = every(session.ec2, "describe_security_groups", "SecurityGroups", GroupIds=[*groups.values()])
     rules = {group["GroupId"]: group["IpPermissions"] for group in reported}
     for which, port in _ADMIN_PORTS:
         if (group := groups.get(which)) is None:
             continue
-        wanted = {*admins, *([inside] if port == API_PORT else ())}
+        wanted = {*admins, *(inside if port == API_PORT else ())}
         have = {
             network["CidrIp"]
             for rule in rules[group]

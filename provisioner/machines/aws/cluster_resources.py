@@ -10,6 +10,7 @@ Security groups:
 """
 
 import functools
+import ipaddress
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -30,8 +31,13 @@ from inventory.sources.cloud import (
 )
 from inventory.sources.placement import placement_of
 from provisioner.machines.aws import nat
+from provisioner.machines.aws.group_rules import wanted_rules
+from provisioner.machines.aws.identity import control_policy, policy_text
+from provisioner.machines.aws.names import CURRENT
+from provisioner.machines.aws.observe import API_PORT
 from provisioner.machines.cloud.driver import CloudResource
 from provisioner.machines.cloud.first_boot import user_data
+from provisioner.machines.cloud.options import admin_networks
 
 KINDS = (
     "vpc", "gateway", "gateway-attached", "subnet", *nat.KINDS, "way-out", "group", "rules", "key", "address",
@@ -41,7 +47,6 @@ KINDS = (
 """Resource kinds in creation order. On removal, a master is deregistered before it is terminated."""
 
 ROOT_GIB = 20
-API_PORT = 6443
 _FRAGMENTS = {"protocol": "icmp", "ports": (3, 4), "from_networks": (ANYWHERE,)}
 """ICMP "fragmentation needed". Without it, large packets are dropped silently."""
 
@@ -54,13 +59,13 @@ def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudR
             CloudResource(f"group/{name}", {"cluster": spec.name})
             for name in ("members", "control", "workers", "entry")
         ),
-        *(CloudResource(f"rules/{name}", {"rules": rules}) for name, rules in _rules(spec, settings).items()),
+        *(_rules_resource(name, rules) for name, rules in _rules(spec, settings).items()),
         CloudResource("key"),
     ]
     if settings.control_role == MADE:
         cloud_resources += [
             CloudResource("role"),
-            CloudResource("role-policy"),
+            CloudResource("role-policy", needs=frozenset([policy_text(control_policy(settings.cluster_id))])),
             CloudResource("profile"),
             CloudResource("role-in-profile"),
         ]
@@ -75,7 +80,7 @@ def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudR
             *(CloudResource(f"registered/{host.address}", {"port": API_PORT}) for host in masters),
         ]
     if settings.dns_name:
-        cloud_resources.append(CloudResource("name", {"name": settings.dns_name}))
+        cloud_resources.append(CloudResource("name", {"name": settings.dns_name}, frozenset([CURRENT])))
     return cloud_resources
 
 
@@ -87,7 +92,11 @@ def _own_network(settings: CloudSettings) -> list[CloudResource]:
     ]
     if settings.way_out == InternetAccess.NONE:
         return cloud_resources
-    cloud_resources += [CloudResource("gateway"), CloudResource("gateway-attached"), CloudResource("way-out")]
+    cloud_resources += [
+        CloudResource("gateway"),
+        CloudResource("gateway-attached"),
+        CloudResource("way-out", needs=frozenset(["active"])),
+    ]
     if settings.way_out == InternetAccess.NAT:
         cloud_resources += nat.nat_resources(settings.zones[0], nat_network(settings))
     return cloud_resources
@@ -120,10 +129,10 @@ def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) ->
     }
     cloud_resources = [CloudResource(f"machine/{host.name}", made)]
     if settings.is_public and host.serves_api:
-        cloud_resources.append(CloudResource(f"address-of/{host.name}"))
+        cloud_resources.append(CloudResource(f"address-of/{host.name}", needs_running=True))
     if settings.control_role and host.has(Role.CONTROL_PLANE):
         profile = "" if settings.control_role == MADE else settings.control_role
-        cloud_resources.append(CloudResource(f"role-of/{host.name}", {"profile": profile}))
+        cloud_resources.append(CloudResource(f"role-of/{host.name}", {"profile": profile}, needs_running=True))
     return cloud_resources
 
 
@@ -132,10 +141,24 @@ def _etcd_disk() -> str:
     return Path(__file__).with_name("etcd_disk.sh").read_text()
 
 
+def inside_networks(settings: CloudSettings) -> list[str]:
+    """Return the VPC's primary block, and the cluster's subnets that are in its other blocks."""
+    primary = ipaddress.IPv4Network(settings.network)
+    subnets = settings.given.networks.values() if settings.given else ()
+    return [settings.network, *(one for one in subnets if not ipaddress.IPv4Network(one).subnet_of(primary))]
+
+
+def _rules_resource(group: str, rules: Sequence[Mapping[str, Any]]) -> CloudResource:
+    """The networks that reach SSH and the API are compared separately, because extra ones are revoked."""
+    admin = [(port, port) for port in (22, API_PORT)]
+    fixed = [rule for rule in rules if not ("from_networks" in rule and rule["ports"] in admin)]
+    return CloudResource(f"rules/{group}", {"rules": rules}, frozenset(wanted_rules(fixed)))
+
+
 def _rules(spec: ClusterSpec, settings: CloudSettings) -> Mapping[str, Sequence[Mapping[str, Any]]]:
-    admins = settings.admin_cidrs
+    admins = admin_networks(settings.admin_cidrs)
     ssh = [{"protocol": "tcp", "ports": (22, 22), "from_networks": admins}] if admins else []
-    api = {"protocol": "tcp", "ports": (API_PORT, API_PORT), "from_networks": tuple({*admins, settings.network})}
+    api = {"protocol": "tcp", "ports": (API_PORT, API_PORT), "from_networks": (*admins, *inside_networks(settings))}
     serves_names = spec.federation is not None and spec.federation.serves_zone
     names = [{"protocol": one, "ports": (53, 53), "from_networks": (ANYWHERE,)} for one in ("tcp", "udp")]
     return {
@@ -146,6 +169,7 @@ def _rules(spec: ClusterSpec, settings: CloudSettings) -> Mapping[str, Sequence[
             {"protocol": "udp", "ports": (0, 65535), "from_groups": ("workers",)},
             _FRAGMENTS,
             api,
+            {"protocol": "tcp", "ports": (API_PORT, API_PORT), "from_groups": ("entry",)},
             *ssh,
             *(names if serves_names else ()),
         ),

@@ -7,20 +7,31 @@ from typing import Any
 from inventory.sources.cloud import MADE, CloudSettings
 from provisioner.machines.aws import leftover_resources, nat
 from provisioner.machines.aws.admin_access import admin_access_diffs, apply_access_diff
-from provisioner.machines.aws.cluster_resources import KINDS
+from provisioner.machines.aws.cluster_resources import KINDS, inside_networks
+from provisioner.machines.aws.group_rules import permission_of, wanted_rules
 from provisioner.machines.aws.identity import Identities, observe_given, observe_identity
+from provisioner.machines.aws.images import require_image
+from provisioner.machines.aws.instances import launch
 from provisioner.machines.aws.leftover_resources import is_gone
-from provisioner.machines.aws.names import make_name, observe_name, remove_name
+from provisioner.machines.aws.names import ApiName
 from provisioner.machines.aws.observe import CLUSTER_TAG, THING_TAG, main_table, observe, own_name
+from provisioner.machines.aws.permissions import missing_permissions
 from provisioner.machines.aws.quotas import find_shortages
 from provisioner.machines.aws.session import Session, code_of, translate_errors
+from provisioner.machines.cloud.changes import lacking
 from provisioner.machines.cloud.costs import monthly_cost
-from provisioner.machines.cloud.driver import CloudResource, ExistingResource, Leftover, Volume
+from provisioner.machines.cloud.driver import (
+    CloudResource,
+    DeniedError,
+    ExistingResource,
+    Leftover,
+    NotYetError,
+    Volume,
+)
 
 Existing = Mapping[str, ExistingResource]
 Call = Callable[[CloudResource, Existing, str], ExistingResource]
 
-ETCD_DEVICE = "/dev/sdf"
 _RESOURCES = {
     "vpc": "vpc",
     "gateway": "internet-gateway",
@@ -42,9 +53,11 @@ class AwsDriver:
     def __init__(self, session: Session, cluster: str, settings: CloudSettings, key: Path) -> None:
         """`key` is the private key that machines accept; the public key is next to it."""
         self._session, self._ec2, self._elb = session, session.ec2, session.elb
+        self._once = session.ec2_once
         self._cluster, self._cluster_id, self._key = cluster, settings.cluster_id, key
         self._control_role, self._identities = settings.control_role, Identities(session, settings.cluster_id)
-        self._dns_name, self._network = settings.dns_name, settings.network
+        self._inside = inside_networks(settings)
+        self._name = ApiName(session, settings) if settings.dns_name else None
         self._given: dict[str, ExistingResource] = {}
         if given := settings.given:
             self._given["vpc"] = ExistingResource(given.vpc, is_given=True)
@@ -54,9 +67,9 @@ class AwsDriver:
 
     def observe(self) -> dict[str, ExistingResource]:
         found = observe(self._session, self._cluster_id) | self._given
-        if self._dns_name:
+        if self._name:
             with translate_errors("list DNS records"):
-                found |= observe_name(self._session, self._dns_name, found)
+                found |= self._name.observe(found)
         with translate_errors("list IAM roles"):
             if self._control_role == MADE:
                 found |= observe_identity(self._session, self._cluster_id)
@@ -82,7 +95,6 @@ class AwsDriver:
             "listener": self._listener,
             "machine": self._machine,
             "address-of": self._associate,
-            "name": lambda _, existing, __: make_name(self._session, self._dns_name, existing),
             "role": lambda resource, _, __: self._identities.role(self._tags(resource)),
             "role-policy": lambda _, __, ___: self._identities.policy(),
             "profile": lambda resource, _, __: self._identities.profile(self._tags(resource)),
@@ -93,7 +105,14 @@ class AwsDriver:
             if resource.kind in nat.KINDS:
                 tags = self._tag_specifications(resource) if resource.kind in nat.RESOURCES else []
                 return nat.make_nat(self._session, resource, existing, token, tags)
+            if self._name and resource.kind == "name":
+                return self._name.make(existing)
             return calls[resource.kind](resource, existing, token)
+
+    def update(self, resource: CloudResource, existing: Existing) -> None:
+        if resource.kind == "way-out":  # its gateway was deleted
+            self.remove(resource.name, existing)
+        self.make(resource, existing, "")
 
     def _tags(self, resource: CloudResource) -> list[dict[str, str]]:
         tags = {
@@ -112,13 +131,13 @@ class AwsDriver:
     # --- creation ---
 
     def _vpc(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._ec2.create_vpc(
+        made = self._once.create_vpc(
             CidrBlock=resource.settings["network"], TagSpecifications=self._tag_specifications(resource)
         )
         return ExistingResource(made["Vpc"]["VpcId"])
 
     def _gateway(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._ec2.create_internet_gateway(TagSpecifications=self._tag_specifications(resource))
+        made = self._once.create_internet_gateway(TagSpecifications=self._tag_specifications(resource))
         return ExistingResource(made["InternetGateway"]["InternetGatewayId"])
 
     def _attach_gateway(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
@@ -126,7 +145,9 @@ class AwsDriver:
         return ExistingResource(existing["vpc"].id)
 
     def _open_way_out(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        table = main_table(self._session, existing["vpc"].id)["RouteTableId"]
+        table = main_table(self._session, existing["vpc"].id).get("RouteTableId")
+        if table is None:
+            raise NotYetError("the VPC has no route table", why="AWS does not list it yet", next_step="Run again.")
         through = {"GatewayId": existing["gateway"].id}
         if "nat" in existing:
             nat.wait_available(self._session, existing["nat"].id)
@@ -155,16 +176,9 @@ class AwsDriver:
 
     def _rules(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         group = existing[f"group/{resource.name.partition('/')[2]}"].id
-        permissions = []
-        for rule in resource.settings["rules"]:
-            one: dict[str, Any] = {"IpProtocol": rule["protocol"]}
-            if "ports" in rule:
-                one["FromPort"], one["ToPort"] = rule["ports"]
-            if rule.get("from_networks"):
-                one["IpRanges"] = [{"CidrIp": network} for network in sorted(rule["from_networks"])]
-            if rule.get("from_groups"):
-                one["UserIdGroupPairs"] = [{"GroupId": existing[f"group/{name}"].id} for name in rule["from_groups"]]
-            permissions.append(one)
+        rules = lacking(resource, existing) or wanted_rules(resource.settings["rules"])
+        ids = {name: found.id for name, found in existing.items()}
+        permissions = [permission_of(rule, ids) for rule in sorted(rules)]
         self._ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=permissions)
         return ExistingResource(group)
 
@@ -177,7 +191,7 @@ class AwsDriver:
         return ExistingResource(name)
 
     def _address(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._ec2.allocate_address(Domain="vpc", TagSpecifications=self._tag_specifications(resource))
+        made = self._once.allocate_address(Domain="vpc", TagSpecifications=self._tag_specifications(resource))
         return ExistingResource(made["AllocationId"], address=made["PublicIp"])
 
     def _load_balancer(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
@@ -222,44 +236,7 @@ class AwsDriver:
         return ExistingResource(made["Listeners"][0]["ListenerArn"])
 
     def _machine(self, resource: CloudResource, existing: Existing, token: str) -> ExistingResource:
-        wanted = resource.settings
-        interface = {
-            "DeviceIndex": 0,
-            "SubnetId": existing[f"subnet/{wanted['zone']}"].id,
-            "PrivateIpAddress": wanted["address"],
-            "Groups": [existing[f"group/{name}"].id for name in wanted["groups"]],
-            "DeleteOnTermination": True,
-            "AssociatePublicIpAddress": wanted["has_public_address"],
-        }
-        made = self._session.ec2_once.run_instances(
-            ClientToken=token,
-            ImageId=wanted["image"],
-            InstanceType=wanted["type"],
-            KeyName=existing["key"].id,
-            MinCount=1,
-            MaxCount=1,
-            NetworkInterfaces=[interface],
-            UserData=wanted["user_data"],
-            **({"InstanceMarketOptions": {"MarketType": "spot"}} if wanted["spot"] else {}),
-            # Pods are one hop farther away, so they cannot reach the metadata service.
-            MetadataOptions={"HttpTokens": "required", "HttpPutResponseHopLimit": 1},
-            BlockDeviceMappings=self._disks(wanted["image"], wanted["gib"], wanted["etcd_gib"]),
-            TagSpecifications=self._tag_specifications(resource, "volume"),
-        )["Instances"][0]
-        return ExistingResource(made["InstanceId"], "pending")
-
-    def _disks(self, image: str, gib: int, etcd_gib: int) -> list[dict[str, Any]]:
-        """
-        Return the disks. The root disk is deleted with the instance; the etcd disk is kept until the cluster is
-        destroyed.
-        """
-        root = self._ec2.describe_images(ImageIds=[image])["Images"][0]["RootDeviceName"]
-        sizes = {root: gib} | ({ETCD_DEVICE: etcd_gib} if etcd_gib else {})
-        disk = {"VolumeType": "gp3", "Encrypted": True}
-        return [
-            {"DeviceName": device, "Ebs": {**disk, "VolumeSize": size, "DeleteOnTermination": device == root}}
-            for device, size in sizes.items()
-        ]
+        return launch(self._session, resource, existing, token, self._tag_specifications(resource, "volume"))
 
     def _associate(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         host = resource.name.partition("/")[2]
@@ -273,12 +250,11 @@ class AwsDriver:
 
     def admits(self, networks: Collection[str], existing: Existing) -> bool:
         return not any(
-            one.missing or one.unexpected
-            for one in admin_access_diffs(self._session, existing, networks, self._network)
+            one.missing or one.unexpected for one in admin_access_diffs(self._session, existing, networks, self._inside)
         )
 
     def admit(self, networks: Collection[str], existing: Existing) -> None:
-        for diff in admin_access_diffs(self._session, existing, networks, self._network):
+        for diff in admin_access_diffs(self._session, existing, networks, self._inside):
             apply_access_diff(self._session, diff)
 
     def monthly_cost(self, cloud_resources: Sequence[CloudResource]) -> str:
@@ -308,7 +284,7 @@ class AwsDriver:
             "address-of": lambda: ec2.disassociate_address(AssociationId=found.id),
             **{one: lambda: nat.remove_nat(self._session, kind, found.id) for one in nat.KINDS},
             "role-of": lambda: None,  # deleted with the instance
-            "name": lambda: remove_name(self._session, self._dns_name, there),
+            "name": lambda: self._name.remove(there) if self._name else None,
         }
         with translate_errors(f"remove {name}"):
             try:
@@ -330,6 +306,27 @@ class AwsDriver:
         if known:
             self._ec2.revoke_security_group_ingress(GroupId=group, IpPermissions=known)
 
+    # --- checks before creation ---
+
+    def check(self, cloud_resources: Sequence[CloudResource], existing: Existing) -> None:
+        kinds = {resource.kind for resource in cloud_resources}
+        is_new = all(found.is_given for found in existing.values())
+        if is_new and (denied := missing_permissions(self._session, self._cluster_id, kinds)):
+            for_role = all(action.startswith("iam:") or "IamInstanceProfile" in action for action in denied)
+            raise DeniedError(
+                "the AWS credentials lack permissions",
+                why=f"they are not allowed {', '.join(denied)}",
+                next_step="Grant them the policy in docs/aws.md"
+                + (", or use --control-role none." if for_role else ", then run again."),
+            )
+        for image in sorted({one.settings["image"] for one in cloud_resources if one.kind == "machine"}):
+            require_image(self._session, image)
+        if self._name and "name" in kinds:
+            with translate_errors("list DNS records"):
+                self._name.require_free()
+        for profile in sorted({one.settings["profile"] for one in cloud_resources if one.kind == "role-of"} - {""}):
+            self._identities.require_profile(profile)
+
     def shortages(self, cloud_resources: Sequence[CloudResource]) -> Sequence[str]:
         return find_shortages(self._session, cloud_resources)
 
@@ -337,8 +334,8 @@ class AwsDriver:
 
     def leftovers(self, existing: Existing) -> Sequence[Leftover]:
         # Disks of recently terminated instances may still be attached.
-        every = leftover_resources.own_disks(self._session, self._cluster_id, ("available", "in-use"))
-        disks = [Leftover("volume", one.id) for one in every]
+        own = leftover_resources.own_disks(self._session, self._cluster_id, ("available", "in-use"))
+        disks = [Leftover("volume", one.id) for one in own]
         if "vpc" not in existing:
             return disks
         vpc = existing["vpc"]

@@ -10,11 +10,14 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from provisioner.machines.aws.observe import CLUSTER_TAG, own_name
-from provisioner.machines.aws.session import Session, code_of
+from provisioner.errors import InventoryError
+from provisioner.machines.aws.observe import own_name
+from provisioner.machines.aws.session import Session, code_of, every, ignoring, translate_errors
 from provisioner.machines.cloud.driver import TERMINATING_STATES, CloudResource, ExistingResource
+from provisioner.machines.cloud.retries import Backoff
 
-PROPAGATION_TIMEOUT = 120.0  # seconds until a new instance profile can be attached
+_PROPAGATION = Backoff(timeout=120.0, interval=2.0)
+"""How long it takes until a new instance profile can be attached."""
 _NOT_YET = ("InvalidParameterValue", "IncorrectState", "IncorrectInstanceState")
 _TRUST = {
     "Version": "2012-10-17",
@@ -27,12 +30,8 @@ class Identities:
     """Manages one cluster's IAM role and instance profile."""
 
     def __init__(self, session: Session, cluster_id: str) -> None:
-        self._iam, self._ec2, self._cluster_id, self._name = (
-            session.iam,
-            session.ec2,
-            cluster_id,
-            own_name(cluster_id),
-        )
+        self._session, self._iam, self._ec2 = session, session.iam, session.ec2
+        self._cluster_id, self._name = cluster_id, own_name(cluster_id)
 
     def role(self, tags: list[dict[str, str]]) -> ExistingResource:
         self._iam.create_role(RoleName=self._name, AssumeRolePolicyDocument=json.dumps(_TRUST), Tags=tags)
@@ -55,15 +54,25 @@ class Identities:
         """Attach the profile to a master, retrying until the instance runs and IAM has propagated the profile."""
         machine = existing[f"machine/{resource.name.partition('/')[2]}"].id
         profile = {"Name": resource.settings["profile"] or self._name}
-        deadline = time.monotonic() + PROPAGATION_TIMEOUT
-        while True:
-            try:
+        for pause in _PROPAGATION.pauses():
+            with ignoring(*_NOT_YET):
                 self._ec2.associate_iam_instance_profile(IamInstanceProfile=profile, InstanceId=machine)
                 return ExistingResource(machine)
-            except Exception as error:
-                if code_of(error) not in _NOT_YET or time.monotonic() > deadline:
-                    raise
-            time.sleep(2)
+            if observe_given(self._session, {resource.name: ExistingResource(machine)}):  # an earlier call succeeded
+                return ExistingResource(machine)
+            time.sleep(pause)
+        self._ec2.associate_iam_instance_profile(IamInstanceProfile=profile, InstanceId=machine)
+        return ExistingResource(machine)
+
+    def require_profile(self, name: str) -> None:
+        """Raise InventoryError if the user's profile does not exist. The credentials may not be allowed to read it."""
+        with translate_errors("read the instance profile"), ignoring("AccessDenied"):
+            if not _get_or_none(lambda: self._iam.get_instance_profile(InstanceProfileName=name)):
+                raise InventoryError(
+                    f"the instance profile {name} does not exist",
+                    why="IAM has no profile with that name in this account",
+                    next_step="Specify another with --control-role, or omit the option to have a role created.",
+                )
 
     def remove(self, kind: str) -> None:
         name = self._name
@@ -78,10 +87,15 @@ class Identities:
 
 
 def control_policy(cluster_id: str) -> dict[str, Any]:
-    """Return the role's policy. Where AWS supports it, writes are limited to resources with the cluster's tag."""
+    """Return the role's policy. It allows changes only to the cluster's Service load balancers and node ports."""
     text = Path(__file__).with_name("control_policy.json").read_text()
-    policy: dict[str, Any] = json.loads(text.replace("CLUSTER_TAG", CLUSTER_TAG).replace("CLUSTER_ID", cluster_id))
+    policy: dict[str, Any] = json.loads(text.replace("CLUSTER_ID", cluster_id))
     return policy
+
+
+def policy_text(policy: Mapping[str, Any]) -> str:
+    """Return a policy in a form that can be compared."""
+    return json.dumps(policy, sort_keys=True)
 
 
 def observe_identity(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
@@ -89,8 +103,11 @@ def observe_identity(session: Session, cluster_id: str) -> dict[str, ExistingRes
     name, found = own_name(cluster_id), {}
     if _get_or_none(lambda: session.iam.get_role(RoleName=name)):
         found["role"] = ExistingResource(name)
-        if session.iam.list_role_policies(RoleName=name)["PolicyNames"]:
+        if _POLICY in every(session.iam, "list_role_policies", "PolicyNames", RoleName=name):
             found["role-policy"] = ExistingResource(name)
+            with ignoring("AccessDenied"):  # the operator's policy of earlier releases lacks this call
+                document = session.iam.get_role_policy(RoleName=name, PolicyName=_POLICY)["PolicyDocument"]
+                found["role-policy"] = ExistingResource(name, has=frozenset([policy_text(document)]))
     if profile := _get_or_none(lambda: session.iam.get_instance_profile(InstanceProfileName=name)):
         found["profile"] = ExistingResource(name)
         if profile["InstanceProfile"]["Roles"]:

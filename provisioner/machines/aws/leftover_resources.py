@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from provisioner.machines.aws.observe import CLUSTER_TAG, THING_TAG, own_name
-from provisioner.machines.aws.session import Session, code_of, translate_errors
+from provisioner.machines.aws.session import Session, code_of, every, translate_errors
 from provisioner.machines.cloud.costs import volume_cost
 from provisioner.machines.cloud.driver import Leftover, Volume
 
@@ -67,7 +67,7 @@ def leftovers(session: Session, vpc: str, cluster: str, cluster_id: str) -> list
         arns += [one["TargetGroupArn"] for one in targets if one["TargetGroupName"] != own]
         tags = _tags(elb, arns)
         foreign = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": "tag:elbv2.k8s.aws/cluster", "Values": [cluster]}]
-        groups = session.ec2.describe_security_groups(Filters=foreign)["SecurityGroups"] if cluster else []
+        groups = every(session.ec2, "describe_security_groups", "SecurityGroups", Filters=foreign) if cluster else []
     owned = [arn for arn in arns if _is_of(tags.get(arn, {}), cluster, cluster_id)]
     found = [Leftover("targets" if ":targetgroup/" in arn else "load-balancer", arn) for arn in owned]
     return [*found, *(Leftover("group", one["GroupId"]) for one in groups)]
@@ -93,6 +93,7 @@ _GONE = (
     "LoadBalancerNotFound",
     "TargetGroupNotFound",
     "ListenerNotFound",
+    "NatGatewayNotFound",
     "Gateway.NotAttached",
     "InvalidTarget",
     "NoSuchEntity",

@@ -8,8 +8,9 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from provisioner.machines.aws.session import Session
+from provisioner.machines.aws.session import Session, every, ignoring
 from provisioner.machines.cloud.driver import CloudError, CloudResource, ExistingResource
+from provisioner.machines.cloud.retries import Backoff
 
 KINDS = ("nat-subnet", "nat-table", "nat-table-way", "nat-table-of", "nat-address", "nat")
 RESOURCES = {"nat-subnet": "subnet", "nat-table": "route-table", "nat-address": "elastic-ip", "nat": "natgateway"}
@@ -27,30 +28,31 @@ def nat_resources(zone: str, network: str) -> list[CloudResource]:
 def observe_nat(session: Session, filters: list[dict[str, Any]]) -> dict[str, ExistingResource]:
     """Return the NAT route table and gateway. The subnet and address are observed with the other resources."""
     found: dict[str, ExistingResource] = {}
-    for table in session.ec2.describe_route_tables(Filters=filters)["RouteTables"]:
+    for table in every(session.ec2, "describe_route_tables", "RouteTables", Filters=filters):
         found["nat-table"] = ExistingResource(table["RouteTableId"])
         if any(route.get("DestinationCidrBlock") == _ANYWHERE for route in table["Routes"]):
             found["nat-table-way"] = ExistingResource(table["RouteTableId"])
         for one in table.get("Associations", ()):
             found["nat-table-of"] = ExistingResource(one["RouteTableAssociationId"])
-    for nat in session.ec2.describe_nat_gateways(Filter=filters)["NatGateways"]:
+    for nat in every(session.ec2, "describe_nat_gateways", "NatGateways", Filter=filters):
         if nat["State"] in ("pending", "available"):
             found["nat"] = ExistingResource(nat["NatGatewayId"])
+        else:  # its successor needs a new token
+            found.setdefault("nat", ExistingResource(nat["NatGatewayId"], "gone"))
     return found
 
 
 def make_nat(
     session: Session, resource: CloudResource, existing: Mapping[str, ExistingResource], token: str, tags: Tags
 ) -> ExistingResource:
-    ec2 = session.ec2
+    ec2, once = session.ec2, session.ec2_once
     if resource.kind == "nat-subnet":
         placed = {"AvailabilityZone": resource.settings["zone"], "CidrBlock": resource.settings["network"]}
         made = ec2.create_subnet(VpcId=existing["vpc"].id, TagSpecifications=tags, **placed)
         return ExistingResource(made["Subnet"]["SubnetId"])
     if resource.kind == "nat-table":
-        return ExistingResource(
-            ec2.create_route_table(VpcId=existing["vpc"].id, TagSpecifications=tags)["RouteTable"]["RouteTableId"]
-        )
+        made = once.create_route_table(VpcId=existing["vpc"].id, TagSpecifications=tags)
+        return ExistingResource(made["RouteTable"]["RouteTableId"])
     if resource.kind == "nat-table-way":
         table = existing["nat-table"].id
         ec2.create_route(RouteTableId=table, DestinationCidrBlock=_ANYWHERE, GatewayId=existing["gateway"].id)
@@ -59,7 +61,7 @@ def make_nat(
         made = ec2.associate_route_table(RouteTableId=existing["nat-table"].id, SubnetId=existing["nat-subnet"].id)
         return ExistingResource(made["AssociationId"])
     if resource.kind == "nat-address":
-        return ExistingResource(ec2.allocate_address(Domain="vpc", TagSpecifications=tags)["AllocationId"])
+        return ExistingResource(once.allocate_address(Domain="vpc", TagSpecifications=tags)["AllocationId"])
     made = ec2.create_nat_gateway(
         ClientToken=token,
         SubnetId=existing["nat-subnet"].id,
@@ -90,17 +92,19 @@ def remove_nat(session: Session, kind: str, id_: str) -> None:
 
 
 def _wait(session: Session, nat: str, wanted: str) -> None:
-    deadline = time.monotonic() + GATEWAY_TIMEOUT
+    pauses = Backoff(GATEWAY_TIMEOUT, 2.0).pauses()
     while True:
-        known = session.ec2.describe_nat_gateways(NatGatewayIds=[nat])["NatGateways"]
+        known = []
+        with ignoring("NatGatewayNotFound"):  # not yet, or no longer
+            known = session.ec2.describe_nat_gateways(NatGatewayIds=[nat])["NatGateways"]
         state = known[0]["State"] if known else "deleted"
-        if state == wanted:
+        if state == wanted or (state, wanted) == ("failed", "deleted"):
             return
-        if state == "failed" or time.monotonic() > deadline:
+        if state == "failed" or (pause := next(pauses, None)) is None:
             why = known[0].get("FailureMessage") if known else ""
             raise CloudError(
                 f"the NAT gateway {nat} is {state}, not {wanted}",
                 why=why or "AWS gave no reason",
                 next_step="Check the gateway in the AWS console, then run again.",
             )
-        time.sleep(2)
+        time.sleep(pause)

@@ -1,13 +1,15 @@
 """Find the AWS resources that have a cluster's tag. Read-only."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
+from provisioner.machines.aws.group_rules import reported_rules
 from provisioner.machines.aws.nat import observe_nat
-from provisioner.machines.aws.session import Session, code_of, translate_errors
+from provisioner.machines.aws.session import Session, code_of, every, translate_errors
 from provisioner.machines.cloud.driver import TERMINATING_STATES, ExistingResource
 
 CLUSTER_TAG, THING_TAG = "hanse/cluster-id", "hanse/thing"
+API_PORT = 6443
 _TAGGED = {
     "describe_vpcs": ("Vpcs", "VpcId"),
     "describe_internet_gateways": ("InternetGateways", "InternetGatewayId"),
@@ -24,9 +26,11 @@ def observe(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     with translate_errors("list the cluster's resources"):
         found: dict[str, ExistingResource] = {}
         for call, (where, key) in _TAGGED.items():
-            for one in _list_tagged(session, call, where, cluster_id):
+            listed = every(session.ec2, call, where, Filters=_filters(cluster_id))
+            names = {one[key]: _name(one) for one in listed}
+            for one in listed:
                 found[_name(one)] = ExistingResource(one[key])
-                found |= _attachments(one)
+                found |= _attachments(one, names)
         found |= _default_route(session, found)
         if "nat-subnet" in found:
             found |= observe_nat(session, _filters(cluster_id))
@@ -44,24 +48,17 @@ def _filters(cluster_id: str) -> list[dict[str, Any]]:
     return [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]}]
 
 
-def _list_tagged(session: Session, call: str, where: str, cluster_id: str) -> Iterator[Mapping[str, Any]]:
-    if not session.ec2.can_paginate(call):
-        yield from getattr(session.ec2, call)(Filters=_filters(cluster_id))[where]
-        return
-    for page in session.ec2.get_paginator(call).paginate(Filters=_filters(cluster_id)):
-        yield from page[where]
-
-
 def _name(one: Mapping[str, Any]) -> str:
     return next((str(tag["Value"]) for tag in one.get("Tags", ()) if tag["Key"] == THING_TAG), "")
 
 
-def _attachments(one: Mapping[str, Any]) -> dict[str, ExistingResource]:
+def _attachments(one: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, ExistingResource]:
     """Return the untagged attachments and rules that belong to a tagged resource."""
     if one.get("Attachments"):
         return {"gateway-attached": ExistingResource(one["Attachments"][0]["VpcId"])}
     if one.get("GroupId") and one.get("IpPermissions"):
-        return {f"rules/{_name(one).partition('/')[2]}": ExistingResource(one["GroupId"])}
+        has = reported_rules(one["IpPermissions"], names)
+        return {f"rules/{_name(one).partition('/')[2]}": ExistingResource(one["GroupId"], has=has)}
     return {}
 
 
@@ -71,13 +68,14 @@ def _default_route(session: Session, found: Mapping[str, ExistingResource]) -> d
         return {}
     table = main_table(session, found["vpc"].id)
     ways = [route for route in table.get("Routes", ()) if route.get("DestinationCidrBlock") == "0.0.0.0/0"]
-    return {"way-out": ExistingResource(table["RouteTableId"])} if ways else {}
+    states = frozenset(route["State"] for route in ways)
+    return {"way-out": ExistingResource(table["RouteTableId"], has=states)} if ways else {}
 
 
 def main_table(session: Session, vpc: str) -> Mapping[str, Any]:
     """Return the VPC's main route table, or an empty mapping if it does not exist yet."""
     wanted = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": "association.main", "Values": ["true"]}]
-    tables: Sequence[Mapping[str, Any]] = session.ec2.describe_route_tables(Filters=wanted)["RouteTables"]
+    tables: Sequence[Mapping[str, Any]] = every(session.ec2, "describe_route_tables", "RouteTables", Filters=wanted)
     return tables[0] if tables else {}
 
 
@@ -95,8 +93,8 @@ def _addresses(session: Session, cluster_id: str) -> dict[str, ExistingResource]
 def _machines(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Return one instance per name: the live one if there is one, otherwise the newest."""
     pages = session.ec2.get_paginator("describe_instances").paginate(Filters=_filters(cluster_id))
-    every = [one for page in pages for reservation in page["Reservations"] for one in reservation["Instances"]]
-    every.sort(key=lambda one: (_state(one) != "gone", _state(one) not in TERMINATING_STATES, one["LaunchTime"]))
+    listed = [one for page in pages for reservation in page["Reservations"] for one in reservation["Instances"]]
+    listed.sort(key=lambda one: (_state(one) != "gone", _state(one) not in TERMINATING_STATES, one["LaunchTime"]))
     return {
         _name(one): ExistingResource(
             one["InstanceId"],
@@ -105,7 +103,7 @@ def _machines(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
             f"aws:///{one['Placement']['AvailabilityZone']}/{one['InstanceId']}",
             token=one.get("ClientToken") or "",
         )
-        for one in every
+        for one in listed
     }
 
 
@@ -121,9 +119,9 @@ def _load_balancer(session: Session, cluster_id: str) -> dict[str, ExistingResou
         session.elb.describe_load_balancers, "LoadBalancers", "LoadBalancerNotFound", name
     ):
         found["load-balancer"] = ExistingResource(balancer["LoadBalancerArn"], address=balancer["DNSName"])
-        listeners = session.elb.describe_listeners(LoadBalancerArn=balancer["LoadBalancerArn"])["Listeners"]
-        if listeners:
-            found["listener"] = ExistingResource(listeners[0]["ListenerArn"])
+        listeners = every(session.elb, "describe_listeners", "Listeners", LoadBalancerArn=balancer["LoadBalancerArn"])
+        if listener := next((one for one in listeners if one["Port"] == API_PORT), None):
+            found["listener"] = ExistingResource(listener["ListenerArn"])
     if targets := _describe_by_name(session.elb.describe_target_groups, "TargetGroups", "TargetGroupNotFound", name):
         found["targets"] = ExistingResource(targets["TargetGroupArn"])
         health = session.elb.describe_target_health(TargetGroupArn=targets["TargetGroupArn"])

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from provisioner.machines.aws.session import Session, translate_errors
+from provisioner.machines.aws.session import Session, every, ignoring, translate_errors
 from provisioner.machines.cloud.driver import CloudResource
 
 
@@ -21,6 +21,11 @@ ADDRESSES = Quota("ec2", "L-0263D0A3", "Elastic IP addresses")
 CPUS = Quota("ec2", "L-1216C47A", "vCPUs of on-demand instances")
 
 
+def is_standard(instance_type: str) -> bool:
+    """Return whether the type counts against CPUS. Families such as G, P, X and Inf have their own quotas."""
+    return instance_type[0] in "acdhimrtz" and not instance_type.startswith(("dl", "hpc", "inf", "mac", "trn"))
+
+
 def shortages(needed: Mapping[Quota, int], used: Mapping[Quota, int], allowed: Mapping[Quota, int]) -> list[str]:
     """Return a message for each quota that would be exceeded. Quotas with unknown limits are ignored. Pure."""
     return [
@@ -36,7 +41,7 @@ def find_shortages(session: Session, cloud_resources: Sequence[CloudResource]) -
     types = [
         resource.settings["type"]
         for resource in cloud_resources
-        if resource.kind == "machine" and not resource.settings["spot"]
+        if resource.kind == "machine" and not resource.settings["spot"] and is_standard(resource.settings["type"])
     ]
     kinds = [resource.kind for resource in cloud_resources]
     addresses = kinds.count("address") + kinds.count("nat-address")
@@ -46,12 +51,12 @@ def find_shortages(session: Session, cloud_resources: Sequence[CloudResource]) -
         return []
     with translate_errors("read quota usage"):
         if types:
-            reported = session.ec2.describe_instance_types(InstanceTypes=sorted(set(types)))["InstanceTypes"]
+            reported = every(session.ec2, "describe_instance_types", "InstanceTypes", InstanceTypes=sorted(set(types)))
             size = {one["InstanceType"]: one["VCpuInfo"]["DefaultVCpus"] for one in reported}
             needed[CPUS] = sum(size[one] for one in types)
         used = {
-            VPCS: len(session.ec2.describe_vpcs()["Vpcs"]),
-            ADDRESSES: len(session.ec2.describe_addresses()["Addresses"]),
+            VPCS: len(every(session.ec2, "describe_vpcs", "Vpcs")),
+            ADDRESSES: sum(not one.get("ServiceManaged") for one in session.ec2.describe_addresses()["Addresses"]),
             CPUS: _cpus_in_use(session),
         }
     return shortages(needed, used, allowed)
@@ -59,13 +64,16 @@ def find_shortages(session: Session, cloud_resources: Sequence[CloudResource]) -
 
 def _limit(session: Session, quota: Quota) -> int | None:
     """Return the limit, or None if access is denied or AWS does not report it."""
-    from botocore.exceptions import ClientError
+    from botocore.exceptions import BotoCoreError, ClientError
 
+    which = {"ServiceCode": quota.service, "QuotaCode": quota.code}
     try:
-        reported = session.quotas.get_service_quota(ServiceCode=quota.service, QuotaCode=quota.code)
-    except ClientError:
+        # The first call fails for a quota that has only its default value.
+        with ignoring("NoSuchResourceException"):
+            return int(session.quotas.get_service_quota(**which)["Quota"]["Value"])
+        return int(session.quotas.get_aws_default_service_quota(**which)["Quota"]["Value"])
+    except (BotoCoreError, ClientError):
         return None
-    return int(reported["Quota"]["Value"])
 
 
 def _cpus_in_use(session: Session) -> int:
@@ -74,6 +82,6 @@ def _cpus_in_use(session: Session) -> int:
     for page in session.ec2.get_paginator("describe_instances").paginate(Filters=running):
         for one in (one for reservation in page["Reservations"] for one in reservation["Instances"]):
             cores = one.get("CpuOptions") or {}
-            if one.get("InstanceLifecycle") != "spot":
+            if one.get("InstanceLifecycle") != "spot" and is_standard(one["InstanceType"]):
                 cpus += int(cores.get("CoreCount", 1)) * int(cores.get("ThreadsPerCore", 1))
     return cpus

@@ -147,22 +147,37 @@ def code_of(error: Exception) -> str:
     return str(response.get("Error", {}).get("Code", ""))
 
 
+class ignoring:  # noqa: N801 - named like contextlib.suppress
+    """Suppress the AWS errors with these codes."""
+
+    def __init__(self, *codes: str) -> None:
+        self._codes = codes
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        return isinstance(error, Exception) and code_of(error) in self._codes
+
+
 @contextlib.contextmanager
 def translate_errors(what: str) -> Iterator[None]:
     """Convert AWS errors into the matching CloudError, keeping the AWS message."""
     from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
+    from botocore.parsers import ResponseParserError
 
     try:
         yield
     except NoCredentialsError as error:
         raise _no_credentials_error(error) from error
-    except (BotoCoreError, ClientError) as error:
+    except (BotoCoreError, ClientError, ResponseParserError) as error:
         next_step = _suggested_fix(code_of(error), getattr(error, "operation_name", ""), str(error))
         raise _error_class(error)(f"cannot {what} on AWS", why=str(error), next_step=next_step) from error
 
 
 def _error_class(error: Exception) -> type[CloudError]:
     from botocore.exceptions import HTTPClientError
+    from botocore.parsers import ResponseParserError
 
     code = code_of(error)
     classes = (
@@ -175,9 +190,16 @@ def _error_class(error: Exception) -> type[CloudError]:
     )
     if found := next((kind for codes, kind in classes if code in codes), None):
         return found
-    status = (getattr(error, "response", None) or {}).get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
-    if status >= _SERVER_ERROR or isinstance(error, HTTPClientError):
+    metadata = (getattr(error, "response", None) or {}).get("ResponseMetadata", {})
+    status = metadata.get("HTTPStatusCode", 0)
+    if (
+        status >= _SERVER_ERROR
+        or metadata.get("RetryAttempts")
+        or isinstance(error, HTTPClientError | ResponseParserError)
+    ):
         return UncertainError
+    if code == "AuthFailure" and getattr(error, "operation_name", "") == "ReleaseAddress":
+        return NotYetError  # the answer while a NAT gateway or an instance is releasing the address
     return RejectedError if status else CloudError
 
 

@@ -1,4 +1,4 @@
-"""Compute which cloud resources are missing and the order in which to delete them. Pure."""
+"""Compute which cloud resources are missing or outdated, and the order in which to delete them. Pure."""
 
 from collections.abc import Mapping, Sequence
 
@@ -12,6 +12,14 @@ def missing(wanted: Sequence[CloudResource], existing: Mapping[str, ExistingReso
         for resource in wanted
         if resource.name not in existing or existing[resource.name].state in TERMINATING_STATES
     ]
+
+
+def lacking(resource: CloudResource, existing: Mapping[str, ExistingResource]) -> frozenset[str]:
+    """Return the parts that an existing resource needs and does not have."""
+    found = existing.get(resource.name)
+    if found is None or found.has is None or found.state in TERMINATING_STATES:
+        return frozenset()
+    return resource.needs - found.has
 
 
 def removal_order(names: Sequence[str], kinds: Sequence[str]) -> list[list[str]]:

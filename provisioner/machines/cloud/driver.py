@@ -45,6 +45,20 @@ class CapacityError(CloudError):
 
     machines: tuple[str, ...] = ()
     """Names of the hosts for which there is no capacity."""
+    taken: Mapping[str, Collection[str]] = {}
+    """For those of them whose private address is taken: the addresses that are in use in their subnet."""
+
+
+class AddressTakenError(CapacityError):
+    """Something else, such as a load balancer, has the machine's private address. Retry with another address."""
+
+    def __init__(self, address: str, holder: str, in_use: Collection[str]) -> None:
+        super().__init__(
+            f"the private address {address} is in use",
+            why=f"{holder} has it",
+            next_step="Free the address, or replace the host with `provision nodes replace`.",
+        )
+        self.address, self.in_use = address, in_use
 
 
 TERMINATING_STATES = ("leaving", "gone")
@@ -58,6 +72,10 @@ class CloudResource:
     name: str
     """`KIND` or `KIND/WHICH`."""
     settings: Mapping[str, Any] = field(default_factory=dict)
+    needs: frozenset[str] = frozenset()
+    """Parts that can be lost or become outdated while the resource exists, such as firewall rules."""
+    needs_running: bool = False
+    """Whether it is an attachment that the cloud rejects until the host's machine runs."""
 
     @property
     def kind(self) -> str:
@@ -80,6 +98,8 @@ class ExistingResource:
     """Whether it existed before the cluster and must be kept."""
     token: str = ""
     """The idempotency token that created a machine, if the cloud supports tokens."""
+    has: frozenset[str] | None = None
+    """The parts that were observed, to compare with `CloudResource.needs`. None if they are unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +133,9 @@ class CloudDriver(Protocol):
     def make(self, resource: CloudResource, existing: Mapping[str, ExistingResource], token: str) -> ExistingResource:
         """Create a resource. Idempotent for the same token, if the cloud supports tokens. Raises CloudError."""
 
+    def update(self, resource: CloudResource, existing: Mapping[str, ExistingResource]) -> None:
+        """Restore the parts that an existing resource lacks. Raises CloudError."""
+
     def admits(self, networks: Collection[str], existing: Mapping[str, ExistingResource]) -> bool:
         """Return whether exactly these networks may reach SSH and the API. True if no firewall exists yet."""
 
@@ -130,6 +153,9 @@ class CloudDriver(Protocol):
 
     def shortages(self, cloud_resources: Sequence[CloudResource]) -> Sequence[str]:
         """Return a message for each account quota that creating these resources would exceed. Raises CloudError."""
+
+    def check(self, cloud_resources: Sequence[CloudResource], existing: Mapping[str, ExistingResource]) -> None:
+        """Raise ProvisionError if these resources cannot be created, quotas aside. Changes nothing."""
 
     def leftovers(self, existing: Mapping[str, ExistingResource]) -> Sequence[Leftover]:
         """Return the leftover resources except volumes, in deletion order. Raises CloudError."""

@@ -17,25 +17,28 @@ from inventory.model import HostSpec
 from provisioner.errors import ProvisionError
 from provisioner.journal import Journal, JournalEntry
 from provisioner.machines.base import MachineState, Report
-from provisioner.machines.cloud.changes import missing, removal_order
+from provisioner.machines.cloud.billing import billed_resources
+from provisioner.machines.cloud.changes import lacking, missing, removal_order
 from provisioner.machines.cloud.driver import (
     TERMINATING_STATES,
+    AddressTakenError,
     CapacityError,
     CloudDriver,
     CloudError,
     CloudResource,
-    DeniedError,
     ExistingResource,
     InUseError,
     NotYetError,
+    RejectedError,
     SpentTokenError,
     UncertainError,
     Volume,
 )
+from provisioner.machines.cloud.retries import Backoff
 from provisioner.machines.programs import require_ssh
 from provisioner.machines.ssh_keys import ensure_key, ensure_operator_key
 from provisioner.state import ClusterHome
-from provisioner.transports.host_keys import with_pin, without_pin
+from provisioner.transports.host_keys import pins_of, with_pin, without_pin
 
 MACHINE = "machine"
 """The resource kind of a host."""
@@ -50,6 +53,18 @@ _STATES = {"running": MachineState.RUNNING, "pending": MachineState.RUNNING, "st
 
 def admin_access_message(networks: Collection[str]) -> str:
     return f"allow access only from {', '.join(sorted(networks)) or 'inside the cluster network'}"
+
+
+def _raise_failures(results: Mapping[str, ExistingResource | BaseException]) -> None:
+    """Raise the first failure other than a spent token. A capacity error lists all affected hosts."""
+    for one in results.values():
+        if isinstance(one, BaseException) and not isinstance(one, CapacityError | SpentTokenError):
+            raise one
+    crowded = {name.partition("/")[2]: one for name, one in results.items() if isinstance(one, CapacityError)}
+    for first in crowded.values():
+        first.machines = tuple(crowded)
+        first.taken = {host: one.in_use for host, one in crowded.items() if isinstance(one, AddressTakenError)}
+        raise first
 
 
 class CloudMachines:
@@ -81,13 +96,20 @@ class CloudMachines:
         self._ids: dict[str, str] = {}
         self._reach, self._visibility_timeout, self._poll_interval = reach, visibility_timeout, poll_interval
 
+    @property
+    def _backoff(self) -> Backoff:
+        return Backoff(self._visibility_timeout, self._poll_interval)
+
+    def _observe(self) -> dict[str, ExistingResource]:
+        return self._backoff.retrying(self._driver.observe)
+
     def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
         existing = self.observe_all()
         return {host.name: self._state(existing.get(f"{MACHINE}/{host.name}")) for host in hosts}
 
     def observe_all(self) -> Mapping[str, ExistingResource]:
         """Return the cluster's existing resources by name."""
-        existing = self._driver.observe()
+        existing = self._observe()
         self._remember(existing)
         return existing
 
@@ -115,125 +137,149 @@ class CloudMachines:
         """Return the driver's cost estimate. Raises CloudError."""
         return self._driver.monthly_cost(self.wanted(hosts))
 
+    def billed(self) -> str:
+        """Describe the resources that cost money, or return "". Uses the journal if the cloud does not answer."""
+        try:
+            existing = self._driver.observe()
+        except ProvisionError:
+            return billed_resources(self._entries())
+        ended = {name for name, found in existing.items() if found.state in TERMINATING_STATES}
+        # A resource that was requested a moment ago may not be listed yet.
+        return billed_resources({*existing, *self._entries()} - ended)
+
     def missing_network(self) -> list[CloudResource]:
-        """Return the resources that `make_network` would create. Changes nothing."""
-        return missing(self._network, self._driver.observe())
+        """Return the missing resources that machines depend on. Changes nothing."""
+        return missing(self._network, self._observe())
+
+    def pending_changes(self, hosts: Sequence[HostSpec], existing: Mapping[str, ExistingResource]) -> list[str]:
+        """Describe what `make_network` would do."""
+        wanted = self._without_new_machines(hosts, existing)
+        outdated = [f"update {resource.name}" for resource in wanted if lacking(resource, existing)]
+        return [*(f"create {resource.name}" for resource in missing(wanted, existing)), *outdated]
+
+    def _without_new_machines(
+        self, hosts: Sequence[HostSpec], existing: Mapping[str, ExistingResource]
+    ) -> list[CloudResource]:
+        states = {host.name: self._state(existing.get(f"{MACHINE}/{host.name}")) for host in hosts}
+        return self.wanted([host for host in hosts if states[host.name] is MachineState.RUNNING])
 
     async def make_network(self, hosts: Sequence[HostSpec], report: Report) -> Mapping[str, ExistingResource]:
         """
-        Create the network, and the attachments of hosts that already run.
+        Create or repair the network, and the attachments of hosts that already run.
 
         Returns the existing resources, with the addresses and names that the cloud assigned.
         """
-        existing = await asyncio.to_thread(self._driver.observe)
-        running = [
-            host for host in hosts if self._state(existing.get(f"{MACHINE}/{host.name}")) is MachineState.RUNNING
-        ]
-        foreign = [resource for host in running for resource in self._machine(host, "") if resource.kind != MACHINE]
-        return await self._make([*self._network, *foreign], report)
+        existing = await self._observe_until_visible({resource.name for resource in self._network})
+        return await self._make(self._without_new_machines(hosts, existing), existing, report)
 
-    def admits(self, networks: Collection[str]) -> bool:
+    def admits(self, networks: Collection[str], existing: Mapping[str, ExistingResource] | None = None) -> bool:
         """Return whether exactly these networks may reach SSH and the API. Raises CloudError."""
-        return self._driver.admits(networks, self._driver.observe())
+        known = self._observe() if existing is None else existing
+        return self._backoff.retrying(lambda: self._driver.admits(networks, known))
 
     def admit(self, networks: Collection[str], report: Report) -> None:
         """Allow exactly these networks to reach SSH and the API. Raises CloudError."""
-        existing = self._driver.observe()
-        if not self._driver.admits(networks, existing):
+        existing = self._observe()
+        if not self.admits(networks, existing):
             report(admin_access_message(networks))
             self._reach("admit")
-            self._driver.admit(networks, existing)
+            self._backoff.retrying(lambda: self._driver.admit(networks, existing))
             self._reach("admitted")
 
     async def create(self, hosts: Sequence[HostSpec], report: Report) -> None:
         require_ssh()
-        states = await asyncio.to_thread(self.observe, hosts)
-        machines = [
-            resource
-            for host in hosts
-            for resource in self._machine(
-                host, self._identity(host) if states[host.name] is MachineState.ABSENT else ""
-            )
-            if resource.kind != MACHINE or states[host.name] is MachineState.ABSENT
-        ]
-        await self._make([*self._network, *machines], report)
-        await self._wait_running([host.name for host in hosts])
+        # Machines are not awaited, because their tokens make it safe to request them again.
+        existing = await self._observe_until_visible({resource.name for resource in self._network})
+        machines = [resource for host in hosts for resource in self._machine(host, self._identity(host, existing))]
+        made = await self._make([*self._network, *machines], existing, report)
+        await self._wait_running([host.name for host in hosts], made)
 
-    def _identity(self, host: HostSpec) -> str:
-        """Generate and pin the host key before the machine boots, so the first connection is verified."""
+    def _identity(self, host: HostSpec, existing: Mapping[str, ExistingResource]) -> str:
+        """
+        Generate and pin the host key before the machine boots, so the first connection is verified.
+
+        An existing machine keeps its pin, because its key is replaced after the first login.
+        """
         path = self._home.machines / host.name / "ssh_host_ed25519_key"
+        known = self._home.known_hosts.read_text() if self._home.known_hosts.exists() else ""
+        has_moved = path.exists() and without_pin(known, host.reached_at) == known
+        if self._state(existing.get(f"{MACHINE}/{host.name}")) is not MachineState.ABSENT and not has_moved:
+            return ""
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         kind, _, key = ensure_key(path).partition(" ")
-        known = self._home.known_hosts.read_text() if self._home.known_hosts.exists() else ""
         pinned = with_pin(known, host.reached_at, kind, key.split()[0])
         write_atomically(self._home.known_hosts, pinned.encode(), mode=0o600)
         return path.read_text()
 
-    async def _make(self, wanted: Sequence[CloudResource], report: Report) -> Mapping[str, ExistingResource]:
+    async def _make(
+        self, wanted: Sequence[CloudResource], observed: Mapping[str, ExistingResource], report: Report
+    ) -> Mapping[str, ExistingResource]:
         """
-        Create missing resources kind by kind in dependency order, and those of one kind concurrently.
+        Create or repair resources kind by kind in dependency order, and create those of one kind concurrently.
 
         Returns the existing resources, including new ones that the cloud does not list yet.
         """
         ensure_operator_key(self._home.ssh_key)
-        # Creating a machine can be repeated, because its token makes the call idempotent.
-        existing = await self._observe_until_visible({resource.name for resource in wanted if resource.kind != MACHINE})
+        existing = dict(observed)
         for kind in self._driver.kinds:
-            todo = [resource for resource in missing(wanted, existing) if resource.kind == kind]
+            of_kind = [resource for resource in wanted if resource.kind == kind]
+            todo = missing(of_kind, existing)
             if todo and kind == MACHINE:  # a terminating machine still holds its address
-                shown = await self._wait_machines(
-                    [resource.name for resource in todo], lambda state: state != "leaving"
-                )
-                existing |= {resource.name: shown[resource.name] for resource in todo if resource.name in shown}
+                shown = await self._wait_machines([one.name for one in todo], lambda state: state != "leaving")
+                existing |= {one.name: shown[one.name] for one in todo if one.name in shown}
                 todo = missing(todo, existing)  # a machine from a killed run may be visible by now
-            if not todo:
-                continue
-            known = self._entries().keys()
-            tokens = {resource.name: self._journal_token(resource, existing) for resource in todo}
-            made = await asyncio.gather(
-                *(
-                    asyncio.to_thread(self._make_one, resource, existing, tokens[resource.name], report)
-                    for resource in todo
-                ),
-                return_exceptions=True,
-            )
-            denied = {resource.name for resource, one in zip(todo, made, strict=True) if isinstance(one, DeniedError)}
-            for name in denied - known:
-                self._journal.record_removal("cloud", name)
-            self._raise_failures(todo, made)
-            if any(isinstance(one, SpentTokenError) for one in made):
-                return await self._make(wanted, report)
-            existing |= {
-                resource.name: one
-                for resource, one in zip(todo, made, strict=True)
-                if isinstance(one, ExistingResource)
-            }
+            if starting := [one.name.partition("/")[2] for one in todo if one.needs_running]:
+                existing |= await self._wait_running(starting, existing)
+            while todo:  # again for those whose token was spent
+                made = await self._make_together(todo, existing, report)
+                existing |= made
+                todo = [one for one in todo if one.name not in made]
+            for resource in of_kind:
+                if lacking(resource, existing):
+                    existing[resource.name] = await asyncio.to_thread(self._update_one, resource, existing, report)
         return existing
 
-    def _raise_failures(self, todo: Sequence[CloudResource], made: Sequence[ExistingResource | BaseException]) -> None:
-        """
-        Raise the first failure. A capacity error lists all affected hosts, and their tokens are discarded.
+    async def _make_together(
+        self, todo: Sequence[CloudResource], existing: Mapping[str, ExistingResource], report: Report
+    ) -> dict[str, ExistingResource]:
+        """Create resources concurrently. Those whose token belongs to a deleted resource are left out of the result."""
+        known = self._entries().keys()
+        tokens = {one.name: self._journal_token(one, existing) for one in todo}
+        calls = (asyncio.to_thread(self._make_one, one, existing, tokens[one.name], report) for one in todo)
+        results = dict(zip(tokens, await asyncio.gather(*calls, return_exceptions=True), strict=True))
+        for name, result in results.items():
+            is_new_and_rejected = isinstance(result, RejectedError) and name not in known
+            if is_new_and_rejected or isinstance(result, SpentTokenError | CapacityError):
+                self._journal.record_removal("cloud", name)
+            if isinstance(result, AddressTakenError):  # a load balancer must not forward to its holder
+                stale = [entry for entry in self._entries() if entry.partition("/")[2] == result.address]
+                await self._delete_resources(stale, report)
+        _raise_failures(results)
+        return {name: result for name, result in results.items() if isinstance(result, ExistingResource)}
 
-        Tokens of machines that were terminated unnoticed are also discarded, without raising.
-        """
-        for resource, one in zip(todo, made, strict=True):
-            if isinstance(one, SpentTokenError):
-                self._journal.record_removal("cloud", resource.name)
-        no_capacity = {
-            resource.name: one for resource, one in zip(todo, made, strict=True) if isinstance(one, CapacityError)
-        }
-        for name in no_capacity:
-            self._journal.record_removal("cloud", name)
-        for one in made:
-            if isinstance(one, BaseException) and not isinstance(one, CapacityError | SpentTokenError):
-                raise one
-        for one in no_capacity.values():
-            one.machines = tuple(name.partition("/")[2] for name in no_capacity)
-            raise one
+    def _update_one(
+        self, resource: CloudResource, existing: Mapping[str, ExistingResource], report: Report
+    ) -> ExistingResource:
+        report(f"update {resource.name}")
 
-    def require_quota(self, hosts: Sequence[HostSpec]) -> None:
-        """Raise CloudError listing all quotas that creating these hosts' missing resources would exceed."""
-        left = missing(self.wanted(hosts), self._driver.observe())
+        def refreshed() -> dict[str, ExistingResource]:
+            return {**existing, resource.name: self._observe().get(resource.name, existing[resource.name])}
+
+        def attempt() -> None:
+            if lacking(resource, now := refreshed()):
+                self._driver.update(resource, now)
+
+        self._reach(f"update {resource.name}")
+        self._backoff.retrying(attempt)
+        self._reach(f"updated {resource.name}")
+        return refreshed()[resource.name]
+
+    def require_quota(self, hosts: Sequence[HostSpec], existing: Mapping[str, ExistingResource] | None = None) -> None:
+        """Raise ProvisionError if quotas, permissions or anything else that can be checked rule out these hosts."""
+        existing = self._observe() if existing is None else existing
+        if not (left := missing(self.wanted(hosts), existing)):
+            return
+        self._driver.check(left, existing)
         if short := self._driver.shortages(left):
             raise CloudError(
                 "the account's quotas are too low",
@@ -260,59 +306,73 @@ class CloudMachines:
         self, resource: CloudResource, existing: Mapping[str, ExistingResource], token: str, report: Report
     ) -> ExistingResource:
         report(f"create {resource.name}")
-        deadline = time.monotonic() + self._visibility_timeout
-        while True:
+        may_exist = False
+
+        def attempt() -> ExistingResource:
+            nonlocal may_exist
             self._reach(f"make {resource.name}")
             try:
-                made = self._driver.make(resource, existing, token)
-            except (
-                NotYetError,
-                InUseError,
-                UncertainError,
-            ):  # a dependency is not visible yet, or the address is not free yet
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(self._poll_interval)
-            else:
-                self._reach(f"made {resource.name}")
-                return made
+                return self._driver.make(resource, existing, token)
+            except UncertainError:
+                may_exist = True
+                if resource.kind != MACHINE and (found := self._wait_listed(resource.name)):
+                    return found
+                raise
+            except RejectedError as error:
+                if may_exist:  # keep the journal entry
+                    raise CloudError(error.what, why=error.why, next_step=error.next_step) from error
+                raise
+
+        made = self._backoff.retrying(attempt)
+        self._reach(f"made {resource.name}")
+        return made
+
+    def _wait_listed(self, name: str) -> ExistingResource | None:
+        """Return the resource as soon as the cloud lists it, or None if it does not."""
+        for pause in self._backoff.pauses():
+            time.sleep(pause)
+            if (found := self._observe().get(name)) and found.state not in TERMINATING_STATES:
+                return found
+        return None
 
     async def _observe_until_visible(self, names: Set[str]) -> dict[str, ExistingResource]:
         """Return the existing resources, waiting for any of `names` that a killed run requested to become visible."""
         deadline = time.monotonic() + self._visibility_timeout
         requested = self._entries().keys() & names
         while True:
-            existing = await asyncio.to_thread(self._driver.observe)
+            existing = await asyncio.to_thread(self._observe)
             if not requested - existing.keys() or time.monotonic() > deadline:
                 return existing
             await asyncio.sleep(self._poll_interval)
 
-    async def _wait_running(self, hosts: Sequence[str]) -> None:
-        """Start stopped machines and wait until all are running."""
-        deadline = time.monotonic() + START_TIMEOUT
+    async def _wait_running(
+        self, hosts: Sequence[str], made: Mapping[str, ExistingResource]
+    ) -> dict[str, ExistingResource]:
+        """Start stopped machines, wait until all are running, and return them. `made` has their IDs."""
+        ids = {f"{MACHINE}/{host}": made[f"{MACHINE}/{host}"].id for host in hosts}
         started: set[str] = set()
-        while True:
-            existing = await asyncio.to_thread(self._driver.observe)
-            machines = [existing[f"{MACHINE}/{host}"] for host in hosts if f"{MACHINE}/{host}" in existing]
-            idle = {one.id for one in machines if one.state == "stopped"} - started
-            for machine in idle:
-                await asyncio.to_thread(self._driver.start, machine)
-            started |= idle
-            slow = [
-                name
-                for name in hosts
-                if existing.get(f"{MACHINE}/{name}", ExistingResource("", "absent")).state != "running"
-            ]
+        for pause in Backoff(START_TIMEOUT, self._poll_interval).pauses():
+            existing = await asyncio.to_thread(self._observe)
+            # The cloud may still list a machine's predecessor instead.
+            machines = {name: one for name, one in existing.items() if ids.get(name) == one.id}
+            if ended := [name for name, one in machines.items() if one.state in TERMINATING_STATES]:
+                raise self._not_started(ended, "the cloud terminated them")
+            for machine in {one.id for one in machines.values() if one.state == "stopped"} - started:
+                await asyncio.to_thread(self._backoff.retrying, partial(self._driver.start, machine))
+                started.add(machine)
+            slow = [name for name in ids if name not in machines or machines[name].state != "running"]
             if not slow:
                 self._remember(existing)
-                return
-            if time.monotonic() > deadline:
-                raise ProvisionError(
-                    f"{', '.join(slow)} did not start",
-                    why=f"the cloud did not report them as running within {START_TIMEOUT:g} s",
-                    next_step=f"Check them in the cloud console, then run `{self._home.converging}` again.",
-                )
-            await asyncio.sleep(self._poll_interval)
+                return machines
+            await asyncio.sleep(pause)
+        raise self._not_started(slow, f"the cloud did not report them as running within {START_TIMEOUT:g} s")
+
+    def _not_started(self, names: Sequence[str], why: str) -> ProvisionError:
+        return ProvisionError(
+            f"{', '.join(name.partition('/')[2] for name in names)} did not start",
+            why=why,
+            next_step=f"Check them in the cloud console, then run `{self._home.converging}` again.",
+        )
 
     async def remove(self, hosts: Sequence[HostSpec], report: Report) -> None:
         owned = {one for host in hosts for one in (host.name, host.address)}
@@ -321,6 +381,12 @@ class CloudMachines:
             report(f"keeping disk {disk.id} of a former etcd member until the cluster is destroyed ({disk.cost})")
         for host in hosts:
             self._forget(host)
+
+    def move_pin(self, old: str, new: str) -> None:
+        """Trust a host's keys at its new public address."""
+        if self._home.known_hosts.exists() and (pins := pins_of(known := self._home.known_hosts.read_text(), old)):
+            moved = without_pin(without_pin(known, old), new) + "".join(f"{new} {' '.join(pin)}\n" for pin in pins)
+            write_atomically(self._home.known_hosts, moved.encode(), mode=0o600)
 
     def _forget(self, host: HostSpec) -> None:
         """Delete the host's pinned key, because its address may be reused."""
@@ -401,10 +467,15 @@ class CloudMachines:
         """Delete a resource, retrying while other resources depend on it."""
         report(f"remove {name}")
         deadline, waits = time.monotonic() + DELETE_TIMEOUT, False
+        pauses = self._backoff.pauses()
         while True:
             self._reach(f"remove {name}")
             try:
                 remove()
+            except (NotYetError, UncertainError):
+                if (pause := next(pauses, None)) is None:
+                    raise
+                time.sleep(pause)
             except InUseError as error:
                 if time.monotonic() > deadline:
                     raise
@@ -426,7 +497,7 @@ class CloudMachines:
         """
         deadline = time.monotonic() + DELETE_TIMEOUT
         while True:
-            existing = await asyncio.to_thread(self._driver.observe)
+            existing = await asyncio.to_thread(self._observe)
             slow = [name for name in names if name in existing and not is_acceptable(existing[name].state)]
             if not slow:
                 return existing

@@ -1,8 +1,15 @@
 """The cloud options given by the operator, and the values chosen from them."""
 
+import ipaddress
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from inventory.sources.cloud import ExistingNetwork
+
+
+def admin_networks(texts: Iterable[str]) -> tuple[str, ...]:
+    """Return the distinct networks in CIDR notation, which the clouds require even for one address."""
+    return tuple(dict.fromkeys(str(ipaddress.IPv4Network(text)) for text in texts))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -8,6 +8,7 @@ from inventory.model import ClusterSpec, HostSpec
 from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL, CloudSettings, has_load_balancer, machine_of, zone_networks
 from provisioner.machines.cloud.driver import CloudResource
 from provisioner.machines.cloud.first_boot import user_data
+from provisioner.machines.cloud.options import admin_networks
 
 KINDS = ("key", "network", "firewall", "address", "load-balancer", "machine", "attached")
 """Resource kinds in creation order."""
@@ -15,6 +16,7 @@ KINDS = ("key", "network", "firewall", "address", "load-balancer", "machine", "a
 API_PORT = 6443
 ADMIN_PORTS = (22, API_PORT)
 """The ports that operators connect to from outside."""
+DNS_RULES = ("tcp 53", "udp 53")
 
 
 def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudResource]:
@@ -23,8 +25,12 @@ def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudR
     serves_names = spec.federation is not None and spec.federation.serves_zone
     cloud_resources = [
         CloudResource("key"),
-        CloudResource("network", {"network": settings.network, "parts": parts, "region": settings.region}),
-        CloudResource("firewall", {"sources": settings.admin_cidrs, "serves_names": serves_names}),
+        CloudResource(
+            "network", {"network": settings.network, "parts": parts, "region": settings.region}, frozenset(parts)
+        ),
+        CloudResource(
+            "firewall", {"sources": admin_networks(settings.admin_cidrs)}, frozenset(DNS_RULES if serves_names else ())
+        ),
     ]
     masters = spec.masters
     if settings.is_public:
@@ -33,7 +39,11 @@ def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudR
         ]
     if has_load_balancer(spec.provider, settings, len(masters)):
         cloud_resources.append(
-            CloudResource("load-balancer", {"zone": settings.zones[0], "public": settings.is_public, "port": API_PORT})
+            CloudResource(
+                "load-balancer",
+                {"zone": settings.zones[0], "public": settings.is_public, "port": API_PORT},
+                frozenset(("network", "service", "masters", "address")),
+            )
         )
     return cloud_resources
 
@@ -46,10 +56,11 @@ def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) ->
         "zone": host.labels[ZONE_LABEL],
         "type": host.labels[TYPE_LABEL],
         "image": machine_of(settings, host.name).image,
-        "serves_api": host.serves_api,
         "user_data": user_data(host.name, identity),
     }
+    needs = {"firewall", *(["address"] if settings.is_public and host.serves_api else ())}
+    attachment = {"address": host.address}
     return [
-        CloudResource(f"machine/{host.name}", made),
-        CloudResource(f"attached/{host.name}", {"address": host.address}),
+        CloudResource(f"machine/{host.name}", made, frozenset(needs)),
+        CloudResource(f"attached/{host.name}", attachment, frozenset(["target"] if host.serves_api else ())),
     ]

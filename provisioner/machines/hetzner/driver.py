@@ -9,13 +9,23 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from provisioner.machines.cloud.driver import CloudError, CloudResource, ExistingResource, Leftover, Volume
+from provisioner.errors import InventoryError
+from provisioner.machines.cloud.changes import lacking
+from provisioner.machines.cloud.driver import (
+    AddressTakenError,
+    CloudError,
+    CloudResource,
+    ExistingResource,
+    Leftover,
+    NotYetError,
+    Volume,
+)
 from provisioner.machines.hetzner.choose import monthly_price
 from provisioner.machines.hetzner.cluster_resources import ADMIN_PORTS, KINDS
+from provisioner.machines.hetzner.observe import CLUSTER_LABEL, MASTER_LABEL, THING_LABEL, found_resource, observed
 from provisioner.machines.hetzner.session import code_of, open_client, translate_errors
 
 Existing = Mapping[str, ExistingResource]
-CLUSTER_LABEL, THING_LABEL, MASTER_LABEL = "hanse/cluster-id", "hanse/thing", "hanse/serves-api"
 BALANCER = "lb11"
 _ADMIN = tuple(map(str, ADMIN_PORTS))
 _OF_SERVICE = "hcloud-ccm/service-uid"
@@ -28,14 +38,7 @@ _CLIENTS = {
     "load-balancer": "load_balancers",
     "machine": "servers",
 }
-_STATES = {
-    "running": "running",
-    "initializing": "pending",
-    "starting": "pending",
-    "off": "stopped",
-    "stopping": "stopped",
-    "deleting": "leaving",
-}
+_MAX_LABEL = 63
 
 
 class HetznerDriver:
@@ -51,14 +54,10 @@ class HetznerDriver:
     # --- observation ---
 
     def observe(self) -> dict[str, ExistingResource]:
-        found: dict[str, ExistingResource] = {}
         with translate_errors("list the cluster's resources"):
-            for kind, client in _CLIENTS.items():
-                for one in getattr(self._client, client).get_all(label_selector=f"{CLUSTER_LABEL}={self._cluster_id}"):
-                    found[_resource_name(one)] = _found(kind, one)
-                    if kind == "machine" and one.private_net:
-                        found[f"attached/{one.name}"] = ExistingResource(str(one.id))
-        return found
+            selector = f"{CLUSTER_LABEL}={self._cluster_id}"
+            clients = {kind: getattr(self._client, client) for kind, client in _CLIENTS.items()}
+            return observed({kind: client.get_all(label_selector=selector) for kind, client in clients.items()})
 
     def _labels(self, resource: CloudResource) -> dict[str, str]:
         """
@@ -80,19 +79,25 @@ class HetznerDriver:
             "load-balancer": self._load_balancer,
             "machine": self._machine,
         }
-        name = resource.name.partition("/")[2] if resource.kind == "machine" else self._name(resource)
+        name = self._name(resource)
         with translate_errors(f"create {resource.name}"):
             try:
-                return _found(resource.kind, calls[resource.kind](resource, existing, name))
+                return found_resource(resource.kind, calls[resource.kind](resource, existing, name))
             except Exception as error:
                 if code_of(error) != "uniqueness_error":
                     raise
                 made = getattr(self._client, _CLIENTS[resource.kind]).get_by_name(name)
                 if made is None or (made.labels or {}).get(CLUSTER_LABEL) != self._cluster_id:
                     raise
-                return _found(resource.kind, made)
+                if resource.kind == "load-balancer" and not found_resource(resource.kind, made).address:
+                    raise NotYetError(
+                        f"{name} has no address", why="it is being created", next_step="Run again."
+                    ) from error
+                return found_resource(resource.kind, made)
 
     def _name(self, resource: CloudResource) -> str:
+        if resource.kind == "machine":
+            return resource.name.partition("/")[2]
         return f"hanse-{self._cluster}-{resource.name.replace('/', '-')}"
 
     def _ssh_key(self, resource: CloudResource, _there: Existing, name: str) -> Any:
@@ -109,16 +114,7 @@ class HetznerDriver:
         )
 
     def _firewall(self, resource: CloudResource, _there: Existing, name: str) -> Any:
-        from hcloud.firewalls import FirewallRule
-
-        sources = list(resource.settings["sources"])
-        rules = [
-            FirewallRule(direction="in", protocol="tcp", port=str(port), source_ips=sources)
-            for port in (ADMIN_PORTS if sources else ())
-        ]
-        if resource.settings["serves_names"]:
-            world = ["0.0.0.0/0", "::/0"]
-            rules += [FirewallRule(direction="in", protocol=p, port="53", source_ips=world) for p in ("tcp", "udp")]
+        rules = [*_admin_rules(resource.settings["sources"]), *_public_rules(resource.needs)]
         # A firewall without rules blocks all inbound traffic; having no firewall allows all of it.
         return self._client.firewalls.create(name=name, rules=rules, labels=self._labels(resource)).firewall
 
@@ -132,38 +128,17 @@ class HetznerDriver:
 
     def _load_balancer(self, resource: CloudResource, existing: Existing, name: str) -> Any:
         from hcloud.load_balancer_types import LoadBalancerType
-        from hcloud.load_balancers import (
-            LoadBalancerAlgorithm,
-            LoadBalancerHealthCheck,
-            LoadBalancerHealthCheckHttp,
-            LoadBalancerService,
-            LoadBalancerTarget,
-            LoadBalancerTargetLabelSelector,
-        )
+        from hcloud.load_balancers import LoadBalancerAlgorithm
         from hcloud.locations import Location
         from hcloud.networks import Network
 
-        port = resource.settings["port"]
-        check = LoadBalancerHealthCheck(
-            protocol="http",
-            port=port,
-            interval=5,
-            timeout=3,
-            retries=2,
-            http=LoadBalancerHealthCheckHttp(path="/readyz", status_codes=["200"], tls=True),
-        )
-        masters = LoadBalancerTargetLabelSelector(f"{CLUSTER_LABEL}={self._cluster_id},{MASTER_LABEL}=yes")
         made = self._client.load_balancers.create(
             name=name,
             load_balancer_type=LoadBalancerType(name=BALANCER),
             algorithm=LoadBalancerAlgorithm(type="round_robin"),
             location=Location(name=resource.settings["zone"]),
-            services=[
-                LoadBalancerService(
-                    protocol="tcp", listen_port=port, destination_port=port, proxyprotocol=False, health_check=check
-                )
-            ],
-            targets=[LoadBalancerTarget(type="label_selector", label_selector=masters, use_private_ip=True)],
+            services=[_api_service(resource.settings["port"])],
+            targets=[self._masters()],
             public_interface=resource.settings["public"],
             network=Network(id=int(existing["network"].id)),
             labels=self._labels(resource),
@@ -189,25 +164,96 @@ class HetznerDriver:
             ssh_keys=[SSHKey(id=int(existing["key"].id))],
             firewalls=[Firewall(id=int(existing["firewall"].id))],
             user_data=wanted["user_data"],
-            labels=self._labels(resource) | ({MASTER_LABEL: "yes"} if wanted["serves_api"] else {}),
+            labels=self._labels(resource),
             public_net=ServerCreatePublicNetwork(
                 ipv4=PrimaryIP(id=int(address.id)) if address else None, enable_ipv6=False
             ),
             start_after_create=False,  # attach it to the network first
         )
-        made.action.wait_until_finished()
+        for action in (made.action, *made.next_actions):
+            action.wait_until_finished()
         return self._client.servers.get_by_id(made.server.id)
 
     def _attach(self, resource: CloudResource, existing: Existing) -> ExistingResource:
         from hcloud.networks import Network
         from hcloud.servers import Server
 
-        server = existing[f"machine/{resource.name.partition('/')[2]}"].id
+        server, address = existing[f"machine/{resource.name.partition('/')[2]}"].id, resource.settings["address"]
+        network = Network(id=int(existing["network"].id))
         with translate_errors(f"create {resource.name}"):
-            self._client.servers.attach_to_network(
-                Server(id=int(server)), Network(id=int(existing["network"].id)), ip=resource.settings["address"]
-            ).wait_until_finished()
-        return ExistingResource(server)
+            try:
+                self._client.servers.attach_to_network(
+                    Server(id=int(server)), network, ip=address
+                ).wait_until_finished()
+            except Exception as error:
+                if code_of(error) not in ("ip_not_available", "server_already_attached"):
+                    raise
+                holders = self._private_addresses(network.id)
+                if address not in holders:
+                    raise
+                if holders[address].id != int(server):  # otherwise an earlier attempt succeeded
+                    raise AddressTakenError(address, holders[address].name, holders.keys()) from error
+        return ExistingResource(server, has=frozenset())
+
+    def _private_addresses(self, network: int) -> dict[str, Any]:
+        """Return the server or load balancer that has each address of the network."""
+        return {
+            address: one
+            for one in (*self._client.load_balancers.get_all(), *self._client.servers.get_all())
+            for part in one.private_net or ()
+            if part.network.id == network
+            for address in (part.ip, *getattr(part, "alias_ips", ()))
+        }
+
+    def _masters(self) -> Any:
+        from hcloud.load_balancers import LoadBalancerTarget, LoadBalancerTargetLabelSelector
+
+        selector = LoadBalancerTargetLabelSelector(f"{CLUSTER_LABEL}={self._cluster_id},{MASTER_LABEL}=yes")
+        return LoadBalancerTarget(type="label_selector", label_selector=selector, use_private_ip=True)
+
+    # --- repair ---
+
+    def update(self, resource: CloudResource, existing: Existing) -> None:
+        client = getattr(self._client, _CLIENTS.get(resource.kind, "servers"))
+        with translate_errors(f"update {resource.name}"):
+            # A load balancer needs its network before its targets.
+            for part in sorted(lacking(resource, existing), key=lambda part: part != "network"):
+                one = client.get_by_id(int(existing[resource.name].id))
+                for action in self._restore(resource, part, one, existing):
+                    action.wait_until_finished()
+
+    def _restore(self, resource: CloudResource, part: str, one: Any, existing: Existing) -> Sequence[Any]:
+        """Request one missing part of `one`, and return the actions to wait for."""
+        from hcloud.firewalls import Firewall, FirewallResource
+        from hcloud.networks import Network, NetworkSubnet
+
+        actions: Sequence[Any] = ()
+        match resource.kind, part:
+            case "network", _:
+                region = resource.settings["region"]
+                actions = [one.add_subnet(NetworkSubnet(ip_range=part, type="cloud", network_zone=region))]
+            case "firewall", _:
+                actions = one.set_rules([*one.rules, *_public_rules([part])])
+            case "load-balancer", "network":
+                actions = [one.attach_to_network(Network(id=int(existing["network"].id)))]
+            case "load-balancer", "service":
+                actions = [one.add_service(_api_service(resource.settings["port"]))]
+            case "load-balancer", "masters":
+                actions = [one.add_target(self._masters())]
+            case "load-balancer", _:
+                raise NotYetError("the load balancer has no address", why="it is being created", next_step="Run again.")
+            case "machine", "firewall":
+                firewall, server = Firewall(id=int(existing["firewall"].id)), FirewallResource("server", server=one)
+                actions = self._client.firewalls.apply_to_resources(firewall, [server])
+            case "machine", _:
+                raise CloudError(
+                    f"the server {one.name} does not have its Primary IP",
+                    why="Hetzner assigns addresses only to servers that are powered off",
+                    next_step=f"Power it off, assign hanse-{self._cluster}-address-{one.name} to it, and run again.",
+                )
+            case _:  # only now, because a load balancer rejects targets that are not in its network
+                one.update(labels={**one.labels, MASTER_LABEL: "yes"})
+        return actions
 
     def start(self, machine: str) -> None:
         from hcloud.servers import Server
@@ -222,17 +268,11 @@ class HetznerDriver:
         return found == ({port: {*networks} for port in _ADMIN} if networks else {})
 
     def admit(self, networks: Collection[str], existing: Existing) -> None:
-        from hcloud.firewalls import FirewallRule
-
         if (firewall := self._bound_firewall(existing)) is None:
             return
-        owned = [
-            FirewallRule(direction="in", protocol="tcp", port=port, source_ips=sorted(networks))
-            for port in (_ADMIN if networks else ())
-        ]
         with translate_errors("update firewall rules"):
             others = [rule for rule in firewall.rules if rule.port not in _ADMIN]
-            for action in firewall.set_rules([*owned, *others]):
+            for action in firewall.set_rules([*_admin_rules(networks), *others]):
                 action.wait_until_finished()
 
     def _bound_firewall(self, existing: Existing) -> Any:
@@ -279,12 +319,33 @@ class HetznerDriver:
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
         with translate_errors("list volumes"):
             every = self._client.volumes.get_all()
-        return [Volume(str(one.id), one.size) for one in every if str(one.id) in known]
+        owned = {one.id for one in every if (one.labels or {}).get(CLUSTER_LABEL) == self._cluster_id}
+        listed = [one for one in every if one.id in owned or str(one.id) in known]
+        return [Volume(str(one.id), one.size, is_owned=one.id in owned) for one in listed]
 
     def delete_volume(self, volume: str) -> None:
         self._delete("volumes", volume, f"volume {volume}")
 
     # --- costs and limits ---
+
+    def check(self, cloud_resources: Sequence[CloudResource], existing: Existing) -> None:
+        problems = [
+            f"{resource.name} is longer than a label's {_MAX_LABEL} characters"
+            for resource in cloud_resources
+            if resource.kind in _CLIENTS and len(resource.name) > _MAX_LABEL
+        ]
+        for kind in sorted({resource.kind for resource in cloud_resources} & _CLIENTS.keys()):
+            with translate_errors("list the project's resources"):
+                listed = getattr(self._client, _CLIENTS[kind]).get_all()
+            foreign = {one.name for one in listed if (one.labels or {}).get(CLUSTER_LABEL) != self._cluster_id}
+            names = {self._name(resource) for resource in cloud_resources if resource.kind == kind}
+            problems += [f"the name {name} is already used" for name in sorted(names & foreign)]
+        if problems:
+            raise InventoryError(
+                f"cannot create {self._cluster} in this Hetzner project",
+                why="; ".join(problems),
+                next_step="Choose another name.",
+            )
 
     def shortages(self, cloud_resources: Sequence[CloudResource]) -> Sequence[str]:
         """Return nothing: Hetzner does not expose account limits, and only rejects requests that exceed them."""
@@ -308,17 +369,28 @@ class HetznerDriver:
         )
 
 
-def _resource_name(one: Any) -> str:
-    return str((one.labels or {}).get(THING_LABEL, "")).replace("_", "/")
+def _admin_rules(networks: Collection[str]) -> list[Any]:
+    from hcloud.firewalls import FirewallRule
+
+    ports = _ADMIN if networks else ()
+    return [FirewallRule(direction="in", protocol="tcp", port=port, source_ips=sorted(networks)) for port in ports]
 
 
-def _found(kind: str, one: Any) -> ExistingResource:
-    if kind == "machine":
-        address = one.public_net.ipv4.ip if one.public_net and one.public_net.ipv4 else ""
-        return ExistingResource(str(one.id), _STATES.get(one.status, "pending"), address, f"hcloud://{one.id}")
-    if kind == "address":
-        return ExistingResource(str(one.id), address=one.ip)
-    if kind == "load-balancer":
-        inside = one.private_net[0].ip if one.private_net else ""
-        return ExistingResource(str(one.id), address=one.public_net.ipv4.ip if one.public_net.enabled else inside)
-    return ExistingResource(str(one.id))
+def _public_rules(parts: Collection[str]) -> list[Any]:
+    """Return rules that open ports such as `udp 53` to the Internet."""
+    from hcloud.firewalls import FirewallRule
+
+    return [
+        FirewallRule(direction="in", protocol=protocol, port=port, source_ips=["0.0.0.0/0", "::/0"])
+        for protocol, port in map(str.split, sorted(parts))
+    ]
+
+
+def _api_service(port: int) -> Any:
+    from hcloud.load_balancers import LoadBalancerHealthCheck, LoadBalancerHealthCheckHttp, LoadBalancerService
+
+    http = LoadBalancerHealthCheckHttp(path="/readyz", status_codes=["200"], tls=True)
+    check = LoadBalancerHealthCheck(protocol="http", port=port, interval=5, timeout=3, retries=2, http=http)
+    return LoadBalancerService(
+        protocol="tcp", listen_port=port, destination_port=port, proxyprotocol=False, health_check=check
+    )

@@ -7,12 +7,23 @@ from typing import Any
 
 from cluster.cli_support.extras import install_command
 from provisioner.errors import InventoryError
-from provisioner.machines.cloud.driver import CapacityError, CloudError, InUseError
+from provisioner.machines.cloud.driver import (
+    CapacityError,
+    CloudError,
+    DeniedError,
+    InUseError,
+    NotYetError,
+    RejectedError,
+    UncertainError,
+)
 
 TOKEN, ENDPOINT = "HCLOUD_TOKEN", "HCLOUD_ENDPOINT"
-_IN_USE = ("resource_in_use", "locked", "conflict", "must_be_unassigned")
+_IN_USE = ("resource_in_use", "locked", "conflict", "must_be_unassigned", "primary_ip_assigned")
 _CAPACITY = ("resource_unavailable", "placement_error")
 _AUTH_ERRORS = ("unauthorized", "forbidden", "token_readonly")
+_PASSING = ("no_subnet_available", "rate_limit_exceeded", "maintenance")
+_UNCERTAIN = ("service_error", "server_error", "unavailable", "bad_gateway", "timeout", "500", "502", "503", "504")
+TIMEOUT = (10.0, 60.0)  # seconds to connect, and to wait for a response
 
 
 def open_client() -> Any:
@@ -33,12 +44,15 @@ def open_client() -> Any:
             next_step="Create a read and write token in the project's console, and set the variable to it.",
         )
     endpoint = {"api_endpoint": os.environ[ENDPOINT]} if os.environ.get(ENDPOINT) else {}
-    return hcloud.Client(token=token, application_name="hanse", poll_interval=0.5, poll_max_retries=600, **endpoint)
+    return hcloud.Client(
+        token=token, application_name="hanse", poll_interval=0.5, poll_max_retries=1200, timeout=TIMEOUT, **endpoint
+    )
 
 
 def code_of(error: Exception) -> str:
     """Return the Hetzner error code, or "" if the error is not an API response."""
-    return str(getattr(error, "code", ""))
+    action = getattr(error, "action", None)  # a request can be accepted and fail later
+    return str((action.error or {}).get("code", "") if action else getattr(error, "code", ""))
 
 
 @contextlib.contextmanager
@@ -51,7 +65,16 @@ def translate_errors(what: str) -> Iterator[None]:
         yield
     except (HCloudException, requests.RequestException) as error:
         code = code_of(error)
-        kind = InUseError if code in _IN_USE else CapacityError if code in _CAPACITY else CloudError
+        classes = (
+            (_IN_USE, InUseError),
+            (_CAPACITY, CapacityError),
+            (_AUTH_ERRORS, DeniedError),
+            (_PASSING, NotYetError),
+            (_UNCERTAIN, UncertainError),
+            (("invalid_input", "invalid_server_type", "resource_limit_exceeded"), RejectedError),
+        )
+        otherwise = UncertainError if isinstance(error, requests.RequestException) else CloudError
+        kind = next((kind for codes, kind in classes if code in codes), otherwise)
         raise kind(f"cannot {what} on Hetzner", why=str(error), next_step=_suggested_fix(code)) from error
 
 

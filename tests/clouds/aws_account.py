@@ -1,0 +1,152 @@
+"""
+Enforce aws_calls.toml in moto. Runs in moto's environment, and patches it on import.
+
+Preconditions apply to all requests. The access keys `operator` (with policy.json) and `role-NAME` (with that role's
+inline policies) are also subject to IAM, eventual consistency, short pages and faults, and may make only listed calls.
+
+POST /simulation resets the settings in aws_request.py, applies those in its JSON body, and returns the calls of those
+access keys since the previous POST. The setting `fault` affects call number `fault_at`:
+
+    rejected   the call has no effect and fails with an error that clients do not retry
+    lost       the call takes effect, but the response is a server error
+    outage     the call takes effect, but it and all later calls fail, as if the client had been killed
+"""
+
+import json
+import pathlib
+import re
+import threading
+import tomllib
+from collections.abc import Mapping
+from typing import Any
+
+from clouds import aws_behavior, aws_preconditions
+from clouds.aws_authorization import denial
+from clouds.aws_request import DEFAULTS, Request, settings
+from moto.core.responses import ActionResult, BaseResponse
+from moto.ec2.exceptions import EC2ClientError
+from moto.moto_server.werkzeug_app import DomainDispatcherApplication
+from werkzeug import Request as WebRequest, Response
+
+CALLS = tomllib.loads(pathlib.Path(__file__).with_name("aws_calls.toml").read_text())
+PAGE_SIZE = 3
+_PREFIXES = {"elbv2": "elasticloadbalancing", "service-quotas": "servicequotas"}
+_PAGE_KEYS = {"ec2": ("NextToken", "NextToken"), "elasticloadbalancing": ("Marker", "NextMarker")}
+_lock = threading.RLock()  # moto is not thread-safe
+_calls: list[str] = []
+_seen: set[tuple[str, str]] = set()
+_call_action, _serialized, _serve = (
+    BaseResponse.call_action,
+    BaseResponse.serialized,
+    DomainDispatcherApplication.__call__,
+)
+
+
+def _principal(authorization: str) -> str:
+    found = re.search(r"Credential=(operator|role-[^/]+)/", authorization)
+    return found[1] if found else ""
+
+
+def call_action(self: Any) -> Any:
+    service = _PREFIXES.get(self.service_name, self.service_name)
+    if service not in CALLS:
+        return _call_action(self)
+    principal = _principal(self.headers.get("Authorization", ""))
+    request = self.strict_request = Request(
+        service, self._get_action(), getattr(self, "params", {}), self.region, principal
+    )
+    with _lock:
+        fault = _fault(request)
+        try:
+            if fault == "rejected" or (fault == "outage" and len(_calls) > settings["fault_at"]):
+                raise EC2ClientError("InjectedFault", "The simulation rejected the call")
+            _check(request, CALLS[service].get(request.call))
+        except EC2ClientError as error:
+            return self.serialized(ActionResult(error))
+        aws_behavior.advance(request)
+        self.page = _take_page(request)
+        known = aws_behavior.known_nat_gateway(request)
+        response = self.serialized(known) if known else _call_action(self)
+        if not fault:
+            return response
+        code, status = ("InternalError", 500) if fault == "lost" else ("InjectedFault", 400)
+        return status, *self.serialized(ActionResult(EC2ClientError(code, "The simulation lost the response")))[1:]
+
+
+def _fault(request: Request) -> str:
+    """Count the call, and return the fault that applies to it."""
+    if not request.principal:
+        return ""
+    _calls.append(request.action)
+    is_due = len(_calls) == settings["fault_at"] or (
+        settings["fault"] == "outage" and len(_calls) > settings["fault_at"]
+    )
+    return settings["fault"] if is_due else ""
+
+
+def _check(request: Request, rules: Mapping[str, Any] | None) -> None:
+    if request.principal:
+        if rules is None:
+            raise EC2ClientError("UnauditedCall", f"Add {request.action} to aws_calls.toml")
+        if denied := denial(request, rules):
+            raise EC2ClientError(*denied)
+        for path, code in rules.get("late", {}).items():
+            if new := {(request.action, value) for value in request.values(path)} - _seen:
+                _seen.update(new)
+                raise EC2ClientError(code, f"{path} is not visible yet")
+    if request.value("DryRun"):
+        raise EC2ClientError("DryRunOperation", "Request would have succeeded, but DryRun flag is set.")
+    for name, code in (rules or {}).get("requires", {}).items():
+        if not getattr(aws_preconditions, name)(request):
+            raise EC2ClientError(code, aws_preconditions.MESSAGES.get(name, f"The precondition {name} is not met"))
+
+
+def _take_page(request: Request) -> int | None:
+    """Return the offset of the requested page, and hide the token from moto. None if the result is not split."""
+    if not request.principal or "pages" not in CALLS[request.service][request.call]:
+        return None
+    key = _PAGE_KEYS[request.service][0]
+    token = request.value(key)
+    if token:
+        request.parameters[key] = None
+    return int(token or 0)
+
+
+def serialized(self: Any, action_result: ActionResult) -> Any:
+    request, result = getattr(self, "strict_request", None), action_result.result
+    if request:
+        aws_behavior.remember(request, result)
+    if getattr(self, "page", None) is not None and not isinstance(result, Exception):
+        key, end = CALLS[request.service][request.call]["pages"], self.page + PAGE_SIZE
+        items = list(next(value for name, value in result.items() if name.replace("_", "").lower() == key.lower()))
+        more = {_PAGE_KEYS[request.service][1]: str(end)} if end < len(items) else {}
+        action_result = ActionResult({key: items[self.page : end], **more})
+    return _serialized(self, action_result)
+
+
+def serve(self: Any, environ: dict[str, Any], start_response: Any) -> Any:
+    web = WebRequest(environ)
+    if web.path == "/simulation":
+        with _lock:
+            status, body = 200, _calls.copy()
+            _calls.clear()
+            settings.update(DEFAULTS | json.loads(web.get_data()))
+    elif web.headers.get("X-Amz-Target", "").endswith(".GetAccountPlanState"):
+        web.get_data()
+        status, body = _account_plan(_principal(web.headers["Authorization"]))
+    else:
+        return _serve(self, environ, start_response)
+    return Response(json.dumps(body), status, content_type="application/json")(environ, start_response)
+
+
+def _account_plan(principal: str) -> tuple[int, Any]:
+    request = Request("freetier", "GetAccountPlanState", {}, "us-east-1", principal)
+    with _lock:
+        if _fault(request) or (principal and denial(request, {})):
+            return 400, {"__type": "AccessDeniedException", "message": "not authorized"}
+    return 200, {"accountPlanType": "FREE" if settings["free_plan"] else "PAID"}
+
+
+settings.update(DEFAULTS)
+BaseResponse.call_action, BaseResponse.serialized = call_action, serialized
+DomainDispatcherApplication.__call__ = serve

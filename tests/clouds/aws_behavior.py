@@ -1,0 +1,119 @@
+"""States, fields and calls that moto lacks. Runs in moto's environment, and patches it on import."""
+
+import functools
+import json
+from typing import Any
+
+import moto.core.responses
+from clouds.aws_authorization import policies_of
+from clouds.aws_preconditions import FREE_TYPES
+from clouds.aws_request import Request, settings
+from clouds.iam import is_allowed
+from moto.core.exceptions import JsonRESTError
+from moto.core.responses import ActionResult
+from moto.ec2.models import EC2Backend
+from moto.ec2.models.elastic_ip_addresses import ElasticAddress
+from moto.ec2.models.instance_types import INSTANCE_TYPES
+from moto.ec2.models.instances import Instance
+from moto.ec2.models.route_tables import Route
+from moto.iam.responses import IamResponse
+from moto.servicequotas.responses import ServiceQuotasResponse
+
+MANAGED = "simulation/service-managed"
+"""An Elastic IP address with this tag is listed as a load balancer's."""
+_pending: dict[str, dict[Any, int]] = {"DescribeInstances": {}, "DescribeNatGateways": {}}
+"""The call that lists a kind of resource -> the remaining calls for each pending resource."""
+_nat_tokens: dict[str, Any] = {}
+_new_instance, _new_nat = Instance.__init__, EC2Backend.create_nat_gateway
+_list_nats, _delete_nat = EC2Backend.describe_nat_gateways, EC2Backend.delete_nat_gateway
+
+
+def advance(request: Request) -> None:
+    """Let pending resources become ready. Only listing them does, so a client that does not wait never sees it."""
+    pending = _pending.get(request.call, {})
+    for one, looks in list(pending.items()):
+        pending[one] -= 1
+        if looks > 0:
+            continue
+        del pending[one]
+        if one.state != "pending":
+            continue
+        if isinstance(one, Instance):
+            one._state.name, one._state.code = "running", 16
+        elif settings["failing_nat_gateways"]:
+            settings["failing_nat_gateways"] -= 1
+            delete_nat_gateway(request.ec2, one.id).state = "failed"
+        else:
+            one.state = "available"
+
+
+def known_nat_gateway(request: Request) -> ActionResult | None:
+    """Return the gateway that an earlier request with the same token created, whatever its state."""
+    known = _nat_tokens.get(request.value("ClientToken")) if request.call == "CreateNatGateway" else None
+    return ActionResult({"NatGateway": known}) if known else None
+
+
+def remember(request: Request, result: Any) -> None:
+    if request.call == "CreateNatGateway" and isinstance(result, dict) and request.value("ClientToken"):
+        _nat_tokens[request.value("ClientToken")] = result["NatGateway"]
+
+
+def new_instance(self: Any, *given: Any, **more: Any) -> None:
+    _new_instance(self, *given, **more)
+    if settings["pending_looks"]:
+        self._state.name, self._state.code = "pending", 0
+        _pending["DescribeInstances"][self] = settings["pending_looks"]
+
+
+def create_nat_gateway(self: Any, *given: Any, **more: Any) -> Any:
+    made = _new_nat(self, *given, **more)
+    made.state, _pending["DescribeNatGateways"][made] = "pending", settings["pending_looks"]
+    return made
+
+
+def describe_nat_gateways(self: Any, filters: Any, nat_gateway_ids: Any) -> list[Any]:
+    tags = {key.removeprefix("tag:"): values for key, values in (filters or {}).items() if key.startswith("tag:")}
+    listed = _list_nats(self, filters, nat_gateway_ids)
+    return [one for one in listed if all(self.tags[one.id].get(key) in values for key, values in tags.items())]
+
+
+def delete_nat_gateway(self: Any, nat_gateway_id: str) -> Any:
+    for address in self.addresses:
+        if address.eni is self.nat_gateways[nat_gateway_id]._eni:
+            self.disassociate_address(association_id=address.association_id)
+    return _delete_nat(self, nat_gateway_id)
+
+
+def simulate_principal_policy(self: Any) -> ActionResult:
+    request = self.strict_request
+    results = [
+        (action, is_allowed(policies_of(request), action, resource, {}))
+        for action in request.values("ActionNames")
+        for resource in request.values("ResourceArns")
+    ]
+    decisions = [{"EvalActionName": name, "EvalDecision": "allowed" if ok else "implicitDeny"} for name, ok in results]
+    return ActionResult({"EvaluationResults": decisions, "IsTruncated": False})
+
+
+def _quota(self: Any, which: str) -> str:
+    value = settings[which].get(json.loads(self.body)["QuotaCode"])
+    if value is None:
+        raise JsonRESTError("NoSuchResourceException", "The quota has no such value")
+    return json.dumps({"Quota": {"Value": value}})
+
+
+Instance.__init__ = new_instance
+EC2Backend.create_nat_gateway = create_nat_gateway
+EC2Backend.describe_nat_gateways = describe_nat_gateways
+EC2Backend.delete_nat_gateway = delete_nat_gateway
+Route.state = property(
+    lambda self: "blackhole" if self.nat_gateway and self.nat_gateway.state != "available" else "active"
+)
+ElasticAddress.service_managed = property(lambda self: "alb" if MANAGED in self.ec2_backend.tags[self.id] else None)
+IamResponse.simulate_principal_policy = simulate_principal_policy
+ServiceQuotasResponse.get_service_quota = lambda self: _quota(self, "applied_quotas")
+ServiceQuotasResponse.get_aws_default_service_quota = lambda self: _quota(self, "default_quotas")
+for name, kind in INSTANCE_TYPES.items():
+    kind["FreeTierEligible"] = name in FREE_TYPES
+# Moto lists a thousand methods for each request, which takes most of its time.
+moto.core.responses.method_names_from_class = functools.cache(moto.core.responses.method_names_from_class)

@@ -1,0 +1,120 @@
+"""
+The preconditions that aws_calls.toml names. Each returns whether it is met. Runs in moto's environment.
+
+Moto and moto_strict_ec2.py check more: unique names, idempotency tokens, and resources that instances use.
+"""
+
+import base64
+import ipaddress
+from typing import Any
+
+from clouds.aws_request import Request, settings
+from moto.ec2.models.instance_types import INSTANCE_TYPES
+
+FREE_TYPES = ("c7i-flex.large", "m7i-flex.large", "t3.micro", "t3.small", "t4g.micro", "t4g.small")
+MESSAGES = {"eligible_type": "The specified instance type is not eligible for Free Tier."}
+"""Messages that clients have to read, because the error code is ambiguous."""
+
+
+def _groups(request: Request) -> list[Any]:
+    return [group for of_vpc in request.ec2.groups.values() for group in of_vpc.values()]
+
+
+def valid_block(request: Request) -> bool:
+    return 16 <= ipaddress.ip_network(request.value("CidrBlock")).prefixlen <= 28
+
+
+def empty_vpc(request: Request) -> bool:
+    vpc = request.value("VpcId")
+    subnets = [one for of_zone in request.ec2.subnets.values() for one in of_zone.values()]
+    gateways = [one for one in request.ec2.internet_gateways.values() if one.vpc and one.vpc.id == vpc]
+    groups = [one for one in _groups(request) if one.name != "default"]
+    return not gateways and not any(one.vpc_id == vpc for one in (*subnets, *groups))
+
+
+def no_balancer_in_subnet(request: Request) -> bool:
+    return request.value("SubnetId") not in {s.id for one in request.elb.load_balancers.values() for s in one.subnets}
+
+
+def no_public_instances(request: Request) -> bool:
+    running = [one for one in request.ec2.all_instances() if one.state in ("pending", "running")]
+    return not any(one.vpc_id == request.value("VpcId") and one.public_ip for one in running)
+
+
+def available_nat_gateway(request: Request) -> bool:
+    return all(request.ec2.nat_gateways[one].state == "available" for one in request.values("NatGatewayId"))
+
+
+def started_instance(request: Request) -> bool:
+    return all(request.ec2.get_instance(one).state in ("running", "stopped") for one in request.values("InstanceId"))
+
+
+def unassociated_address(request: Request) -> bool:
+    [address] = request.ec2.address_by_allocation(request.values("AllocationId"))
+    return not address.association_id or bool(address.instance and address.instance.state == "terminated")
+
+
+def cidr_notation(request: Request) -> bool:
+    return all("/" in one for one in request.values("IpPermissions.IpRanges.CidrIp"))
+
+
+def unreferenced_group(request: Request) -> bool:
+    group = request.value("GroupId")
+    rules = [rule for one in _groups(request) if one.id != group for rule in one.ingress_rules]
+    in_balancers = any(group in one.security_groups for one in request.elb.load_balancers.values())
+    return not in_balancers and not any(rule.source_group.get("GroupId") == group for rule in rules)
+
+
+def eligible_type(request: Request) -> bool:
+    return not settings["free_plan"] or request.value("InstanceType") in FREE_TYPES
+
+
+def matching_architecture(request: Request) -> bool:
+    image, kind = request.ec2.amis.get(request.value("ImageId")), INSTANCE_TYPES.get(request.value("InstanceType"))
+    return not image or not kind or image.architecture in kind["ProcessorInfo"]["SupportedArchitectures"]
+
+
+def large_enough_disk(request: Request) -> bool:
+    image = request.ec2.amis.get(request.value("ImageId"))
+    least = {one["DeviceName"]: one["Ebs"]["VolumeSize"] for one in image.block_device_mappings} if image else {}
+    return all(
+        one["Ebs"]["VolumeSize"] >= least.get(one["DeviceName"], 1) for one in request.values("BlockDeviceMappings")
+    )
+
+
+def small_user_data(request: Request) -> bool:
+    return len(base64.b64decode(request.value("UserData") or "")) <= 16 * 1024
+
+
+def spot_quota(request: Request) -> bool:
+    return settings["spot_quota"] or not request.values("InstanceMarketOptions")
+
+
+def free_private_address(request: Request) -> bool:
+    """Covers interfaces without an instance, such as those of load balancers."""
+    wanted = {(one.get("SubnetId"), one.get("PrivateIpAddress")) for one in request.values("NetworkInterfaces")}
+    return not any(
+        (one.subnet.id, one.private_ip_address) in wanted and not one.instance for one in request.ec2.enis.values()
+    )
+
+
+def one_subnet_per_zone(request: Request) -> bool:
+    zones = [request.ec2.get_subnet(one).availability_zone for one in request.values("Subnets")]
+    return len(zones) == len(set(zones))
+
+
+def valid_health_check(request: Request) -> bool:
+    interval, timeout = request.value("HealthCheckIntervalSeconds"), request.value("HealthCheckTimeoutSeconds")
+    return 5 <= (interval or 30) <= 300 and 2 <= (timeout or 10) <= 120
+
+
+def client_ip_kept_for_udp(request: Request) -> bool:
+    disables = ("preserve_client_ip.enabled", "false") in {
+        (one["Key"], one["Value"]) for one in request.values("Attributes")
+    }
+    return not disables or "UDP" not in request.elb.target_groups[request.value("TargetGroupArn")].protocol
+
+
+def running_targets(request: Request) -> bool:
+    instances = [one for one in request.values("Targets.Id") if one.startswith("i-")]
+    return all(request.ec2.get_instance(one).state == "running" for one in instances)

@@ -1,0 +1,61 @@
+"""One request to the simulated AWS account, and the account's adjustable settings. Runs in moto's environment."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from moto.ec2.models import ec2_backends
+from moto.elbv2.models import elbv2_backends
+from moto.iam.models import iam_backends
+
+ACCOUNT = "123456789012"
+DEFAULTS: dict[str, Any] = {
+    "pending_looks": 2,  # DescribeInstances or DescribeNatGateways calls for which a new resource stays pending
+    "free_plan": False,
+    "spot_quota": True,
+    "failing_nat_gateways": 0,
+    "linked_roles": [],
+    "applied_quotas": {},  # quota code -> value
+    "default_quotas": {},
+    "denied": [],  # actions that the operator's policy lacks
+    "more_policies": [],  # of the operator
+    "fault": "",  # see aws_account.py
+    "fault_at": 0,
+}
+settings: dict[str, Any] = {}
+
+
+@dataclass
+class Request:
+    service: str
+    """The prefix of its IAM action."""
+    call: str
+    parameters: Any
+    region: str
+    principal: str
+
+    @property
+    def action(self) -> str:
+        return f"{self.service}:{self.call}"
+
+    @property
+    def ec2(self) -> Any:
+        return ec2_backends[ACCOUNT][self.region]
+
+    @property
+    def elb(self) -> Any:
+        return elbv2_backends[ACCOUNT][self.region]
+
+    @property
+    def iam(self) -> Any:
+        return iam_backends[ACCOUNT]["aws"]
+
+    def values(self, path: str) -> list[Any]:
+        """Return the values at a path such as `NetworkInterfaces.SubnetId`, descending into lists."""
+        found = [self.parameters]
+        for key in path.split("."):
+            nested = [one[key] for one in found if one.get(key) is not None]
+            found = [item for one in nested for item in (one if isinstance(one, list) else [one])]
+        return found
+
+    def value(self, path: str) -> Any:
+        return next(iter(self.values(path)), None)
