@@ -1,0 +1,158 @@
+"""Charts that are shaped like popular public ones work at a federation without any policy."""
+
+import asyncio
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from cluster.client.rest import ApiClient
+from cluster.testing import control_plane
+from tests.helm_programs import helm_program
+from tests.integration.federation.members import controllers, join_members
+from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
+from tests.integration.network.namespaces import lacking, private_loopback
+from tests.long_runs import long_run
+from tests.waiting import eventually
+
+pytestmark = [NEEDS_KUBECTL, pytest.mark.skipif(bool(lacking()), reason=lacking())]
+
+CHARTS = Path(__file__).parents[2] / "charts" / "federated"
+EVERYWHERE = {"east", "west"}
+VOLUME = """
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: NAME}
+spec: {accessModes: [ReadWriteOnce], storageClassName: manual, capacity: {storage: 1Gi}, hostPath: {path: /data}}
+"""
+INGRESS = """
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: shop}
+spec: {defaultBackend: {service: {name: shop, port: {number: 80}}}}
+"""
+DATABASE = "{apiVersion: charts.test/v1, kind: Database, metadata: {name: orders}}"
+
+
+@dataclass
+class Site:
+    federation: Endpoint
+    members: dict[str, Endpoint]
+    programs: dict[str, Path]
+
+
+@dataclass
+class Release:
+    site: Site
+    helm: Path
+    name: str
+    chart: Path
+
+    def run(self, *arguments: str) -> None:
+        endpoint = self.site.federation
+        environment = {"HOME": str(endpoint.home), "KUBECONFIG": str(endpoint.kubeconfig), "PATH": os.environ["PATH"]}
+        argv = [self.helm, *arguments, f"--namespace={self.name}", "--timeout=60s"]
+        done = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=150, check=False)
+        assert done.returncode == 0, (arguments, done.stdout, done.stderr)
+
+    def clusters_with(self, kind: str, name: str) -> set[str]:
+        name = name if "." in name else f"{self.name}-{name}"
+        get = ("get", kind, name, f"--namespace={self.name}", "--ignore-not-found", "-oname")
+        return {cluster for cluster, member in self.site.members.items() if member.did(*get)}
+
+    def images(self) -> set[str]:
+        get = ("get", "deployments", f"--namespace={self.name}", "-ojson")
+        found = (one for member in self.site.members.values() for one in json.loads(member.did(*get))["items"])
+        return {one["spec"]["template"]["spec"]["containers"][0]["image"].rpartition(":")[2] for one in found}
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    programs = {version: helm_program(version) for version in ("3.17", "4.3")}
+    with contextlib.ExitStack() as stack:
+        # The members call the charts' Services, whose simulated addresses must not be reachable.
+        stack.enter_context(private_loopback())
+        home = tmp_path_factory.mktemp("federation")
+        planes = {name: stack.enter_context(control_plane(hollow_nodes=1, job_seconds=0)) for name in EVERYWHERE}
+        federation = stack.enter_context(federation_apiserver(home))
+        stack.enter_context(controllers(federation))
+        asyncio.run(_join(federation, {name: one.kubeconfig for name, one in planes.items()}))
+        yield Site(
+            federation, {name: Endpoint(home, one.url, one.kubeconfig) for name, one in planes.items()}, programs
+        )
+
+
+async def _join(endpoint: Endpoint, members: dict[str, Path]) -> None:
+    async with ApiClient.from_kubeconfig(endpoint.kubeconfig) as federation:
+        await join_members(federation, members)
+
+
+def check_ingress(release: Release) -> None:
+    for kind, name in (("job", "create"), ("deployment", "controller"), ("job", "patch")):
+        assert release.clusters_with(kind, name) == EVERYWHERE
+    eventually(lambda: release.clusters_with("validatingwebhookconfiguration", "controller") == EVERYWHERE, "webhooks")
+    release.site.federation.did("create", "--dry-run=server", "-f-", stdin=INGRESS)
+
+
+def check_database(release: Release) -> None:
+    for name in ("operator", "webhook"):
+        eventually(lambda name=name: release.clusters_with("deployment", name) == EVERYWHERE, name)
+    release.site.federation.did("create", "--dry-run=server", "-f-", stdin=DATABASE)
+
+
+def check_monitoring(release: Release) -> None:
+    server = release.clusters_with("deployment", "server")
+    assert len(server) == 1
+    for kind, name in (("pvc", "data"), ("statefulset", "alerts"), ("deployment", "state")):
+        assert release.clusters_with(kind, name) == server
+    assert release.clusters_with("daemonset", "exporter") == EVERYWHERE
+
+
+def check_adapter(release: Release) -> None:
+    eventually(lambda: release.clusters_with("apiservice", "v1.metrics.charts.test") == EVERYWHERE, "APIServices")
+    eventually(lambda: release.clusters_with("deployment", "server") == EVERYWHERE, "a server in each cluster")
+    release.site.federation.did("create", "namespace", "unrelated")
+    release.site.federation.did("delete", "namespace", "unrelated", "--timeout=30s")
+
+
+def check_web(release: Release) -> None:
+    assert release.clusters_with("deployment", "frontend") == EVERYWHERE
+    assert release.clusters_with("job", "migrate") == release.clusters_with("statefulset", "database") != EVERYWHERE
+
+
+CHECKS = {
+    "ingress": check_ingress,
+    "database": check_database,
+    "monitoring": check_monitoring,
+    "web": check_web,
+    "adapter": check_adapter,
+}
+
+
+@pytest.mark.parametrize("chart", CHECKS)
+@pytest.mark.parametrize("version", [pytest.param("3.17", marks=long_run), "4.3"])
+def test_chart_life_cycle(site: Site, version: str, chart: str, tmp_path: Path) -> None:
+    release = Release(site, site.programs[version], f"{chart}{version[0]}", tmp_path / chart)
+    shutil.copytree(CHARTS / chart, release.chart)
+    shutil.copytree(CHARTS / "common", release.chart / "charts" / "common")
+    if chart == "monitoring":
+        for member in site.members.values():
+            member.did("create", "-f-", stdin=VOLUME.replace("NAME", release.name))
+
+    release.run("install", release.name, str(release.chart), "--create-namespace", "--wait")
+    CHECKS[chart](release)
+    release.run("upgrade", release.name, str(release.chart), "--set-string=tag=2", "--wait")
+    assert release.images() == {"2"}
+    release.run("rollback", release.name, "1", "--wait")
+    assert release.images() == {"1"}
+    release.run("test", release.name)
+    assert len(release.clusters_with("pod", "test")) == 1
+    assert release.clusters_with("secret", f"sh.helm.release.v1.{release.name}.v1") == set()
+    release.run("uninstall", release.name, "--wait")
+    eventually(lambda: not release.images(), "the Deployments to be deleted in the members")
