@@ -29,6 +29,7 @@ from tests.bench import (
     web_page,
 )
 from tests.bench.figures import Figures
+from tests.bench.paired import suite as paired
 
 SUITES = {
     "federation": federation.measure,
@@ -45,6 +46,7 @@ SUITES = {
     "ways-in": ways_in.measure,
     "web-page": web_page.measure,
     "limits": limits.measure,
+    "paired": paired.measure,
     "many-crds": many_crds.measure,
     "logs": logs.measure,
     "monitoring": monitoring.measure,
