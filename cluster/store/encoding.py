@@ -78,13 +78,17 @@ def encode_stored(obj: Object) -> bytes:
 class Entry:
     """One object at one revision, as bytes, with the fields that selectors need. Shared and immutable."""
 
-    __slots__ = ("_decoded", "api_version", "fields", "item", "kind", "labels", "name", "namespace", "revision", "uid")
+    __slots__ = (
+        "_decoded", "api_version", "fields", "item", "kind", "labels", "name", "namespace", "revision", "row", "uid"
+    )  # fmt: skip
 
     def __init__(self, value: bytes, revision: int) -> None:
         self.revision = revision
         self._decoded: Object | None = None
         self.fields: dict[str, str] | None = None
         """The values for field selectors, computed on first use."""
+        self.row: object = None
+        """The object's Table row, computed on first use."""
         head, separator, tail = value.partition(_METADATA)
         if not separator or len(head) > 200 or not head.startswith(b'{"kind":"') or b'"apiVersion"' not in head:
             # Written by another API server with a different key order: re-encode it once.
@@ -105,7 +109,7 @@ class Entry:
         """Build an entry from an object and its `encode_stored` value, without parsing the value."""
         entry = cls.__new__(cls)
         entry.revision = revision
-        entry._decoded = entry.fields = None
+        entry._decoded = entry.fields = entry.row = None
         entry.kind, entry.api_version = obj["kind"], obj["apiVersion"]
         _, _, tail = value.partition(_METADATA)
         entry.item = b'{"metadata":{"resourceVersion":"%d",%b' % (revision, tail)
@@ -124,7 +128,7 @@ class Entry:
     @property
     def metadata_bytes(self) -> bytes:
         """The value of `metadata` alone."""
-        return bytes(msgspec.json.decode(self.item, type=_RawMetadata).metadata)
+        return bytes(_decode_raw(self.item).metadata)
 
     def decode(self) -> Object:
         """A copy of the object that the caller may change."""
@@ -151,3 +155,6 @@ class Entry:
 
 class _RawMetadata(msgspec.Struct):
     metadata: msgspec.Raw
+
+
+_decode_raw = msgspec.json.Decoder(_RawMetadata).decode

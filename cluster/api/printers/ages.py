@@ -1,10 +1,15 @@
 """Format ages compactly: 5s, 3m12s, 4h, 2d3h, 1y20d."""
 
-from datetime import datetime
+import os
+from datetime import UTC, datetime
 
 from cluster.machinery.timestamps import parse_time
 
 UNKNOWN = "<unknown>"
+LATER = datetime.max.replace(tzinfo=UTC)
+"""As `now`, makes `since` return the time in seconds since the epoch between two MARKs, to be replaced by its age."""
+MARK = os.urandom(16).hex()
+"""Random, so that no object can contain it."""
 
 _MINUTE, _HOUR, _DAY, _YEAR = 60, 3600, 86_400, 365 * 86_400
 
@@ -41,6 +46,8 @@ def since(timestamp: str | None, now: datetime) -> str:
     """Age of a Time or MicroTime; `<unknown>` for none."""
     if not timestamp:
         return UNKNOWN
+    if now is LATER:
+        return f"{MARK}{parse_time(timestamp).timestamp()}{MARK}"
     return human_duration((now - parse_time(timestamp)).total_seconds())
 
 

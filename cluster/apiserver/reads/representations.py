@@ -4,15 +4,16 @@ Encodes objects for responses: in full, as PartialObjectMetadata or as Table row
 Full objects are spliced from cached bytes; the other two forms are built from decoded objects.
 """
 
+import time
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Any
 
 import orjson
 
 from cluster.api import printers
 from cluster.apiserver.negotiation import OBJECT, PARTIAL, View
+from cluster.apiserver.reads.table_rows import encoded_cells
 from cluster.apiserver.registry.kinds import Kind
 from cluster.machinery.objects import Object
 from cluster.store.encoding import Entry
@@ -58,8 +59,8 @@ def _partial(entry: Entry, version: str) -> bytes:
     )
 
 
-def _row(kind: Kind, entry: Entry, view: View, include: str, now: datetime) -> bytes:
-    cells = orjson.dumps(printers.cells(kind.resource, kind.printed(entry), now))
+def _row(kind: Kind, entry: Entry, view: View, include: str, now: float) -> bytes:
+    cells = encoded_cells(kind, entry, now)
     if include == "Object":
         shown = kind.encode(entry)
     elif include == "None":
@@ -86,7 +87,7 @@ def one(kind: Kind, entry: Entry, view: View, include: str = "", *, headers: boo
         return _partial(entry, view.version)
     meta = b'{"resourceVersion":"%d"}' % entry.revision
     columns = printers.columns(kind.resource) if headers else None
-    return _table(meta, view, columns, [_row(kind, entry, view, include, datetime.now(UTC))])
+    return _table(meta, view, columns, [_row(kind, entry, view, include, time.time())])
 
 
 def join(kind: Kind, entries: Iterable[Entry]) -> bytes:
@@ -110,7 +111,7 @@ def many(kind: Kind, entries: Iterable[Entry], meta: ListMeta, view: View, inclu
             meta.encode(),
             b"[%s]" % b",".join(items) if items else b"null",
         )
-    now = datetime.now(UTC)
+    now = time.time()
     if order := printers.order(kind.resource):
         entries = sorted(entries, key=lambda entry: order(kind.decode(entry)))
     rows = [_row(kind, entry, view, include, now) for entry in entries]
