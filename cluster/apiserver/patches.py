@@ -34,6 +34,7 @@ JSON_PATCH = "application/json-patch+json"
 MERGE = "application/merge-patch+json"
 STRATEGIC = "application/strategic-merge-patch+json"
 APPLY = "application/apply-patch+yaml"
+_BESIDE_SPEC = frozenset({"metadata", "status"})
 _ALL = (JSON_PATCH, MERGE, STRATEGIC, APPLY)
 
 
@@ -76,7 +77,7 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
             return _invalid_patch(resource, media, document, unpruned, why)
 
         try:
-            errors = rules.normalize(resource, result, call.given_empty)
+            errors = _normalize(call, result, document)
         except BadRequest as error:
             raise invalid_patch(
                 getattr(error, "converting" if media == STRATEGIC else "cause", error.message)
@@ -95,6 +96,18 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
         call.kind, call.route.namespace, call.route.name, make, context, subresource=subresource
     )
     return entry, 200
+
+
+def _normalize(call: Call, result: Object, document: Any) -> list[str]:
+    """Normalize a patched object. The spec of a built-in kind is skipped if the patch does not mention it."""
+    spec = result.get("spec")
+    is_untouched = spec and not call.kind.custom and isinstance(document, dict) and document.keys() <= _BESIDE_SPEC
+    if is_untouched:
+        result["spec"] = {}
+    errors: list[str] = rules.normalize(call.kind.resource, result, call.given_empty)
+    if is_untouched:
+        result["spec"] = spec
+    return errors
 
 
 def _check_field_validation(

@@ -164,6 +164,8 @@ def _object(shape: Shape, obj: Object, place: Place, errors: _StrictErrors) -> N
                     errors.append(f'unknown field "{shortened(_path((place, name, shape)))}"')
             elif shape.lenient and type(value) in _NUMBERED:
                 obj[name] = _plain_numbers(value)
+        elif type(value) is str and value and field.shape.kind == "string":
+            continue  # the most frequent case
         elif value is None:
             if not shape.lenient:
                 dropped.append(name)

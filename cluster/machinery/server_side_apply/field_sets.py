@@ -40,7 +40,8 @@ def parse(fields: Any) -> FieldSet:
 
 def encode(fields: FieldSet) -> Object:
     """A sorted copy, for `managedFields`."""
-    return {key: encode(node) if (node := fields[key]) else {} for key in sorted(fields)}
+    copied: Object = orjson.loads(orjson.dumps(fields, option=orjson.OPT_SORT_KEYS))
+    return copied
 
 
 def is_member(node: FieldSet) -> bool:
@@ -229,8 +230,9 @@ def field_set(shape: Shape, value: Any) -> FieldSet:
     """All paths that an applied configuration owns: its leaves, its list items, its empty maps."""
     found: FieldSet = {}
     for key, child in members(value, shape):
-        below = descend(shape, key)
-        if not is_granular(below, child):
+        if (type(child) is not dict and type(child) is not list) or not is_granular(
+            below := descend(shape, key), child
+        ):
             found[key] = _LEAF
             continue
         node = field_set(below, child)

@@ -389,6 +389,8 @@ def _pruned(shape: Shape, merged: Object, last: FieldSet, owned: FieldSet) -> Ob
 
     Three steps, as upstream: remove everything last applied, add back owned fields, add back fields never applied.
     """
+    if not field_sets.difference(last, owned):
+        return merged  # most applies change values and omit nothing
     last = field_sets.with_named_fields(shape, last)
     everything = field_sets.with_named_fields(shape, field_sets.field_set(shape, merged))
     pruned = field_sets.remove(shape, merged, last) or {}
