@@ -103,10 +103,14 @@ def _accepted_condition(gateway: Object, spec: Object, protocol: Protocol | None
     if protocol is Protocol.HTTPS and _requires_client_certificates(gateway, int(spec["port"])):
         why = "client certificate validation (spec.tls.frontend) is not supported"
         return Condition("Accepted", False, "UnsupportedValue", why)
-    if protocol is Protocol.TLS and (spec.get("tls") or {}).get("mode", "Terminate") != "Passthrough":
+    if _terminates_tls_stream(protocol, spec):
         why = "tls.mode must be Passthrough on a TLS listener; use an HTTPS listener to terminate TLS"
         return Condition("Accepted", False, "UnsupportedValue", why)
     return Condition("Accepted", True, "Accepted")
+
+
+def _terminates_tls_stream(protocol: Protocol | None, spec: Object) -> bool:
+    return protocol is Protocol.TLS and (spec.get("tls") or {}).get("mode", "Terminate") != "Passthrough"
 
 
 def _requires_client_certificates(gateway: Object, port: int) -> bool:
@@ -117,7 +121,7 @@ def _requires_client_certificates(gateway: Object, port: int) -> bool:
 
 def _kinds(protocol: Protocol | None, spec: Object) -> tuple[tuple[str, ...], list[str]]:
     """Return the route kinds that may attach, and the requested kinds that are unsupported."""
-    served = KINDS[protocol] if protocol else ()
+    served = KINDS[protocol] if protocol and not _terminates_tls_stream(protocol, spec) else ()
     requested = (spec.get("allowedRoutes") or {}).get("kinds") or ()
     if not requested:
         return served, []

@@ -134,7 +134,7 @@ class Configuration:
         """A digest that changes only when a reload is required."""
         return fingerprint(
             [line.text for line in self.head],
-            [(pool.name, pool.lines, pool.server_options) for pool in self.pools.values()],
+            sorted((pool.name, pool.lines, pool.server_options) for pool in self.pools.values()),
             self.lists,
             sorted(self.certificates),
         )

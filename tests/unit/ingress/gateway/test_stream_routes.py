@@ -73,3 +73,4 @@ def test_unresolvable_services_are_reported(to: str, reason: str) -> None:
 def test_tls_listener_in_terminate_mode_is_rejected() -> None:
     ended = GATEWAY.replace("{mode: Passthrough}", "{mode: Terminate, certificateRefs: [{name: cert}]}")
     assert conditions_of(Cluster(ended).listener("tls"))["Accepted"] == "False UnsupportedValue"
+    assert Cluster(ended).listener("tls")["supportedKinds"] == []
