@@ -69,7 +69,7 @@ class LoadBalancerController:
                 self.controller.enqueue(service)
 
     def _service_updated(self, old: Object, new: Object) -> None:
-        if set(_addresses_of(old)) - set(_addresses_of(new)):
+        if set(_addresses_of(old)) - set(_addresses_of(new)) or condition(old, PREVIOUS) != condition(new, PREVIOUS):
             self._retry(old)
 
     def _retry(self, _: Object) -> None:
@@ -98,24 +98,26 @@ class LoadBalancerController:
         lost = [address for address in current if not is_in_pools(address, pools)]
         if lost and not is_complete:
             return  # a mistake must not move addresses, which DNS records point to
+        previous = previous_condition(service, lost, pools, datetime.datetime.now(datetime.UTC))
         try:
             pools = self._requested_pools(service, pools)
         except NoAddress as mistake:
             if current:
                 self._warn(service, "SyncLoadBalancerFailed", [f"Keeping the address: {mistake}"])
             else:
-                await self._reject(service, mistake, lost)
+                await self._reject(service, mistake, previous)
             return
         self._warn(service, "SyncLoadBalancerFailed", [])
         try:
             addresses = self._addresses(service, pools)
         except NoAddress as rejection:
-            await self._reject(service, rejection, lost)
+            await self._reject(service, rejection, previous)
             return
         self._assigned[key] = addresses
         if addresses != current:
             self._events.record(service, "Normal", "EnsuredLoadBalancer", f"Assigned address {' and '.join(addresses)}")
-            await self._write(service, addresses, "Assigned", "", lost)
+        if addresses != current or previous != condition(service, PREVIOUS):
+            await self._write(service, addresses, "Assigned", "", previous)
 
     def _requested_pools(self, service: Object, pools: list[Network]) -> list[Network]:
         """Return the pools that the Service may use. Raises NoAddress if its annotations have a mistake."""
@@ -132,18 +134,18 @@ class LoadBalancerController:
                 self._events.record(service, "Warning", reason, message)
         before[reason] = messages
 
-    async def _reject(self, service: Object, why: NoAddress, lost: Sequence[str]) -> None:
+    async def _reject(self, service: Object, why: NoAddress, previous: Object | None) -> None:
         self._assigned.pop(key_of(service), None)
         if (condition(service, BALANCED) or {}).get("message") != str(why):
             self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Cannot assign an address: {why}")
-            await self._write(service, (), "NoAddress", str(why), lost)
+        elif previous == condition(service, PREVIOUS):
+            return
+        await self._write(service, (), "NoAddress", str(why), previous)
 
     def _addresses(self, service: Object, pools: list[Network]) -> tuple[str, ...]:
         """Return one address per IP family that the Service and the pools share. Raises NoAddress if there is none."""
         named, known = _families_of(service), {pool.version for pool in pools}
-        families = [family for family in named if family.version in known or wanted_address(service, family)] or named[
-            :1
-        ]
+        families = [each for each in named if each.version in known or wanted_address(service, each)] or named[:1]
         prefers = service["spec"].get("ipFamilyPolicy") == "PreferDualStack"
         found: list[str] = []
         errors: list[NoAddress] = []
@@ -174,7 +176,7 @@ class LoadBalancerController:
             is_free = all(may_share(service, each) for each in taken.get(known, ()))
             if is_free and wanted in ("", known) and is_in_pools(known, pools):
                 return known
-        for address, other in () if wanted else reserved:
+        for address, other in reserved:
             taken.setdefault(address, []).append(other)
         hosts = {
             address["address"]
@@ -204,7 +206,7 @@ class LoadBalancerController:
         return found, is_complete
 
     async def _write(
-        self, service: Object, addresses: Sequence[str], reason: str, message: str, lost: Sequence[str] = ()
+        self, service: Object, addresses: Sequence[str], reason: str, message: str, previous: Object | None = None
     ) -> None:
         """Write the Service's addresses and condition. An empty `reason` removes the conditions."""
         now = datetime.datetime.now(datetime.UTC)
@@ -220,8 +222,8 @@ class LoadBalancerController:
                     "lastTransitionTime": format_time(now),
                 }
             )
-            if previous := previous_condition(service, lost, addresses, now):
-                conditions.append(previous)
+        if previous:
+            conditions.append(previous)
         ingress = [{"ip": address, "ipMode": "VIP"} for address in addresses] or None
         wanted = {"status": {"conditions": conditions, "loadBalancer": {"ingress": ingress}}}
         key = key_of(service)

@@ -33,11 +33,11 @@ def previous_addresses(service: Object, now: datetime.datetime) -> list[str]:
 
 
 def previous_condition(
-    service: Object, lost: Collection[str], assigned: Collection[str], now: datetime.datetime
+    service: Object, lost: Collection[str], pools: Collection[Network], now: datetime.datetime
 ) -> Object | None:
-    """Return the condition that the Service should have. The first loss counts, until the Service has them back."""
+    """Return the condition that the Service should have. The first loss counts, until the pools have the addresses."""
     if previous := previous_addresses(service, now):
-        return None if set(previous) <= set(assigned) else condition(service, PREVIOUS)
+        return None if all(is_in_pools(address, pools) for address in previous) else condition(service, PREVIOUS)
     if not lost:
         return None
     return {

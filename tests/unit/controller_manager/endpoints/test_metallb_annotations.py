@@ -1,6 +1,7 @@
 """MetalLB's annotations under both prefixes, and mistakes in them or in a pool."""
 
 import datetime
+from ipaddress import ip_network
 
 import pytest
 
@@ -89,6 +90,7 @@ def test_every_service_has_its_own_address_after_a_pool_is_corrected(mistake: st
             await set_pool(mistake)
             assert (assigned(api) == before, "InvalidAddressPool" in warnings(api)) == (keeps, keeps)
             await api.create(resources.SERVICES, service("a-new"))
+            await api.create(resources.SERVICES, service("a-rival", loadBalancerIP=before["c"]))
             await settle(api)
             await set_pool(correct)
             assert assigned(api) == {**before, "a-new": "198.51.100.1"}
@@ -98,7 +100,7 @@ def test_every_service_has_its_own_address_after_a_pool_is_corrected(mistake: st
 
 def test_previous_address_is_forgotten_after_a_day_or_once_it_is_back() -> None:
     now = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
-    moved = {"status": {"conditions": [previous_condition({}, ["192.0.2.1"], ["192.0.3.1"], now)]}}
+    moved = {"status": {"conditions": [previous_condition({}, ["192.0.2.1"], (), now)]}}
     assert previous_addresses(moved, now + MEMORY) == ["192.0.2.1"]
     assert previous_addresses(moved, now + 2 * MEMORY) == []
-    assert previous_condition(moved, ["192.0.3.1"], ["192.0.2.1"], now) is None
+    assert previous_condition(moved, ["192.0.3.1"], [ip_network("192.0.2.1")], now) is None
