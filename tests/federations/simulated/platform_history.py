@@ -21,7 +21,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden
 from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
-from federation.migration.recovery.run import recover
+from federation.migration.recovery.run import adopt, overwrite, survey
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED_CLUSTERS
 from tests.fakes import virtual_time
 from tests.federations.simulated.pods import BAD, QUOTAS, image_of
@@ -146,6 +146,8 @@ async def _calm_down(history: History) -> None:
     for name in NAMES:
         await _reconnect(history, name)
         await stack.admin.patch(CLUSTERS, name, {"spec": {"taints": None}})
+    if (hard := (await stack.admin.get(QUOTAS, "budget", namespace=TEAM))["spec"]["hard"]) != {"pods": str(POD_QUOTA)}:
+        holds.fail(f"the tenant's quota has become {hard}")
     holds.tell(f"* calm, with {await _good_image(history)}")
     web = await stack.admin.get(DEPLOYMENTS, WEB.name, namespace=SHOP)
     wanted = [(image_of(web), True)] * web["spec"]["replicas"]
@@ -257,7 +259,9 @@ async def _restore(history: History) -> str:
     holds.tell(f"* the operator chooses {choice}")
     async with contextlib.AsyncExitStack() as exits:
         clients = {name: await exits.enter_async_context(ApiClient(one.config)) for name, one in stack.members.items()}
-        await recover(stack.admin, clients, choice)
+        found = await survey(stack.admin, clients)
+        # Members contradict each other in the middle of a rollout. The operator then names one to prefer.
+        await (adopt(stack.admin, found, prefer=NAMES) if choice == "adopt" else overwrite(stack.admin, found))
     return "recovered"
 
 

@@ -90,9 +90,12 @@ def test_templates_are_stored_unchanged(federation: Endpoint) -> None:
     federation.did("delete", "job", "once", "-n", "shop")
 
 
-def test_quotas_and_limit_ranges_do_not_apply_to_templates(federation: Endpoint) -> None:
+def test_quotas_for_each_cluster_do_not_apply_to_templates(federation: Endpoint) -> None:
     federation.did("create", "namespace", "narrow")
     federation.did("create", "quota", "none", "--hard=services=0,persistentvolumeclaims=0", "-n", "narrow")
+    rejected = federation.kubectl("create", "service", "clusterip", "web", "--tcp=80:80", "-n", "narrow")
+    assert "exceeded quota: none" in rejected.stderr
+    federation.did("annotate", "--overwrite", "quota/none", "federation.hanse.io/quota-scope=Cluster", "-n", "narrow")
     federation.did("create", "service", "clusterip", "web", "--tcp=80:80", "-n", "narrow")
     claim = {
         "apiVersion": "v1",
