@@ -10,6 +10,7 @@ from federation.placement.kind_rules import KindPaths, Path, value_at, with_valu
 from federation.placement.policies import DIVIDED, PropagationPolicy
 from federation.placement.rendering import limits
 from federation.placement.rendering.render import replicas_path
+from federation.placement.tenancy.quota_shares import is_federation_wide
 from federation.placement.v1_preferences import with_annotations
 from federation.placement.workloads import AUTOSCALER, JOB, QUOTA, STATEFUL_SET, group_kind
 
@@ -69,6 +70,8 @@ def counts_of(entry: Object) -> Object:
 
 def with_totals(template: Object, paths: KindPaths, entries: Iterable[Object]) -> Object:
     """Return the template with the sum of each count that the entries have."""
+    if is_federation_wide(template):
+        return template  # its shares follow demand, and each member has the full object counts
     given = list(entries)
     for field, path in counted_paths(template, paths).items():
         counts = [one[field] for one in given if field in one]
