@@ -14,6 +14,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Forbidden, NotFound, Unauthorized
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.membership.retention.claims import CLAIMS
 from federation.membership.tokens import MEMBER_LABEL, is_created_by_join
 
 RBAC = "rbac.authorization.k8s.io"
@@ -37,6 +38,7 @@ async def remove_login(member: ApiClient, account: str) -> list[str]:
         namespace = await member.get(resources.NAMESPACES, SYSTEM_NAMESPACE)
     except NotFound:
         namespace = None
+    has_data = bool((await member.list(CLAIMS, namespace=SYSTEM_NAMESPACE, limit=1, metadata_only=True)).get("items"))
     leaving = f"{account}-leaving"
     if namespace is not None and not namespace["metadata"].get("deletionTimestamp"):
         await _create(member, NAMESPACED_BINDINGS, _binding("RoleBinding", leaving, account, SYSTEM_NAMESPACE))
@@ -47,12 +49,13 @@ async def remove_login(member: ApiClient, account: str) -> list[str]:
     if namespace is None:
         return []
     managed = is_created_by_join(namespace)
-    if managed:
+    if managed and not has_data:
         await _delete_namespace(member)
     await _delete(member, resources.SERVICE_ACCOUNTS, account, SYSTEM_NAMESPACE, last=True)
-    if managed:
+    if managed and not has_data:
         return []
-    return [f"Namespace {SYSTEM_NAMESPACE} was not created by joining and remains, with unused RoleBinding {leaving}"]
+    why = "contains PersistentVolumeClaims" if managed else "was not created by joining"
+    return [f"Namespace {SYSTEM_NAMESPACE} {why} and remains, with unused RoleBinding {leaving}"]
 
 
 def _binding(kind: str, name: str, account: str, namespace: str = "") -> Object:

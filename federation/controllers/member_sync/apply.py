@@ -110,7 +110,7 @@ class Applier:
         action: Action,
     ) -> bool:
         """Report and return True if the write would start Pods without fields that the member does not support."""
-        writes = isinstance(action, Create) or action == Apply()
+        writes = isinstance(action, Create) or action in (Apply(), Adopt(overwrite=True))
         if not writes or pod_template(rendered.obj) is None or allows_dropped_fields(template):
             return False
         context, version = self._context, self._context.version()

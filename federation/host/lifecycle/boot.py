@@ -89,7 +89,7 @@ def configure(home: Home, wanted: bool | None = None) -> str:
         manager.folder.mkdir(parents=True, exist_ok=True)
         write_atomically(manager.folder / unit_name(home), unit_text(home, manager.target).encode(), mode=0o644)
         _run("systemctl", *manager.flags, "enable", unit_name(home))
-        if manager.flags:
+        if "--user" in manager.flags:
             _run("loginctl", "--no-ask-password", "enable-linger")  # otherwise the unit waits for a login
     except OSError as error:
         return str(error)

@@ -6,6 +6,7 @@ from cluster.machinery.objects import Object
 from federation.api.refs import Ref
 from federation.controllers.member_sync.context import SourceReader
 from federation.controllers.member_sync.copies import TEMPLATE_GENERATION, Copy
+from federation.membership.retention.stateful_sets import POLICY
 from federation.placement.rendering.render import TEMPLATE_UID
 from federation.wording import pluralize
 
@@ -29,8 +30,13 @@ def hold_message(cluster: str, newer: Sequence[Ref] = ()) -> str:
 
 
 def relink_patch(copy_uid: str, template_uid: str) -> Object:
-    """Return the merge patch that makes a newer copy a copy of the template that the store has."""
-    return {"metadata": {"uid": copy_uid, "annotations": {TEMPLATE_UID: template_uid, TEMPLATE_GENERATION: None}}}
+    """
+    Return the merge patch that makes a newer copy a copy of the template that the store has.
+
+    It removes a StatefulSet's recorded retention policy, because a return to fewer replicas must not delete claims.
+    """
+    annotations = {TEMPLATE_UID: template_uid, TEMPLATE_GENERATION: None, POLICY: None}
+    return {"metadata": {"uid": copy_uid, "annotations": annotations}}
 
 
 def _is_newer_than_store(ref: Ref, copy: Copy, sources: SourceReader) -> bool:
