@@ -176,7 +176,7 @@ def taint(cluster: str, taints: tuple[str, ...], federation: str | None, as_json
     Add or remove taints on a member cluster. A trailing dash removes a taint.
 
     NoSchedule blocks new objects that do not tolerate the taint. NoExecute also evicts existing objects; each replica
-    is removed after its replacement is running in another cluster.
+    is removed after its replacement is running in another cluster. Volumes stay; see `federate retained`.
     """
 
     with report_errors(as_json):

@@ -15,6 +15,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.process.atomic_file import write_atomically
+from federation.api.resources import CLUSTERS
 from federation.dns.providers.choose import EMBEDDED
 from federation.dns.secondaries import read_secondary
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
@@ -26,11 +27,13 @@ from federation.membership import invite as inviting, join as joining, leave as 
 from federation.membership.agent_manifest import agent_objects, arguments, manifest
 from federation.membership.bootstrap_tokens import LIFETIME
 from federation.membership.corefile import MemberDnsError, MemberDnsSettings
+from federation.membership.health import READY
 from federation.membership.member_dns import configure
 from federation.membership.ownership.claim import NO_CLAIM, Claim, give_up
-from federation.membership.ownership.mark import federation_id
+from federation.membership.ownership.mark import federation_id, is_behind, read_mark
 
 GIVE_UP_SECONDS = 5.0
+CHECK_WAIT = 5.0
 READY_WAIT = 15.0  # maximum seconds to wait for Ready after joining
 
 
@@ -50,13 +53,31 @@ async def join(home: Home, name: str, kubeconfig: Path | None, context: str | No
                 next_step="Fix the error and join again; all changes were rolled back.",
             ) from error
         try:
-            return await joining.wait_ready(federation, name, READY_WAIT)
+            joined = await joining.wait_ready(federation, name, READY_WAIT)
+            is_ready = (joined.get("status") or {}).get("phase") == READY
+            if is_ready and await _is_held(federation, name, config):
+                claim.warn(
+                    f"Nothing is written to cluster {name} until you compare its objects with `federate recover`."
+                )
         except ApiError as error:
             raise UnreachableError(
                 f"cluster {name} is a member, but its readiness is unknown",
                 why=str(error),
                 next_step="Check `federate status`.",
             ) from error
+    return joined
+
+
+async def _is_held(federation: ApiClient, name: str, config: ClientConfig) -> bool:
+    """Wait briefly for the federation's first check of a member, and return whether it found unknown copies."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(CHECK_WAIT), ApiClient(config, user_agent=joining.USER_AGENT) as member:
+            while True:
+                mark, cluster = await read_mark(member), await federation.get(CLUSTERS, name)
+                if is_behind(cluster, mark) or mark is None or mark.is_of(cluster):
+                    return is_behind(cluster, mark)
+                await asyncio.sleep(joining.POLL_SECONDS)
+    return False
 
 
 def member_dns_settings(home: Home, servers: Sequence[str]) -> MemberDnsSettings | None:

@@ -32,6 +32,7 @@ from federation.migration.recovery.content import differs
 from federation.migration.recovery.survey import Survey, survey
 from federation.placement.dependencies import rank
 from federation.placement.record import NOT_SELECTED
+from federation.placement.rollout.state import COMPLETE, rollout_of
 from federation.placement.workloads import AUTOSCALER
 
 T = TypeVar("T")
@@ -39,7 +40,7 @@ T = TypeVar("T")
 ADOPT, OVERWRITE = "adopt", "overwrite"
 RETRY_SECONDS, POLL_SECONDS = 60.0, 0.2
 SETTLE_SECONDS = 1.0
-"""Seconds for the syncs to receive the rewritten Placements before the hold ends."""
+"""Seconds for the controllers to receive the changed templates, and later the rewritten Placements."""
 CONCURRENCY = 8
 
 
@@ -65,13 +66,20 @@ async def adopt(federation: ApiClient, found: Survey, *, prefer: Sequence[str] =
     if contradictory := [ref for ref, template in wanted.items() if template is None]:
         raise Contradiction(contradictory)
 
-    async def take(one: Comparison) -> None:
-        template = wanted[one.ref] or {}
-        is_changed = one.template is None or differs(one.template, template)
-        stored = await _store(federation, one, template) if is_changed else template
-        await _link(federation, found, one, stored, is_changed=is_changed)
+    stored: dict[Ref, Object] = {}
 
-    await _in_order(running, take)
+    async def store(one: Comparison) -> None:
+        if one.template is None or differs(one.template, wanted[one.ref]):
+            stored[one.ref] = await _store(federation, one, wanted[one.ref] or {})
+
+    async def link(one: Comparison) -> None:
+        rollout = rollout_of((one.placement or {"spec": {}})["spec"].get("rollout"))
+        is_changed = one.ref in stored or (rollout is not None and rollout.phase != COMPLETE)
+        await _link(federation, found, one, stored.get(one.ref) or one.template or {}, is_changed=is_changed)
+
+    await _in_order(running, store)
+    await asyncio.sleep(SETTLE_SECONDS if stored else 0)  # no Placement shows when a Secret's change has been seen
+    await _in_order(running, link)
     await _in_order(_deleted(found.objects), lambda one: _delete_template(federation, one, "Background"), reverse=True)
     await _end_hold(federation, found)
 

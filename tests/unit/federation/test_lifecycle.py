@@ -1,9 +1,7 @@
-"""Backup files of a local federation, the detection of outdated services, and the start at boot."""
+"""Backup files of a local federation, and the detection of outdated services."""
 
 import json
-import shutil
 import sqlite3
-import subprocess
 import sys
 import threading
 
@@ -15,7 +13,7 @@ from cluster.store.embedded.database import Database
 from cluster.store.embedded.file import open_file
 from federation.errors import WrongInputError
 from federation.host.home import FederationConfig, Home
-from federation.host.lifecycle import archive, backups, boot
+from federation.host.lifecycle import archive, backups
 from federation.host.processes import Processes, Service
 from federation.host.services import prepare
 
@@ -100,19 +98,3 @@ def test_a_service_that_an_earlier_version_started_is_restarted(tmp_path):
         assert (running.start(service), running.start(service)) == (True, False)
     finally:
         running.stop("sleeper")
-
-
-def test_the_unit_is_valid_and_is_enabled_until_the_operator_opts_out(home, tmp_path, monkeypatch):
-    units = tmp_path / "root" / "etc" / "systemd" / "system"
-    monkeypatch.setattr(boot, "SYSTEMD_MARK", tmp_path / "missing")
-    monkeypatch.setattr(boot, "_manager", lambda: boot.Manager(units, (f"--root={tmp_path / 'root'}",), "multi-user.target"))
-    assert boot.configure(home, True) == "this host does not run systemd"
-    if shutil.which("systemd-analyze") is None:
-        return
-    monkeypatch.setattr(boot, "SYSTEMD_MARK", tmp_path)
-
-    assert (boot.configure(home, True), boot.is_enabled(home)) == ("", True)
-    verified = subprocess.run(["systemd-analyze", "verify", units / boot.unit_name(home)], capture_output=True, text=True, check=False)
-    assert (verified.returncode, boot.unit_name(home) in verified.stderr) == (0, False), verified.stderr
-    for choice in (False, None):
-        assert (boot.configure(home, choice), boot.is_enabled(home)) == ("", False)

@@ -35,6 +35,7 @@ POLL = 15.0  # seconds between checks of the member's mark
 ADVANCE = 5.0  # minimum seconds between two advances of the sequence
 RETRY = 0.5  # seconds before a failed check is first repeated
 MAX_RETRY = 4.0
+CATCH_UP = 1.0  # seconds for a lagging cache of the store, before unknown copies count
 CHECKING = "the cluster's objects are being listed"
 
 
@@ -150,6 +151,9 @@ class WriteGuard:
     async def _survey(self) -> bool:
         """Return whether the store knows all of the member's copies. If not, block writes, also across restarts."""
         copies, complete = await self._context.served.survey()
+        if copies := newer_copies(copies, self._context.sources):
+            self.doubt()
+            await asyncio.sleep(CATCH_UP)
         newer = [ref for ref, _ in newer_copies(copies, self._context.sources)]
         if not newer:
             self._surveyed, self._complete = True, complete
