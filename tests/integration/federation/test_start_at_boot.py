@@ -12,12 +12,16 @@ def test_the_unit_is_valid_and_is_enabled_until_the_operator_opts_out(tmp_path, 
     home.write(FederationConfig("prod", "fed.example.com"))
     units = tmp_path / "root" / "etc" / "systemd" / "system"
     monkeypatch.setattr(boot, "SYSTEMD_MARK", tmp_path / "missing")
-    monkeypatch.setattr(boot, "_manager", lambda: boot.Manager(units, (f"--root={tmp_path / 'root'}",), "multi-user.target"))
+    monkeypatch.setattr(
+        boot, "_manager", lambda: boot.Manager(units, (f"--root={tmp_path / 'root'}",), "multi-user.target")
+    )
     assert boot.configure(home, True) == "this host does not run systemd"
     monkeypatch.setattr(boot, "SYSTEMD_MARK", tmp_path)
 
     assert (boot.configure(home, True), boot.is_enabled(home)) == ("", True)
-    verified = subprocess.run(["systemd-analyze", "verify", units / boot.unit_name(home)], capture_output=True, text=True, check=False)
+    verified = subprocess.run(
+        ["systemd-analyze", "verify", units / boot.unit_name(home)], capture_output=True, text=True, check=False
+    )
     assert (verified.returncode, boot.unit_name(home) in verified.stderr) == (0, False), verified.stderr
     for choice in (False, None):
         assert (boot.configure(home, choice), boot.is_enabled(home)) == ("", False)

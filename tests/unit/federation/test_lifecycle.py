@@ -23,7 +23,9 @@ def opened(path):
 
 
 def put(connection, revision):
-    connection.execute("INSERT INTO history VALUES (?, ?, 1, 1, 0, ?)", (revision << 20, b"%d" % revision, bytes(20_000)))
+    connection.execute(
+        "INSERT INTO history VALUES (?, ?, 1, 1, 0, ?)", (revision << 20, b"%d" % revision, bytes(20_000))
+    )
 
 
 @pytest.fixture
@@ -70,7 +72,10 @@ def test_a_restored_store_continues_above_the_replaced_one_without_history(tmp_p
     database.close()
 
 
-@pytest.mark.parametrize("damage", [lambda _: b"", lambda _: b"text", lambda data: data[:-20], lambda data: data[:900] + bytes(8) + data[908:]])
+@pytest.mark.parametrize(
+    "damage",
+    [lambda _: b"", lambda _: b"text", lambda data: data[:-20], lambda data: data[:900] + bytes(8) + data[908:]],
+)
 def test_a_damaged_backup_is_rejected_and_changes_nothing(home, tmp_path, damage):
     file = backups.backup(home, tmp_path / "backup", print)
     file.write_bytes(damage(file.read_bytes()))

@@ -41,7 +41,9 @@ def compared(template, recorded, copies, *, held=MEMBERS, **surroundings):
     placement = {"spec": {"clusters": [{"name": name, "replicas": count} for name, count in recorded.items()]}}
     any_form = template or next(iter(copies.values()))
     resource = by_kind(any_form["apiVersion"], any_form["kind"])
-    return Comparison(ref_of(any_form), resource, Surroundings(held, **surroundings), template, placement, copies=copies)
+    return Comparison(
+        ref_of(any_form), resource, Surroundings(held, **surroundings), template, placement, copies=copies
+    )
 
 
 def summary(template):
@@ -51,7 +53,10 @@ def summary(template):
 def test_replicas_are_added_up_and_overrides_stay_out_of_the_template():
     copies = {name: copy_in(name, workload(9, "2"), count, [OVERRIDE]) for name, count in (("east", 5), ("west", 4))}
     found = compared(workload(3), {"east": 3}, copies, overrides=[OVERRIDE])
-    assert [(one.cluster, one.state) for one in found.differences()] == [("east", "Changed"), ("west", "NotPlacedThere")]
+    assert [(one.cluster, one.state) for one in found.differences()] == [
+        ("east", "Changed"),
+        ("west", "NotPlacedThere"),
+    ]
     assert summary(found.adopted()) == (9, "registry.test/web:2")
     assert summary(compared(None, {}, copies, overrides=[OVERRIDE]).adopted()) == (9, "registry.test/web:2")
 
@@ -70,7 +75,9 @@ def test_members_that_contradict_each_other_need_a_preference():
 
 
 def test_the_store_is_trusted_for_a_member_that_was_not_read():
-    found = compared(workload(4), {"east": 2, "west": 2}, {"east": copy_in("east", workload(5), 3)}, held={"east": MEMBERS["east"]})
+    found = compared(
+        workload(4), {"east": 2, "west": 2}, {"east": copy_in("east", workload(5), 3)}, held={"east": MEMBERS["east"]}
+    )
     assert summary(found.adopted())[0] == 5
 
 
