@@ -161,6 +161,9 @@ def reports_of(placement: Object, template: Object, lost: Collection[str] = ()) 
         status = entry.get("status") if same_uid else None
         if name in outdated:
             status = without_updated_pods(status)
+            # A suspended cluster observes nothing. Its old Pods show that the rollout is unfinished.
+            suspended = spec.get("suspended") or name in (spec.get("suspendedIn") or ())
+            current = current or bool(suspended and spec["template"].get("generation") == metadata.get("generation"))
         reports.append(Reported(name, status, entry.get("generation") or 0, current, staying, name in lost))
     return reports
 

@@ -100,12 +100,12 @@ def grants_for(
             others = [(copy, grants[copy.cluster]) for copy in counted if copy.cluster in grants and copy is not one]
             starts = one.cluster in moving or not one.confirms(entries[one.cluster])
             unavailable = int(one.cluster in reverting or _may_repair(one, others, starts=starts, new=old is None))
-        if old is not None or unavailable or surge:
+        if old is not None or ((unavailable or surge) and not one.suspect):
             grants[one.cluster] = Budget(unavailable, surge)
         elif workload.kind == STATEFUL_SET and not one.pods.missing:
             break
         down += _unavailable(one, grants.get(one.cluster))
-        surging += surge
+        surging += surge if one.cluster in grants else 0
     return grants
 
 

@@ -49,6 +49,8 @@ class Copy:
     healthy: bool = True
     """Whether its Pods, or those of the workloads that use it, are available."""
     lost: bool = False
+    suspect: bool = False
+    """The cluster misses probes, so that it should not be given a turn."""
     doubted: bool = False
     """The cluster misses probes or has just recovered, so that its Pod counts may be stale."""
     suspended: bool = False
@@ -65,7 +67,7 @@ class Copy:
 
     @property
     def skipped(self) -> bool:
-        """Whether nothing can be written to the cluster, so that the rollout goes on without it."""
+        """Whether nothing can be written to the cluster, so that the rollout continues without it."""
         return self.lost or self.suspended
 
     def confirms(self, entry: ClusterRollout) -> bool:

@@ -18,7 +18,7 @@ def with_parallelism(
     template: Object, parts: tuple[Assignment, ...], finished: Collection[str], *, changed: bool
 ) -> tuple[Assignment, ...]:
     """
-    Divide the parallelism anew among the unfinished parts if the user `changed` it, or if a part waits for its turn.
+    Divide the parallelism again among the unfinished parts if the user `changed` it, or if a part waits for its turn.
 
     A part gets none while the parallelism is lower than the number of parts.
     """

@@ -107,7 +107,8 @@ def _through_stages(rollout: Rollout, situation: Situation, entries: Entries) ->
         position = _position(rollout, rollout.stage)
         reached = [one for one in changed if _position(rollout, one.stage.name) <= position]
         own = [one for one in reached if one.stage.name == rollout.stage]
-        if own and all(one.skipped for one in own) and len(reached) < len(changed):
+        is_needed = len(reached) < len(changed) or all(one.skipped for one in reached)
+        if own and all(one.skipped for one in own) and is_needed:
             message = f"stage {rollout.stage} waits for {_names(own)}, which cannot be updated now"
             return replace(rollout, phase=PROGRESSING, message=message, since="", ready_since="")
         if own:

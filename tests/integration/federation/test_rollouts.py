@@ -189,7 +189,7 @@ def test_a_disruption_budget_allows_one_eviction_in_all_clusters_together(three:
 
 
 @long_run
-def test_drains_in_all_clusters_at_once_finish(three: Fleet) -> None:
+def test_concurrent_drains_in_all_clusters_finish(three: Fleet) -> None:
     spec = {"selector": {"matchLabels": {"app": "drained"}}, "minAvailable": 2}
     budget = {"apiVersion": "policy/v1", "kind": BUDGETS.kind, "metadata": {"name": "drained"}, "spec": spec}
     three.apply(budget, workload("Deployment", "drained", replicas=3))
@@ -206,6 +206,7 @@ def test_drains_in_all_clusters_at_once_finish(three: Fleet) -> None:
     eventually(evicted_all, "every cluster has had its turn", timeout=200)
 
 
+@long_run
 def test_a_job_fails_when_the_failures_of_all_clusters_exceed_its_limit(three: Fleet) -> None:
     def fail_pod_in(cluster: str) -> None:
         pod = next(pod for name, pod in three.pods("once") if name == cluster and pod["status"]["phase"] == "Running")
@@ -222,4 +223,4 @@ def test_a_job_fails_when_the_failures_of_all_clusters_exceed_its_limit(three: F
     fail_pod_in("west")
     three.api.did("wait", "--for=condition=Failed", "job/once", "--timeout=35s")
     assert three.read("", JOBS, "once")["status"]["conditions"][-1]["reason"] == "BackoffLimitExceeded"
-    assert three.images("once", ready=True) == []
+    assert [name for name, pod in three.pods("once") if pod["status"]["phase"] == "Running"] == []

@@ -6,7 +6,6 @@ Time is virtual. A member acts once per second on the copy that a member sync wo
 """
 
 import asyncio
-import copy
 import datetime as dt
 import random
 from collections.abc import Awaitable, Callable, Iterator
@@ -106,7 +105,9 @@ class Member:
         down = scaled(rolling.get("maxUnavailable", "25%"), wanted, round_up=False) or int(not surge)
         old = sorted((pod for pod in self.pods if pod.image != image), key=lambda pod: pod.available)
         new = sorted((pod for pod in self.pods if pod.image == image), key=lambda pod: not pod.available)[:wanted]
-        if spec.get("paused"):
+        if spec.get("paused"):  # it only scales
+            like = self.pods[0].image if self.pods else image
+            self.pods = [*self.pods, *(Pod(like, self.config) for _ in range(wanted))][:wanted]
             return
         removable = len(old) + sum(pod.available for pod in new) - (wanted - down)
         old = old[max(0, removable) :]
@@ -172,7 +173,7 @@ class Simulation:
                 if self.members[name].reachable:
                     for placement in self.api.of(PLACEMENTS).list():
                         self._sync(name, placement)
-                self.history.append(copy.deepcopy(self.pods()))
+                self.history.append([(cluster, replace(pod)) for cluster, pod in self.pods()])
 
     # Observing.
 
@@ -198,7 +199,7 @@ class Simulation:
         for one in part.tombstones:
             member.objects.pop(ref.kind, None)
             member.pods, found = [] if ref.kind != "ConfigMap" else member.pods, MemberStatus(GONE, one.uid)
-        if part.assignment is not None and template:
+        if part.assignment is not None and template and not part.suspended:
             snapshots = self.api.of(resources.CONFIG_MAPS)
             released = released_template(template, part.release, lambda one: snapshots.get(Key("default", one)))
             overrides = overrides_for(template, map(override_policy_of, self.api.of(OVERRIDE_POLICIES).list()))

@@ -10,6 +10,7 @@ from cluster.api.resources import CONFIG_MAPS
 from federation.api.refs import placement_key, ref_of
 from federation.api.resources import PLACEMENTS
 from federation.placement.rollout.progress import PAUSE, RETRY
+from tests.long_runs import long_run
 from tests.unit.federation.rollout_simulation import NAMES, Simulation, simulate
 
 SET = "StatefulSet"
@@ -201,6 +202,23 @@ def test_the_rollout_waits_while_its_first_stage_is_unreachable() -> None:
     simulate(story)
 
 
+def test_a_suspended_cluster_shows_as_not_updated_and_follows_later() -> None:
+    async def story(world: Simulation) -> None:
+        await deploy(world)
+        selectors = [{"apiVersion": "apps/v1", "kind": "Deployment"}]
+        world.put("PropagationPolicy", spec={"resourceSelectors": selectors, "suspendIn": ["east"]})
+        await world.settle(1)
+        world.set_image("v2")
+        await world.settle(20)
+        status = world.stored("Deployment")["status"]
+        assert (world.images(), status["observedGeneration"], status["updatedReplicas"]) == (["v1", "v2", "v2"], 2, 2)
+        world.put("PropagationPolicy", spec={"suspendIn": None})
+        await world.settle(20)
+        assert world.images() == ["v2"] * 3
+
+    simulate(story)
+
+
 def test_a_stage_fails_if_its_replicas_move_away_because_they_are_not_ready() -> None:
     async def story(world: Simulation) -> None:
         set_stages(world, CANARY)
@@ -295,3 +313,55 @@ def test_a_placement_of_an_earlier_release_changes_no_copy(kind: str) -> None:
             assert spec.get("updateStrategy") == strategy.get("updateStrategy")
 
     simulate(story)
+
+
+async def random_story(world: Simulation) -> None:
+    """After any mix of changes and outages, a good revision reaches all Pods."""
+    chance = world.chance
+    kind = chance.choice(("Deployment", "Deployment", SET))
+    budget = dict(zip(("maxUnavailable", "maxSurge"), chance.choice(((1, 0), (0, 1), ("25%", "25%"))), strict=True))
+    strategy = chance.choice(({"rollingUpdate": budget}, {"rollingUpdate": budget}, {"type": "Recreate"}))
+    if chance.random() < 0.7:
+        first = {**CANARY, "soakSeconds": chance.choice((0, 8)), "traffic": {"drain": True, "drainSeconds": 2}}
+        set_stages(world, first, APPROVED, progressDeadlineSeconds=30, onFailure=chance.choice(("Halt", "Rollback")))
+        world.put("PropagationPolicy", spec={"resourceSelectors": [{"apiVersion": "apps/v1", "kind": kind}]})
+    world.put("ConfigMap", data={"value": "0"})
+    await deploy(world, chance.randint(1, 6), kind, **({} if kind == SET else {"strategy": strategy}))
+
+    async def operate(seconds: int) -> None:
+        for _ in range(seconds // 2):
+            await world.settle(2)
+            for one in (kind, "ConfigMap"):
+                stored = world.api.of(PLACEMENTS).stored[placement_key(ref_of(world.stored(one)))]
+                if stored["spec"].get("rollout", {}).get("phase") == "AwaitingApproval":
+                    approve(world, one)
+            for member in world.members.values() if kind == SET else ():  # such Pods block a StatefulSet
+                wanted = member.objects.get(SET, {}).get("spec", {}).get("template", {}).get("spec", {})
+                if wanted and wanted["containers"][0]["image"] != "bad":
+                    member.pods = [pod for pod in member.pods if pod.image != "bad"]
+
+    for number in range(1, 7):
+        match chance.randrange(5):
+            case 0 | 1:
+                world.set_image(chance.choice(("bad", "v1", "v2")), kind)
+            case 2:
+                world.put(kind, spec={"replicas": chance.randint(1, 6)})
+            case 3:
+                world.put("ConfigMap", data={"value": str(number)}, metadata={"labels": {"n": str(number)}})
+            case _:
+                world.set_phase(chance.choice(NAMES[1:]), chance.choice(("Ready", "Unreachable")))
+        await operate(chance.choice((2, 6, 40)))
+    for name in NAMES:
+        world.set_phase(name, "Ready")
+    await operate(90)
+    world.set_image("good", kind)
+    await operate(130)
+    replicas = world.stored(kind)["spec"]["replicas"]
+    assert [pod.image for _, pod in world.pods() if pod.available] == ["good"] * replicas, world.rollout(kind)
+    assert world.rollout(kind)["phase"] == "Complete"
+    assert {one.config for one in world.members.values()} == {world.stored("ConfigMap")["data"]["value"]}
+
+
+@pytest.mark.parametrize("seed", [*range(4), *(pytest.param(one, marks=long_run) for one in range(4, 60))])
+def test_a_rollout_always_finishes(seed: int) -> None:
+    simulate(random_story, seed)

@@ -66,6 +66,7 @@ class Observer:
             if kind in ROLLING_KINDS
             else is_ready(self.info.ref, given, report, self.info.rule),
             lost=not member.reachable,
+            suspect=not member.ready,
             doubted=given.cluster in self.unconfirmed,
             suspended=self.record.suspended or given.cluster in self.record.suspended_in,
             absent=report.state in (CONFLICT, FAILED) and report.status is None,
