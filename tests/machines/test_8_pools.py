@@ -173,3 +173,8 @@ def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path
     site.must(*converge)
     [(name, node)] = members(site, "db").items()
     assert (name, "trixie" in node["status"]["nodeInfo"]["osImage"]) == ("pooled-db-2", True)
+
+    site.must("nodes", "replace", NAME, name)
+    assert members(site, "db").keys() == {"pooled-db-3"}
+    site.must("nodes", "remove", NAME, "pooled-db-3")
+    assert [(one["nodes"], one["state"]) for one in pools(site, "list")["pools"]] == [(0, "up-to-date")]
