@@ -32,6 +32,7 @@ from provisioner.cloud_disks.prepare import (
 from provisioner.errors import InventoryError
 from provisioner.machines.aws.session import Session
 from provisioner.state import ClusterHome
+from tests.clouds.iam import is_allowed
 from tests.killed_runs import KilledError
 from tests.moto_server import moto_server
 
@@ -117,7 +118,7 @@ OWN = {"hanse/cluster-id": "own", "ebs.csi.aws.com/cluster": "true"}
 
 
 @pytest.mark.parametrize(
-    ("action", "kind", "tags", "is_allowed"),
+    ("action", "kind", "tags", "expected"),
     [
         ("DeleteVolume", "volume", OWN, True),
         ("AttachVolume", "volume", OWN, True),
@@ -130,16 +131,11 @@ OWN = {"hanse/cluster-id": "own", "ebs.csi.aws.com/cluster": "true"}
         ("CreateTags", "volume", {}, False),
     ],
 )
-def test_the_driver_reaches_only_the_volumes_of_its_claims(action, kind, tags, is_allowed):
+def test_the_driver_reaches_only_the_volumes_of_its_claims(action, kind, tags, expected):
     context = {f"aws:ResourceTag/{key}": value for key, value in tags.items()}
-    granting = [
-        statement
-        for statement in aws_user.driver_policy("aws", "r", "own")["Statement"]
-        if f"ec2:{action}" in statement["Action"] and f"arn:aws:ec2:r:*:{kind}/*" in statement["Resource"]
-        if statement["Condition"]["StringEquals"].items() <= context.items()
-    ]
+    policy = aws_user.driver_policy("aws", "r", "own")
 
-    assert bool(granting) == is_allowed
+    assert is_allowed([policy], f"ec2:{action}", f"arn:aws:ec2:r:1:{kind}/id", context) == expected
 
 
 async def test_hetzner_needs_its_own_token_and_keeps_it_while_volumes_exist(client, home, monkeypatch):
