@@ -19,6 +19,8 @@ from cluster.machinery.status_errors import ApiError, MethodNotAllowed, NotFound
 from cluster.machinery.timestamps import format_time
 
 FINALIZER = "kubernetes"
+CONCURRENT_LISTS = 16
+"""Each pass lists every namespaced resource, and a cluster can have a thousand."""
 
 
 @dataclass(slots=True)
@@ -114,6 +116,7 @@ class EmptyNamespaces:
 
     def __init__(self, client: ApiClient, stage: Callable[[Resource], int | None]) -> None:
         self._client, self._stage = client, stage
+        self._lists = asyncio.Semaphore(CONCURRENT_LISTS)
 
     async def end(self, namespace: Object | None) -> Remains:
         """Run one deletion pass and finalize the Namespace if it is empty. Does nothing unless it is terminating."""
@@ -191,7 +194,8 @@ class EmptyNamespaces:
         _record_remaining(remains, resource, left)
 
     async def _list_remaining(self, resource: Resource, namespace: str) -> list[Object]:
-        page = await self._client.list(resource, namespace=namespace, metadata_only=True)
+        async with self._lists:
+            page = await self._client.list(resource, namespace=namespace, metadata_only=True)
         return list(page.get("items") or ())
 
     async def _delete(self, resource: Resource, namespace: str, left: Sequence[Object]) -> None:

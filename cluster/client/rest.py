@@ -4,6 +4,7 @@ The API client's verbs: get, list, watch, create, update, patch and delete.
 Every component except the API server uses this. Failover and retries are in server_pool.py, caching in informer.py.
 """
 
+import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
@@ -160,7 +161,11 @@ class ApiClient(ServerPool):
         path = resource.path(namespace)
         server = self._server
         try:
-            async with self._open("GET", path, params, None, headers, streaming=True) as response:
+            async with contextlib.AsyncExitStack() as stack:
+                async with self._watch_starts.turn():
+                    server = self._server  # another watch may have failed over in the meantime
+                    opening = self._open("GET", path, params, None, headers, streaming=True)
+                    response = await stack.enter_async_context(opening)
                 if response.status >= 400:
                     raise self._error_of(response, await response.read())
                 self._mark_reachable()

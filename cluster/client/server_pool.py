@@ -26,6 +26,7 @@ from multidict import CIMultiDict
 from cluster.client import request_metrics
 from cluster.client.host_lookup import NameLookup
 from cluster.client.kubeconfig import ClientConfig, KubeconfigError, load_kubeconfig
+from cluster.client.pacing import Pacer
 from cluster.client.servers_file import ServersFile
 from cluster.machinery.kubeconfig.credentials import Credentials, CredentialsError
 from cluster.machinery.status_errors import ApiError, ServiceUnavailable, from_status
@@ -86,6 +87,7 @@ class ServerPool:
         self._credentials = Credentials(config, token_source)
         self._sessions: dict[bool, aiohttp.ClientSession] = {}
         """One for requests, and one without a connection limit for streams, so that watches never delay requests."""
+        self._watch_starts = Pacer()
         self._in_flight = 0
         self._warned_at = -REQUEST_TIMEOUT
         self._server = 0

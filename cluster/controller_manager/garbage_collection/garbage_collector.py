@@ -18,6 +18,7 @@ from cluster.api.resources import Resource
 from cluster.client.controller import Requeue, run_workers
 from cluster.client.discovery import preferred_resources, preferred_resources_of
 from cluster.client.informer import Informer
+from cluster.client.pacing import Pacer
 from cluster.client.rest import ApiClient
 from cluster.client.workqueue import WorkQueue
 from cluster.controller_manager.context import Context
@@ -85,6 +86,7 @@ class GarbageCollector:
         self._served = asyncio.Event()
         """Set when the served kinds may have changed."""
         self._changed_groups: set[str] = set()
+        self._first_lists = Pacer()
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
@@ -158,7 +160,16 @@ class GarbageCollector:
                 continue
             informer = Informer(self._client, wanted[key], metadata_only=True)
             self._connect(informer)
-            self._watched[key] = (informer, tasks.create_task(informer.run(), name=f"gc {wanted[key].qualified}"))
+            self._watched[key] = (
+                informer,
+                tasks.create_task(self._follow(informer), name=f"gc {wanted[key].qualified}"),
+            )
+
+    async def _follow(self, informer: Informer) -> None:
+        """Run an informer. The first lists take turns, so that they leave connections for the collector's requests."""
+        async with asyncio.TaskGroup() as tasks, self._first_lists.turn():
+            tasks.create_task(informer.run())
+            await informer.wait_synced()
 
     def _connect(self, informer: Informer) -> None:
         resource = informer.resource
