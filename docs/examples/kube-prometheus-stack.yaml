@@ -20,9 +20,9 @@ prometheus:
         authorization: &token {credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
         tls_config: &tls {ca_file: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt}
         kubernetes_sd_configs:
-          - role: endpointslice
+          - role: endpoints
             namespaces: {names: [default]}
-            selectors: [{role: endpointslice, label: kubernetes.io/service-name=kubernetes}]
+            selectors: [{role: endpoints, field: metadata.name=kubernetes}]
       - <<: *masters
         job_name: kube-controller-manager
         metrics_path: /metrics/kube-controller-manager
