@@ -281,7 +281,7 @@ class PlacementController:
             await self.store.delete(moved)
         self._update_dependencies(ref, template, policy, record)
         for one in self.rollouts.affected(ref, before, record):
-            self.queue.add(one)
+            self.queue.add_slow(one)
         await self.rollouts.prune(ref, before, record)
         return decision.again
 
