@@ -11,10 +11,12 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import TypeVar
 
 from cluster.client.metrics import Counter, Gauge, Histogram
 from cluster.client.progress import Progress, tracked
+from cluster.client.server_pool import DISCONNECTED
 from cluster.client.workqueue import ShutDown, WorkQueue
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
@@ -22,9 +24,6 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 log = logging.getLogger(__name__)
 
 K = TypeVar("K", bound=Hashable)
-
-_NOT_SERVED = frozenset({401, 429, 503, 504})
-"""Status codes that are unrelated to the object. A request without a response counts as 503."""
 
 RECONCILES = Counter("workqueue_adds_total", "Number of keys processed.", ("name",))
 RETRIES = Counter("workqueue_retries_total", "Number of keys requeued after a failure.", ("name",))
@@ -46,6 +45,11 @@ class Requeue:
 def is_being_emptied(error: ApiError) -> bool:
     """Return whether a create request was rejected because its namespace is terminating."""
     return any(c.get("reason") == "NamespaceTerminating" for c in (error.details or {}).get("causes") or ())
+
+
+def _was_served(error: ApiError) -> bool:
+    """Return False for failures that are unrelated to the object. A 503 may be about one node or extension server."""
+    return error.http_code != HTTPStatus.UNAUTHORIZED and not isinstance(error.__cause__, DISCONNECTED)
 
 
 Reconcile = Callable[[Key], Awaitable[Requeue | None]]
@@ -126,7 +130,7 @@ async def _reconcile_once(
             return True
         log.warning("%s: %s failed, retrying: %s", name, key, error)
         retry()
-        return error.http_code not in _NOT_SERVED
+        return _was_served(error)
     except Exception:
         log.exception("%s: %s failed, retrying", name, key)
         retry()

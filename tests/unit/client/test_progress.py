@@ -9,13 +9,13 @@ from cluster.client import progress
 from cluster.client.controller import Controller
 from cluster.client.metrics import exposition
 from cluster.machinery.objects import Key
-from cluster.machinery.status_errors import Forbidden, InternalError, ServiceUnavailable
+from cluster.machinery.status_errors import Forbidden, InternalError, ServiceUnavailable, Unauthorized
 from tests.fakes import virtual_time
 
 
-def raising(error: Exception) -> Callable[[], Awaitable[None]]:
+def raising(error: Exception, cause: Exception | None = None) -> Callable[[], Awaitable[None]]:
     async def fail() -> None:
-        raise error
+        raise error from cause
 
     return fail
 
@@ -24,7 +24,9 @@ def raising(error: Exception) -> Callable[[], Awaitable[None]]:
     ("fault", "stuck"),
     [
         (lambda: asyncio.sleep(1000), True),
-        (raising(ServiceUnavailable("no response")), True),
+        (raising(ServiceUnavailable("no response"), TimeoutError()), True),
+        (raising(Unauthorized("invalid token")), True),
+        (raising(ServiceUnavailable("the node is unreachable")), False),
         (raising(Forbidden("exceeded quota")), False),
         (raising(InternalError("failed calling webhook")), False),
     ],
