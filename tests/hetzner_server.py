@@ -18,13 +18,15 @@ import urllib.parse
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from tests.clouds.fault_plan import FaultPlan
+
 SCARCE = "cx-scarce"
 """A server type that is always out of stock."""
 SCARCE_LATER = "cx-scarce-later"
 """A server type for which the request is accepted and its action fails."""
 CALLS = tomllib.loads((pathlib.Path(__file__).parent / "clouds" / "hetzner_calls.toml").read_text())["calls"]
 PAGE_SIZE = 3
-ACTION_REQUESTS = 20
+ACTION_REQUESTS = 12
 """An action ends when a client polls it, or after this many other requests."""
 _LABEL = re.compile(r"([a-zA-Z0-9]([\w.-]{0,61}[a-zA-Z0-9])?)?")
 
@@ -96,11 +98,13 @@ class Project:
         """All requests, with their body or parameters."""
         self.is_slow = False
         self.is_read_only = False
-        self.fault, self.fault_at = "", 0
-        """As in clouds/aws_account.py. `fault_at` counts `requests`."""
+        self.faults = FaultPlan()
         self.actions: dict[int, dict[str, Any]] = {}
         self.seen: set[str] = set()
-        self._numbers, self.addresses = itertools.count(100), ipaddress.ip_network("203.0.113.0/24").hosts()
+        self._numbers, self.addresses = (
+            itertools.count(100),
+            itertools.cycle(ipaddress.ip_network("203.0.113.0/24").hosts()),
+        )
 
     def of(self, kind: str) -> dict[int, dict[str, Any]]:
         return self.things.setdefault(kind, {})
@@ -274,11 +278,12 @@ ACTION = {
 def _respond(project: Project, method: str, path: str, given: dict[str, Any]) -> Any:
     """Answer a request, subject to its rules and the project's fault. `given` is its body or its parameters."""
     project.requests.append((f"{method} {path}", copy.deepcopy(given)))
-    overdue = len(project.requests) - project.fault_at
-    fault = project.fault if overdue == 0 or (overdue > 0 and project.fault == "outage") else ""
-    if fault == "rejected" or (fault == "outage" and overdue):
+    call = f"{method} {re.sub('[0-9]+', 'ID', path)}"
+    is_late = project.is_slow and "late" in CALLS.get(call, ()) and path not in project.seen
+    fault = project.faults.fault_of(call, path + json.dumps(given), would_succeed=not is_late)
+    if fault == "rejected":
         raise RefusalError(400, "injected_fault")
-    rules = CALLS.get(f"{method} {re.sub('[0-9]+', 'ID', path)}")
+    rules = CALLS.get(call)
     if rules is None:
         raise RefusalError(400, "unaudited_call", f"add {method} {path} to hetzner_calls.toml")
     if project.is_read_only and method != "GET":
@@ -288,7 +293,7 @@ def _respond(project: Project, method: str, path: str, given: dict[str, Any]) ->
         raise RefusalError(422, "invalid_input", f"unexpected or missing fields: {sorted(given)}")
     if not all(map(_LABEL.fullmatch, given.get("labels", {}).values())):
         raise RefusalError(422, "invalid_input", "invalid label value")
-    if project.is_slow and "late" in rules and path not in project.seen:
+    if is_late:
         project.seen.add(path)
         raise RefusalError(422, rules["late"])
     answer = _answer(project, method, path, given)

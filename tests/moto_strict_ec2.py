@@ -2,7 +2,7 @@
 EC2 and load balancer rules that moto does not enforce. Imported by moto_strict.py.
 
 Repeating a client token returns the first instance, and fails if the parameters differ. Resources in use cannot be
-deleted or reassigned. Creating a load balancer again with the same settings returns the first one. One instance type
+deleted or reassigned. Creating a load balancer or listener again returns the first one. One instance type
 never has capacity. Only the most recently terminated instances are listed.
 Source: the EC2 API, "Ensuring idempotency"; DeleteSubnet, DeleteSecurityGroup, CreateLoadBalancer.
 """
@@ -20,6 +20,7 @@ _run, _delete_subnet, _delete_group = (
     EC2Backend.delete_security_group,
 )
 _balance, _group_targets = ELBv2Backend.create_load_balancer, ELBv2Backend.create_target_group
+_listen = ELBv2Backend.create_listener
 SCARCE = "x1e.xlarge"
 """An instance type that never has capacity."""
 TAKEN = "simulation/taken-back"
@@ -94,6 +95,12 @@ def create_target_group(self: Any, name: str, **more: Any) -> Any:
     return known or _group_targets(self, name, **more)
 
 
+def create_listener(self: Any, load_balancer_arn: str, protocol: str, port: Any, *given: Any, **more: Any) -> Any:
+    balancer = self.load_balancers.get(load_balancer_arn)
+    known = next((one for one in (balancer.listeners.values() if balancer else ()) if one.port == port), None)
+    return known or _listen(self, load_balancer_arn, protocol, port, *given, **more)
+
+
 def describe_spot_instance_requests(self: Any, filters: Any = None, spot_instance_ids: Any = None) -> list[Any]:
     """Return the requests of running Spot Instances. Instances tagged TAKEN have an interruption notice."""
     found = []
@@ -110,4 +117,5 @@ EC2Backend.run_instances = run_instances
 EC2Backend.delete_subnet = delete_subnet
 EC2Backend.delete_security_group = delete_security_group
 ELBv2Backend.create_load_balancer = create_load_balancer
+ELBv2Backend.create_listener = create_listener
 ELBv2Backend.create_target_group = create_target_group

@@ -13,6 +13,7 @@ from provisioner.execution.failpoints import reach
 from provisioner.journal import Journal
 from provisioner.machines.aws import choose as aws_choices, cluster_resources as aws_resources
 from provisioner.machines.aws.driver import AwsDriver
+from provisioner.machines.aws.images import find_image
 from provisioner.machines.aws.session import Session
 from provisioner.machines.cloud.images import image_name
 from provisioner.machines.cloud.machines import MACHINE, CloudMachines
@@ -54,6 +55,8 @@ def cloud_record(
         settings = _with_admins(home, provider, settings, options)
         if not known.quorum_formed and not _has_machines(home):
             settings = _with_other_machines(provider, settings, options)
+        elif options.image not in ("", settings.image) and not _image_exists(provider, settings):
+            settings = _with_successor_image(provider, settings, options.image)
         _reject_immutable_changes(home, settings, options)
         if options.control_role and not settings.control_role:
             settings = dataclasses.replace(settings, control_role=_role(provider, options), is_prepared=False)
@@ -202,6 +205,25 @@ def _with_other_machines(provider: Provider, have: CloudSettings, options: Cloud
         user=chosen.user,
         is_prepared=False,
     )
+
+
+def _image_exists(provider: Provider, have: CloudSettings) -> bool:
+    if provider is Provider.HETZNER:
+        return hetzner_choices.image_exists(have.image)
+    return find_image(Session(have.region, have.profile), have.image) is not None
+
+
+def _with_successor_image(provider: Provider, have: CloudSettings, image: str) -> CloudSettings:
+    """Use another image for future machines, because the cloud has withdrawn the recorded one."""
+    options = CloudOptions(region=have.region, profile=have.profile, architecture=have.architecture, image=image)
+    chosen = _CHOOSING[provider](dataclasses.replace(options, instance_types=(have.instance_type,)))
+    if chosen.user != have.user:
+        raise InventoryError(
+            f"the image {image} cannot replace {have.image_name or have.image}",
+            why=f"its SSH user is {chosen.user}, but that of the existing hosts is {have.user}",
+            next_step="Specify an image of the same distribution, or add a node pool with this image.",
+        )
+    return dataclasses.replace(have, image=chosen.image, image_name=image_name(image), is_prepared=False)
 
 
 def _role(provider: Provider, options: CloudOptions) -> str:

@@ -5,11 +5,7 @@ Preconditions apply to all requests. The access keys `operator` (with policy.jso
 inline policies) are also subject to IAM, eventual consistency, short pages and faults, and may make only listed calls.
 
 POST /simulation resets the settings in aws_request.py, applies those in its JSON body, and returns the calls of those
-access keys since the previous POST. The setting `fault` affects call number `fault_at`:
-
-    rejected   the call has no effect and fails with an error that clients do not retry
-    lost       the call takes effect, but the response is a server error
-    outage     the call takes effect, but it and all later calls fail, as if the client had been killed
+access keys since the previous POST. The settings `fault` and `fault_at` are passed to fault_plan.py.
 """
 
 import json
@@ -23,6 +19,7 @@ from typing import Any
 from clouds import aws_behavior, aws_preconditions
 from clouds.aws_authorization import denial
 from clouds.aws_request import DEFAULTS, Request, settings
+from clouds.fault_plan import FaultPlan
 from moto.core.responses import ActionResult, BaseResponse
 from moto.ec2.exceptions import EC2ClientError
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication
@@ -33,7 +30,7 @@ PAGE_SIZE = 3
 _PREFIXES = {"elbv2": "elasticloadbalancing", "service-quotas": "servicequotas"}
 _PAGE_KEYS = {"ec2": ("NextToken", "NextToken"), "elasticloadbalancing": ("Marker", "NextMarker")}
 _lock = threading.RLock()  # moto is not thread-safe
-_calls: list[str] = []
+_faults = FaultPlan()
 _seen: set[tuple[str, str]] = set()
 _call_action, _serialized, _serve = (
     BaseResponse.call_action,
@@ -56,12 +53,15 @@ def call_action(self: Any) -> Any:
         service, self._get_action(), getattr(self, "params", {}), self.region, principal
     )
     with _lock:
-        fault = _fault(request)
+        error = None
         try:
-            if fault == "rejected" or (fault == "outage" and len(_calls) > settings["fault_at"]):
-                raise EC2ClientError("InjectedFault", "The simulation rejected the call")
             _check(request, CALLS[service].get(request.call))
-        except EC2ClientError as error:
+        except EC2ClientError as found:
+            error = found
+        fault = _fault(request, would_succeed=error is None)
+        if fault == "rejected":
+            error = EC2ClientError("InjectedFault", "The simulation rejected the call")
+        if error:
             return self.serialized(ActionResult(error))
         aws_behavior.advance(request)
         self.page = _take_page(request)
@@ -73,15 +73,9 @@ def call_action(self: Any) -> Any:
         return status, *self.serialized(ActionResult(EC2ClientError(code, "The simulation lost the response")))[1:]
 
 
-def _fault(request: Request) -> str:
-    """Count the call, and return the fault that applies to it."""
-    if not request.principal:
-        return ""
-    _calls.append(request.action)
-    is_due = len(_calls) == settings["fault_at"] or (
-        settings["fault"] == "outage" and len(_calls) > settings["fault_at"]
-    )
-    return settings["fault"] if is_due else ""
+def _fault(request: Request, *, would_succeed: bool = True) -> str:
+    parameters = repr({key: value for key, value in request.parameters.items() if key != "ClientToken"})
+    return _faults.fault_of(request.action, parameters, would_succeed=would_succeed) if request.principal else ""
 
 
 def _check(request: Request, rules: Mapping[str, Any] | None) -> None:
@@ -128,9 +122,8 @@ def serve(self: Any, environ: dict[str, Any], start_response: Any) -> Any:
     web = WebRequest(environ)
     if web.path == "/simulation":
         with _lock:
-            status, body = 200, _calls.copy()
-            _calls.clear()
             settings.update(DEFAULTS | json.loads(web.get_data()))
+            status, body = 200, _faults.schedule(settings["fault"], settings["fault_at"])
     elif web.headers.get("X-Amz-Target", "").endswith(".GetAccountPlanState"):
         web.get_data()
         status, body = _account_plan(_principal(web.headers["Authorization"]))

@@ -18,7 +18,7 @@ DEFAULTS: dict[str, Any] = {
     "default_quotas": {},
     "denied": [],  # actions that the operator's policy lacks
     "more_policies": [],  # of the operator
-    "fault": "",  # see aws_account.py
+    "fault": "",  # see fault_plan.py
     "fault_at": 0,
 }
 settings: dict[str, Any] = {}

@@ -64,7 +64,8 @@ class Commands:
         machines = machine_provider(self.home, record)
         existing = machines.observe_all()
         assert {existing[f"machine/{host.name}"].state for host in spec.hosts} == {"running"}
-        assert machines.pending_changes(spec.hosts, existing) == []
+        pending = machines.pending_changes(spec.hosts, existing)
+        assert not pending, pending
         assert machines.admits(record.cloud.admin_cidrs, existing)
         for host in spec.masters if record.cloud.is_public else ():
             assert host.reached_at == existing[f"machine/{host.name}"].address

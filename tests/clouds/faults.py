@@ -1,10 +1,12 @@
 """Fail a command at one cloud call, and check that running it again converges and that `destroy` leaves nothing."""
 
+import itertools
 import random
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from tests.clouds.commands import Commands
+from tests.clouds.fault_plan import EVERY_WRITE, is_write
 from tests.long_runs import LONG
 
 FAULTS = ("rejected", "lost", "outage")
@@ -13,34 +15,55 @@ Inject = Callable[[str, int], list[str]]
 """Schedules a fault at a call number, or none for "". Returns the calls since the last time."""
 
 
-def fail_everywhere(
-    commands: Commands,
-    create: Sequence[str],
-    inject: Inject,
-    state: Callable[[], Any],
-    *,
-    fault: str,
-    samples: int,
-) -> None:
-    """
-    Inject the fault into `create` and `destroy`: at every call in `make soak`, and otherwise at a seeded sample.
-
-    Args:
-        state: Returns the number of resources of each kind in the cloud.
-        samples: The size of the sample, which is drawn from the calls that change something.
-    """
+def _rehearse(
+    commands: Commands, create: Sequence[str], inject: Inject, state: Callable[[], Any]
+) -> tuple[Any, Any, list[str], list[str]]:
+    """Return the states before and after an undisturbed `create`, and the calls of `create` and `destroy`."""
     empty = state()
     inject("", 0)
     commands.succeed(*create)
     creating, complete = inject("", 0), state()
     commands.succeed(*DESTROY)
-    destroying = inject("", 0)
     assert state() == empty
-    choose = random.Random(fault).sample
+    return empty, complete, creating, inject("", 0)
+
+
+def fail_at_every_write(
+    commands: Commands, create: Sequence[str], inject: Inject, state: Callable[[], Any], *, fault: str
+) -> None:
+    """Fail each request that changes something once, and repeat `create` and then `destroy` until they succeed."""
+    empty, complete, creating, destroying = _rehearse(commands, create, inject, state)
+    for words, calls, wanted in ((create, creating, complete), (DESTROY, destroying, empty)):
+        for runs in range(1, 2 * len(_writes(calls))):
+            inject(fault, EVERY_WRITE)
+            if (done := commands.run(*words)).exit_code == 0:
+                print(f"{fault}: {words[0]} took {runs} runs")
+                assert (runs == 1) == (fault == "lost")
+                break
+            assert "injected" in done.output.lower(), done.output
+        inject("", 0)
+        assert (done.exit_code, state()) == (0, wanted), done.output
+        if words is create:
+            commands.require_converged()
+
+
+def fail_at_single_calls(
+    commands: Commands, create: Sequence[str], inject: Inject, state: Callable[[], Any], *, fault: str
+) -> None:
+    """
+    Fail one call of `create` and one of `destroy`. `state` summarizes all resources in the cloud.
+
+    `make test` takes a seeded sample. `make soak` takes every write, and the first read of each kind.
+    """
+    empty, complete, creating, destroying = _rehearse(commands, create, inject, state)
     if LONG:
-        points = [(number + 1, number % len(destroying) + 1) for number in range(max(len(creating), len(destroying)))]
+        both = [
+            sorted({*_writes(calls), *(calls.index(call) + 1 for call in calls)}) for calls in (creating, destroying)
+        ]
+        points = list(itertools.islice(zip(*map(itertools.cycle, both), strict=True), max(map(len, both))))
     else:
-        points = list(zip(choose(_writes(creating), samples), choose(_writes(destroying), samples), strict=True))
+        choose = random.Random(fault).choice
+        points = [(choose(_writes(creating)), choose(_writes(destroying)))]
     for in_create, in_destroy in points:
         for words, number, wanted in ((create, in_create, complete), (DESTROY, in_destroy, empty)):
             inject(fault, number)
@@ -56,5 +79,4 @@ def fail_everywhere(
 
 
 def _writes(calls: Sequence[str]) -> list[int]:
-    reads = (":Describe", ":Get", ":List", ":Simulate", "GET ")
-    return [number for number, call in enumerate(calls, 1) if not any(word in call for word in reads)]
+    return [number for number, call in enumerate(calls, 1) if is_write(call)]

@@ -18,7 +18,8 @@ from provisioner.machines.aws.observe import own_name
 from provisioner.machines.aws.quotas import ADDRESSES, CPUS
 from provisioner.machines.aws.session import Session
 from tests.clouds.commands import Commands, documented
-from tests.clouds.faults import DESTROY, FAULTS, fail_everywhere
+from tests.clouds.fault_plan import is_write
+from tests.clouds.faults import DESTROY, FAULTS, fail_at_every_write, fail_at_single_calls
 from tests.long_runs import LONG, long_run
 from tests.moto_server import moto_server, simulate
 
@@ -43,6 +44,9 @@ class Account:
 
     def simulate(self, **settings: object) -> list[str]:
         return simulate(self.url, **settings)
+
+    def inject(self, fault: str, number: int) -> list[str]:
+        return self.simulate(fault=fault, fault_at=number, pending_looks=1)
 
     def instances(self) -> list[Any]:
         listed = [one for found in self.ec2.describe_instances()["Reservations"] for one in found["Instances"]]
@@ -92,7 +96,7 @@ def commands(account: Account, tmp_path: pathlib.Path, monkeypatch: pytest.Monke
 
 
 def writes(calls: list[str]) -> list[str]:
-    return [call for call in calls if not call.partition(":")[2].startswith(("Describe", "Get", "List", "Simulate"))]
+    return list(filter(is_write, calls))
 
 
 def test_documented_commands_succeed_at_first_and_a_rerun_repairs_drift(commands: Commands, account: Account) -> None:
@@ -327,16 +331,19 @@ def test_subnet_in_a_secondary_block_with_a_dns_name(commands: Commands, account
     }
 
 
+PUBLIC = (*BASE, "--admin-cidr=198.51.100.7", f"--zones={REGION}a")
+THREE_MASTERS = (*PUBLIC, "--nodes=3", "--masters=3")
+
+
+@pytest.mark.parametrize("fault", ["outage", *(pytest.param(one, marks=long_run) for one in ("rejected", "lost"))])
+def test_rerun_converges_after_a_fault_at_any_call(commands: Commands, account: Account, fault: str) -> None:
+    fail_at_single_calls(commands, THREE_MASTERS if LONG else PUBLIC, account.inject, account.counts, fault=fault)
+
+
+@long_run
 @pytest.mark.parametrize("fault", FAULTS)
-@pytest.mark.parametrize("network", ["public", pytest.param("nat", marks=long_run)])
-def test_rerun_converges_after_a_fault_at_any_call(
-    commands: Commands, account: Account, fault: str, network: str
+@pytest.mark.parametrize("create", [THREE_MASTERS, PRIVATE], ids=["public", "nat"])
+def test_reruns_converge_although_every_change_fails_once(
+    commands: Commands, account: Account, fault: str, create: tuple[str, ...]
 ) -> None:
-    public = (*BASE, "--admin-cidr=198.51.100.7", f"--zones={REGION}a", *(["--nodes=3", "--masters=3"] if LONG else ()))
-
-    def inject(kind: str, number: int) -> list[str]:
-        return account.simulate(fault=kind, fault_at=number, pending_looks=1)
-
-    fail_everywhere(
-        commands, public if network == "public" else PRIVATE, inject, account.counts, fault=fault, samples=1
-    )
+    fail_at_every_write(commands, create, account.inject, account.counts, fault=fault)

@@ -2,8 +2,6 @@
 
 import asyncio
 import dataclasses
-import ipaddress
-import itertools
 import os
 import pathlib
 import socket
@@ -37,10 +35,10 @@ from provisioner.machines.hetzner import session
 from provisioner.progress import PlainProgress
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
 from tests.clouds.commands import Commands, documented
-from tests.clouds.faults import DESTROY, FAULTS, fail_everywhere
+from tests.clouds.faults import DESTROY, FAULTS, fail_at_every_write, fail_at_single_calls
 from tests.hetzner_server import SCARCE, SCARCE_LATER, Project, hetzner_server
 from tests.killed_runs import Reach, kill_everywhere
-from tests.long_runs import LONG
+from tests.long_runs import LONG, long_run
 
 pytest.importorskip("hcloud")
 pytestmark = pytest.mark.timeout(7200 if LONG else 300)
@@ -315,6 +313,17 @@ def test_image_is_found_by_name_and_architecture_or_by_id(
     assert [body["image"] for call, body in project.requests if call == "POST /servers"] == [image]
 
 
+def test_withdrawn_image_is_replaced_for_new_machines(commands: Commands, project: Project) -> None:
+    commands.succeed("cluster", "prod", "--provider=hetzner", "--admin-cidr=198.51.100.7", "--image=10")
+    assert "cannot be changed" in commands.fail("cluster", "prod", "--image=debian-13")
+    del project.of("images")[10]
+    assert "Specify another with --image" in commands.fail("cluster", "prod", "--nodes=2")
+
+    commands.succeed("cluster", "prod", "--nodes=2", "--image=debian-13")
+
+    assert [body["image"] for call, body in project.requests if call == "POST /servers"] == [10, 7]
+
+
 def test_stalled_connection_ends_with_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(session, "TIMEOUT", 0.05)
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -328,10 +337,9 @@ def test_stalled_connection_ends_with_an_error(monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.mark.parametrize("fault", FAULTS)
 def test_rerun_converges_after_a_fault_at_any_call(commands: Commands, project: Project, fault: str) -> None:
-    def inject(kind: str, number: int) -> list[str]:
-        calls, project.requests = [call for call, _ in project.requests], []
-        project.fault, project.fault_at, project.addresses = kind, number, addresses
-        return calls
+    fail_at_single_calls(commands, OPEN, project.faults.schedule, project.made, fault=fault)
 
-    addresses = itertools.cycle(ipaddress.ip_network("203.0.113.0/24").hosts())
-    fail_everywhere(commands, OPEN, inject, project.made, fault=fault, samples=2)
+
+@pytest.mark.parametrize("fault", ["lost", *(pytest.param(one, marks=long_run) for one in ("rejected", "outage"))])
+def test_reruns_converge_although_every_change_fails_once(commands: Commands, project: Project, fault: str) -> None:
+    fail_at_every_write(commands, OPEN, project.faults.schedule, project.made, fault=fault)

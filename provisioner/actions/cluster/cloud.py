@@ -13,6 +13,7 @@ from provisioner.actions.describe import DescribedCluster, describe_record, mach
 from provisioner.errors import ProvisionError
 from provisioner.journal import Journal
 from provisioner.machines.cloud.driver import CapacityError, ExistingResource
+from provisioner.machines.cloud.host_identities import move_pins
 from provisioner.machines.cloud.machines import CloudMachines, admin_access_message
 from provisioner.machines.cloud.options import admin_networks
 from provisioner.phase_titles import CREATE_NETWORK
@@ -99,7 +100,7 @@ async def record_with_endpoints(home: ClusterHome, record: ClusterRecord, progre
     }
     for name, old in record.cloud.addresses.items():
         if name in addresses and addresses[name].address != old:  # someone released the old one
-            machines.move_pin(old, addresses[name].address)
+            move_pins(home, old, addresses[name].address)
     settings = dataclasses.replace(
         record.cloud,
         load_balancer=existing["load-balancer"].address if "load-balancer" in existing else "",
@@ -135,17 +136,20 @@ def next_placement_record(cluster: DescribedCluster, failure: BaseException) -> 
     crowded = _hosts_without_capacity(failure)
     if cluster.record.cloud is None or not crowded:
         return None
-    settings, taken = cluster.record.cloud, _taken_addresses(failure)
+    # A worker may change its zone, in which a substitute address would be invalid.
+    workers = {host.name for host in cluster.spec.hosts if host.name in crowded and not is_control(host)}
+    kept = {host: address for host, address in cluster.record.cloud.address_of_host.items() if host not in workers}
+    settings = start = dataclasses.replace(cluster.record.cloud, address_of_host=kept)
+    taken = _taken_addresses(failure)
     for host in (host for host in cluster.spec.hosts if host.name in crowded):
         if host.name in taken:
             moved = _with_free_address(settings, cluster.spec, host, {*taken[host.name]})
         else:
             moved = with_next_placement(settings, host, home_zone(settings, host.name))
         if moved is None:
-            reset = with_preferred_placement(cluster.record.cloud, crowded)
-            return dataclasses.replace(cluster.record, cloud=_in_their_subnets(reset)), True
+            return dataclasses.replace(cluster.record, cloud=with_preferred_placement(start, crowded)), True
         settings = moved
-    return dataclasses.replace(cluster.record, cloud=_in_their_subnets(settings)), False
+    return dataclasses.replace(cluster.record, cloud=settings), False
 
 
 def _hosts_without_capacity(failure: BaseException) -> set[str]:
@@ -180,14 +184,3 @@ def _taken_addresses(failure: BaseException) -> dict[str, Collection[str]]:
     if isinstance(failure, BaseExceptionGroup):
         return {host: used for one in failure.exceptions for host, used in _taken_addresses(one).items()}
     return dict(failure.taken) if isinstance(failure, CapacityError) else {}
-
-
-def _in_their_subnets(settings: CloudSettings) -> CloudSettings:
-    """Drop the substitute addresses of hosts that moved to another zone."""
-    subnets = {zone: ipaddress.ip_network(text) for zone, text in zone_networks(settings).items()}
-    kept = {
-        host: address
-        for host, address in settings.address_of_host.items()
-        if ipaddress.ip_address(address) in subnets[settings.zone_of_host.get(host) or home_zone(settings, host)]
-    }
-    return dataclasses.replace(settings, address_of_host=kept)

@@ -12,7 +12,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, S
 from functools import partial
 from pathlib import Path
 
-from cluster.process.atomic_file import write_atomically
 from inventory.model import HostSpec
 from provisioner.errors import ProvisionError
 from provisioner.journal import Journal, JournalEntry
@@ -34,11 +33,11 @@ from provisioner.machines.cloud.driver import (
     UncertainError,
     Volume,
 )
+from provisioner.machines.cloud.host_identities import first_identity, forget_identity
 from provisioner.machines.cloud.retries import Backoff
 from provisioner.machines.programs import require_ssh
-from provisioner.machines.ssh_keys import ensure_key, ensure_operator_key
+from provisioner.machines.ssh_keys import ensure_operator_key
 from provisioner.state import ClusterHome
-from provisioner.transports.host_keys import pins_of, with_pin, without_pin
 
 MACHINE = "machine"
 """The resource kind of a host."""
@@ -190,26 +189,12 @@ class CloudMachines:
         require_ssh()
         # Machines are not awaited, because their tokens make it safe to request them again.
         existing = await self._observe_until_visible({resource.name for resource in self._network})
-        machines = [resource for host in hosts for resource in self._machine(host, self._identity(host, existing))]
+        machines: list[CloudResource] = []
+        for host in hosts:
+            is_new = self._state(existing.get(f"{MACHINE}/{host.name}")) is MachineState.ABSENT
+            machines += self._machine(host, first_identity(self._home, host, is_new=is_new))
         made = await self._make([*self._network, *machines], existing, report)
         await self._wait_running([host.name for host in hosts], made)
-
-    def _identity(self, host: HostSpec, existing: Mapping[str, ExistingResource]) -> str:
-        """
-        Generate and pin the host key before the machine boots, so the first connection is verified.
-
-        An existing machine keeps its pin, because its key is replaced after the first login.
-        """
-        path = self._home.machines / host.name / "ssh_host_ed25519_key"
-        known = self._home.known_hosts.read_text() if self._home.known_hosts.exists() else ""
-        has_moved = path.exists() and without_pin(known, host.reached_at) == known
-        if self._state(existing.get(f"{MACHINE}/{host.name}")) is not MachineState.ABSENT and not has_moved:
-            return ""
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        kind, _, key = ensure_key(path).partition(" ")
-        pinned = with_pin(known, host.reached_at, kind, key.split()[0])
-        write_atomically(self._home.known_hosts, pinned.encode(), mode=0o600)
-        return path.read_text()
 
     async def _make(
         self, wanted: Sequence[CloudResource], observed: Mapping[str, ExistingResource], report: Report
@@ -380,20 +365,7 @@ class CloudMachines:
         for disk in await asyncio.to_thread(self._driver.former_disks):
             report(f"keeping disk {disk.id} of a former etcd member until the cluster is destroyed ({disk.cost})")
         for host in hosts:
-            self._forget(host)
-
-    def move_pin(self, old: str, new: str) -> None:
-        """Trust a host's keys at its new public address."""
-        if self._home.known_hosts.exists() and (pins := pins_of(known := self._home.known_hosts.read_text(), old)):
-            moved = without_pin(without_pin(known, old), new) + "".join(f"{new} {' '.join(pin)}\n" for pin in pins)
-            write_atomically(self._home.known_hosts, moved.encode(), mode=0o600)
-
-    def _forget(self, host: HostSpec) -> None:
-        """Delete the host's pinned key, because its address may be reused."""
-        if self._home.known_hosts.exists():
-            rest = without_pin(self._home.known_hosts.read_text(), host.reached_at)
-            write_atomically(self._home.known_hosts, rest.encode(), mode=0o600)
-        (self._home.machines / host.name / "ssh_host_ed25519_key").unlink(missing_ok=True)
+            forget_identity(self._home, host)
 
     async def destroy(self, report: Report) -> None:
         existing = await self._require_only_journaled()

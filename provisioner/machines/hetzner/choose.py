@@ -93,16 +93,24 @@ def _candidate_zones(locations: Sequence[Any], region: str, requested: Sequence[
     return requested or zones
 
 
-def _image(client: Any, name: str, architecture: str) -> Any:
-    """Return the image with this ID, or with this name and architecture. Raises InventoryError, CloudError."""
+def image_exists(image_id: str) -> bool:
+    return _find_image(open_client(), image_id, "") is not None
+
+
+def _find_image(client: Any, name: str, architecture: str) -> Any:
+    """Return the image with this ID, or with this name and architecture, or None. Raises CloudError."""
     with translate_errors("list images"):
         try:
             images = client.images
-            found = images.get_by_name_and_architecture(name, architecture) if architecture else images.get_by_id(name)
+            return images.get_by_name_and_architecture(name, architecture) if architecture else images.get_by_id(name)
         except Exception as error:
             if code_of(error) != "not_found":
                 raise
-            found = None
+            return None
+
+
+def _image(client: Any, name: str, architecture: str) -> Any:
+    found = _find_image(client, name, architecture)
     if found is None or found.status != "available":
         raise InventoryError(
             f"Hetzner has no image {name}",

@@ -5,6 +5,7 @@ Hetzner has no idempotency tokens, but names are unique per project. A repeated 
 that name and the cluster's label is the one that the first call created.
 """
 
+import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -20,7 +21,8 @@ from provisioner.machines.cloud.driver import (
     NotYetError,
     Volume,
 )
-from provisioner.machines.hetzner.choose import monthly_price
+from provisioner.machines.cloud.retries import Backoff
+from provisioner.machines.hetzner.choose import image_exists, monthly_price
 from provisioner.machines.hetzner.cluster_resources import ADMIN_PORTS, KINDS
 from provisioner.machines.hetzner.observe import CLUSTER_LABEL, MASTER_LABEL, THING_LABEL, found_resource, observed
 from provisioner.machines.hetzner.session import code_of, open_client, translate_errors
@@ -39,6 +41,7 @@ _CLIENTS = {
     "machine": "servers",
 }
 _MAX_LABEL = 63
+_CREATION = Backoff(timeout=600.0, interval=1.0)
 
 
 class HetznerDriver:
@@ -181,6 +184,10 @@ class HetznerDriver:
         server, address = existing[f"machine/{resource.name.partition('/')[2]}"].id, resource.settings["address"]
         network = Network(id=int(existing["network"].id))
         with translate_errors(f"create {resource.name}"):
+            # A server from an interrupted request is locked until it has been created.
+            pauses = _CREATION.pauses()
+            while self._client.servers.get_by_id(int(server)).status == "initializing" and (pause := next(pauses, 0)):
+                time.sleep(pause)
             try:
                 self._client.servers.attach_to_network(
                     Server(id=int(server)), network, ip=address
@@ -329,6 +336,13 @@ class HetznerDriver:
     # --- costs and limits ---
 
     def check(self, cloud_resources: Sequence[CloudResource], existing: Existing) -> None:
+        for image in sorted({one.settings["image"] for one in cloud_resources if one.kind == "machine"}):
+            if not image_exists(image):
+                raise InventoryError(
+                    f"the image {image} is not available",
+                    why="it was withdrawn or deleted",
+                    next_step="Specify another with --image.",
+                )
         problems = [
             f"{resource.name} is longer than a label's {_MAX_LABEL} characters"
             for resource in cloud_resources
