@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from tests.federations.simulated.platform_history import run_platform_history
+from tests.federations.simulated.platform_process import run_platform_history
 
 HISTORIES = int(os.environ.get("HANSE_PLATFORM_HISTORIES", "300"))
 FIRST = 2

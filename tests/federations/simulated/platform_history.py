@@ -2,7 +2,7 @@
 Random histories of a platform team's work: claims, bad revisions, restores and a tenant who tries everything.
 
 They run the real API server, admission, controllers and member syncs (stack.py), and hold the properties in
-properties.py. `run_platform_history(seed)` raises AssertionError with the event log.
+properties.py. platform_process.py starts them.
 """
 
 import asyncio
@@ -10,7 +10,6 @@ import contextlib
 import logging.handlers
 import random
 import sys
-import tempfile
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,9 +20,9 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden
 from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
-from federation.migration.recovery.run import adopt, overwrite, survey
+from federation.migration.recovery.run import adopt, overwrite
+from federation.migration.recovery.survey import survey
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED_CLUSTERS
-from tests.fakes import virtual_time
 from tests.federations.simulated.pods import BAD, QUOTAS, image_of
 from tests.federations.simulated.properties import (
     ALLOWED,
@@ -70,29 +69,19 @@ class History:
         self.holds.asked_for(changed)
 
 
-def run_platform_history(seed: int) -> list[str]:
-    """Run one history and return its event log. Raises AssertionError."""
-    crashes = logging.handlers.BufferingHandler(capacity=sys.maxsize)
-    crashes.addFilter(lambda record: record.levelno >= logging.ERROR and record.name != "asyncio")
-    logging.getLogger().addHandler(crashes)
-    try:
-        with tempfile.TemporaryDirectory() as home:
-            holds = virtual_time.run(_history(seed, Path(home)))
-    finally:
-        logging.getLogger().removeHandler(crashes)
-    errors = [f"WRONG: {logging.Formatter().format(record)}" for record in crashes.buffer[:1]]
-    if holds.wrong or errors:
-        raise AssertionError("\n".join([f"platform history {seed}", *holds.story, *errors]))
-    return holds.story
-
-
-async def _history(seed: int, home: Path) -> Properties:
+async def live_through(seed: int, home: Path) -> Properties:
+    """Run one history. An error that a component logs counts as a violation too."""
+    errors = logging.handlers.BufferingHandler(capacity=sys.maxsize)
+    errors.addFilter(lambda record: record.levelno >= logging.ERROR and record.name != "asyncio")
+    logging.getLogger().addHandler(errors)
     chance = random.Random(seed)
     async with running_stack(home, NAMES) as stack:
         history = History(chance, stack, Properties(stack.members, random.Random(seed)))
         await asyncio.sleep(5)
         await _set_up(history)
         await asyncio.sleep(15)
+        has_claim = any(member.get(CLAIMS, "data", SHOP) for member in stack.members.values())
+        assert has_claim, "\n".join(history.holds.story)
         assert history.holds.ready(), "\n".join(history.holds.story)
         # Every history has each of the first four, so that a few of them cover all properties.
         events = [_bad_image, _tenant_overrides, _move, _restore, *chance.choices(_EVENTS, k=chance.randint(5, 9))]
@@ -100,6 +89,8 @@ async def _history(seed: int, home: Path) -> Properties:
             history.holds.tell(f"* {await event(history)}")
             await asyncio.sleep(chance.choice((0.5, 5, 20, 40)) * chance.random())
         await _calm_down(history)
+        for record in errors.buffer[:1]:
+            history.holds.fail(logging.Formatter().format(record))
         return history.holds
 
 

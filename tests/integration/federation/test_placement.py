@@ -259,7 +259,10 @@ async def test_quota_is_divided_by_policy_and_autoscaler_by_default(federation: 
     head = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q", "namespace": "default"}}
     await federation.create(quotas, {**head, "spec": {"hard": {"requests.cpu": "3", "pods": "10"}}})
     ref = Ref("", "ResourceQuota", "default", "q")
-    await federation.placed(ref, lambda found: len(parts(found)) == 2 and "hard" not in found["spec"]["clusters"][0])
+    await federation.placed(ref, lambda found: len(parts(found)) == 2 and "hard" in found["spec"]["clusters"][0])
+    each = {"metadata": {"annotations": {"federation.hanse.io/quota-scope": "Cluster"}}}
+    await federation.client.patch(quotas, "q", each, namespace="default")
+    await federation.placed(ref, lambda found: "hard" not in found["spec"]["clusters"][0])
     weights = [{"clusters": {"clusterNames": [name]}, "weight": weight} for name, weight in (("east", 2), ("west", 1))]
     by_weight = {"replicaScheduling": {"weights": weights}}
     await federation.create(PROPAGATION_POLICIES, policy("q", "ResourceQuota", "v1", by_weight))

@@ -6,7 +6,7 @@ tests/soak runs more of them. To reproduce one, call `run_platform_history(numbe
 
 import pytest
 
-from tests.federations.simulated.platform_history import run_platform_history
+from tests.federations.simulated.platform_process import run_platform_history
 
 
 @pytest.mark.parametrize("number", range(2))
