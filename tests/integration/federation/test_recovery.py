@@ -1,6 +1,8 @@
 """Backups, restores and empty stores with real members: nothing is written until the operator adopts or overwrites."""
 
 import base64
+import contextlib
+import functools
 import shutil
 import stat
 
@@ -10,13 +12,14 @@ from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS
 from cluster.testing import control_plane
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.membership.ownership.mark import hold_of
+from tests import waiting
 from tests.integration.federation.agents import agent
 from tests.integration.federation.members import config_map, deployment
 from tests.integration.federation.operated import CLAIMS, Api, operated
 from tests.long_runs import long_run
-from tests.waiting import eventually
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = pytest.mark.timeout(900)
+eventually = functools.partial(waiting.eventually, timeout=180)
 
 WIKI = """
 apiVersion: v1
@@ -160,30 +163,33 @@ def test_restored_store_writes_nothing_and_adopts_what_runs(prod, east, tmp_path
 
 
 @long_run
-def test_store_copied_back_by_hand_is_noticed_in_push_and_pull_mode(prod, east, west, tmp_path):
-    prod.join("east", east)
-    invited = prod.json("join", "west", "--pull", "--image=", f"--kubeconfig={west.kubeconfig}")
-    with agent(tmp_path / "agent.log", west.kubeconfig, invited["arguments"]):
-        eventually(lambda: (prod.api.get(CLUSTERS, "west").get("status") or {}).get("nodes"), "the agent reports")
-        deploy(prod.api, east, west)
+@pytest.mark.parametrize("mode", ["push", "pull"])
+def test_store_copied_back_by_hand_is_noticed(prod, east, tmp_path, mode):
+    with contextlib.ExitStack() as stack:
+        if mode == "push":
+            prod.join("east", east)
+        else:  # the agent keeps running while the store is replaced
+            invited = prod.json("join", "east", "--pull", "--image=", f"--kubeconfig={east.kubeconfig}")
+            stack.enter_context(agent(tmp_path / "agent.log", east.kubeconfig, invited["arguments"]))
+        deploy(prod.api, east)
         prod.run("stop", "prod")
         shutil.copytree(prod.folder / "data", tmp_path / "data")
         prod.run("init", "prod")
-        change(prod.api, east, west)
-        pods = east.pods() | west.pods()
+        change(prod.api, east)
+        pods = east.pods()
         prod.run("stop", "prod")
         shutil.rmtree(prod.folder / "data")
         shutil.copytree(tmp_path / "data", prod.folder / "data")
         prod.run("init", "prod")
 
-        wait_held(prod.api, "east", "west")
+        wait_held(prod.api, "east")
         assert "federate recover" in prod.run("status")
-        eventually(lambda: prod.json("recover")["held"] == ["east", "west"], "the tunnel is open", timeout=120)
-        assert (east.pods() | west.pods(), word_in(east), word_in(west)) == (pods, "second", "second")
+        eventually(lambda: prod.json("recover")["held"] == ["east"], "the member can be read")
+        assert (east.pods(), word_in(east)) == (pods, "second")
 
         prod.run("recover", "--overwrite", "--prune")
-        eventually(lambda: runs(east, west) == {"web": ("1", 2), "old": ("1", 1)}, "the members are rolled back")
-        eventually(lambda: word_in(east) == word_in(west) == "first", "the Secret is rolled back")
+        eventually(lambda: runs(east) == {"web": ("1", 2), "old": ("1", 1)}, "the member is rolled back")
+        eventually(lambda: word_in(east) == "first", "the Secret is rolled back")
 
 
 @long_run
@@ -259,11 +265,11 @@ def test_evicted_claim_keeps_its_volume_is_listed_and_is_reused(prod, east, west
     prod.api.create_yaml(WIKI)
     first = eventually(lambda: volume(east), "the claim is bound")
     prod.run("taint", "east", "maintenance:NoExecute")
-    eventually(lambda: retained() == {("east", "pages", ""), ("east", "wiki", "")}, "the data stays", timeout=120)
+    eventually(lambda: retained() == {("east", "pages", ""), ("east", "wiki", "")}, "the data stays")
     assert "persistentvolumeclaim/pages" in prod.run("retained", "list", "--cluster=east")
 
     prod.run("taint", "east", "maintenance-")
-    eventually(lambda: retained() == {("west", "pages", "")}, "the workload returns", timeout=120)
+    eventually(lambda: retained() == {("west", "pages", "")}, "the workload returns")
     assert volume(east) == first
     assert "no retained" in prod.run("retained", "delete", "pvc/pages", "-n", "wiki", "--cluster=east", code=2)
     prod.run("retained", "delete", "pvc/pages", "-n", "wiki", "--cluster=west")

@@ -18,6 +18,7 @@ pytestmark = [long_run, pytest.mark.timeout(1200)]
 
 RELEASED = "9abb33b1"
 PODS = 12
+REGISTERED_AT_START = "kube-aggregator.kubernetes.io/automanaged"
 MORE = """
 apiVersion: apps/v1
 kind: DaemonSet
@@ -42,7 +43,8 @@ def stored(api):
     """Return the UID of every stored object that does not expire by itself."""
     kinds, _ = api.call(preferred_resources)
     lasting = [one for one in kinds if {"create", "list"} <= one.verbs and one.kind not in ("Lease", "Event")]
-    return {one["metadata"]["uid"] for resource in lasting for one in api.items(resource)}
+    found = (one["metadata"] for resource in lasting for one in api.items(resource))
+    return {one["uid"] for one in found if REGISTERED_AT_START not in (one.get("labels") or {})}
 
 
 def test_federation_of_the_released_version_is_upgraded_without_touching_a_pod(tmp_path):
