@@ -162,7 +162,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @JSON
 @ASK_BECOME_PASS
 def backup(name: str, keep: int, as_json: bool, ask_become_pass: bool) -> None:
-    """Back up the store to a verified, encrypted snapshot on this machine."""
+    """Back up the store to an encrypted snapshot. It is verified and kept on this machine."""
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
         taken = work.finish(run, take_snapshot(run, keep=keep) if run.spec.with_role(Role.ETCD) else back_up_store(run))
