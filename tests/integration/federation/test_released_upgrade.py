@@ -18,7 +18,7 @@ pytestmark = [long_run, pytest.mark.timeout(1200)]
 
 RELEASED = "9abb33b1"
 PODS = 12
-REGISTERED_AT_START = "kube-aggregator.kubernetes.io/automanaged"
+KEPT_BY_THE_SERVER = ("Lease", "Event", "APIService")
 MORE = """
 apiVersion: apps/v1
 kind: DaemonSet
@@ -40,11 +40,10 @@ spec: {selector: {app: web}, ports: [{port: 80}]}
 
 
 def stored(api):
-    """Return the UID of every stored object that does not expire by itself."""
+    """Return the UID of every stored object that the API server does not create and delete by itself."""
     kinds, _ = api.call(preferred_resources)
-    lasting = [one for one in kinds if {"create", "list"} <= one.verbs and one.kind not in ("Lease", "Event")]
-    found = (one["metadata"] for resource in lasting for one in api.items(resource))
-    return {one["uid"] for one in found if REGISTERED_AT_START not in (one.get("labels") or {})}
+    lasting = [one for one in kinds if {"create", "list"} <= one.verbs and one.kind not in KEPT_BY_THE_SERVER]
+    return {one["metadata"]["uid"] for resource in lasting for one in api.items(resource)}
 
 
 def test_federation_of_the_released_version_is_upgraded_without_touching_a_pod(tmp_path):
@@ -90,7 +89,7 @@ def test_federation_of_the_released_version_is_upgraded_without_touching_a_pod(t
         new.api.create(config_map("later"))
         eventually(lambda: all(each.get(resources.CONFIG_MAPS, "later") for each in members.values()), "writes work")
         eventually(lambda: is_settled(new.api), "everything is applied again")
+        assert running() == before
         assert objects <= stored(new.api)
         assert [each["status"]["phase"] for each in new.api.items(CLUSTERS)] == ["Ready", "Ready"]
         assert not [each for each in new.api.items(PLACEMENTS) if each["spec"].get("fault")]
-        assert running() == before
