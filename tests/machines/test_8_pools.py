@@ -147,9 +147,14 @@ def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path
     site.kubectl("apply", "-f", "-", stdin=STATEFUL.replace("IMAGE", WEB))
     site.kubectl("wait", "--for=condition=Ready", "pod/keeper", "--timeout=110s")
 
-    assert pools(site, "update", "db", "--label=a-", "--label=c=d", "--taint=db-", "--taint=x:NoSchedule")["added"] == []
+    assert (
+        pools(site, "update", "db", "--label=a-", "--label=c=d", "--taint=db-", "--taint=x:NoSchedule")["added"] == []
+    )
     node = members(site, "db")["pooled-db-1"]
-    assert (node["metadata"]["labels"].keys() & {"a", "c"}, [one["key"] for one in node["spec"]["taints"]]) == ({"c"}, ["x"])
+    assert (node["metadata"]["labels"].keys() & {"a", "c"}, [one["key"] for one in node["spec"]["taints"]]) == (
+        {"c"},
+        ["x"],
+    )
     assert "Nothing to do" in site.must("cluster", NAME, "--no-merge").out
 
     before = site.state.read_record()
