@@ -10,7 +10,7 @@ from cluster.api.resources import CONFIG_MAPS
 from federation.api.refs import placement_key, ref_of
 from federation.api.resources import PLACEMENTS
 from federation.placement.rollout.progress import PAUSE, RETRY
-from tests.long_runs import long_run
+from tests.long_runs import LONG
 from tests.unit.federation.rollout_simulation import NAMES, Simulation, simulate
 
 SET = "StatefulSet"
@@ -362,6 +362,6 @@ async def random_story(world: Simulation) -> None:
     assert {one.config for one in world.members.values()} == {world.stored("ConfigMap")["data"]["value"]}
 
 
-@pytest.mark.parametrize("seed", [*range(4), *(pytest.param(one, marks=long_run) for one in range(4, 60))])
+@pytest.mark.parametrize("seed", range(60 if LONG else 4))
 def test_a_rollout_always_finishes(seed: int) -> None:
     simulate(random_story, seed)
