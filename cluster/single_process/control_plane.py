@@ -242,8 +242,13 @@ async def _run_parts(url: str, identity: Identity, wanted: Settings) -> None:
 async def keep_running(name: str, part: Callable[[], Awaitable[None]]) -> None:
     """Run a component until cancelled. Restart it on failure, as systemd would, without affecting the others."""
     while True:
+        # In its own task, because a task group that fails while it is cancelled raises its error instead.
+        task = asyncio.ensure_future(part())
         try:
-            await part()
-        except Exception:
-            log.exception("%s failed, restarting", name)
+            await asyncio.wait([task])
+        finally:
+            task.cancel()
+            await asyncio.wait([task])
+            if not task.cancelled() and task.exception() is not None:
+                log.error("%s failed", name, exc_info=task.exception())
         await asyncio.sleep(RESTART_SECONDS)

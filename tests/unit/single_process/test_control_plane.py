@@ -29,3 +29,20 @@ async def test_failed_component_is_restarted(monkeypatch: pytest.MonkeyPatch, ca
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
+
+
+async def test_component_that_fails_while_it_is_cancelled_is_not_restarted() -> None:
+    running = asyncio.Event()
+
+    async def part() -> None:
+        running.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            raise ConnectionError("refused")
+
+    task = asyncio.create_task(control_plane.keep_running("controllers", part))
+    await running.wait()
+    task.cancel()
+    await asyncio.wait([task], timeout=TIMEOUT)
+    assert task.cancelled()
