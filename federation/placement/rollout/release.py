@@ -40,7 +40,9 @@ def release_of(spec: Object, cluster: str) -> Release:
         return NO_RELEASE
     revision = entry.get("revision") or ""
     content = next((one.get("content") for one in rollout.get("revisions") or () if one["name"] == revision), "")
-    return Release(entry.get("step") or 1, revision, content or "", entry.get("patch") or "", entry.get("settings") or "")
+    return Release(
+        entry.get("step") or 1, revision, content or "", entry.get("patch") or "", entry.get("settings") or ""
+    )
 
 
 def released_template(template: Object, release: Release, snapshot: Callable[[str], Object | None]) -> Object | None:

@@ -57,7 +57,11 @@ def _shared_budget(template: Object, status: Object) -> Object:
     """Describe the whole budget rather than the clusters' turns."""
     desired = desired_healthy(template["spec"], number(status, "expectedPods"))
     allowed = max(0, number(status, "currentHealthy") - desired)
-    verdict = {"status": str(bool(allowed)), "reason": "SufficientPods" if allowed else "InsufficientPods", "message": ""}
+    verdict = {
+        "status": str(bool(allowed)),
+        "reason": "SufficientPods" if allowed else "InsufficientPods",
+        "message": "",
+    }
     conditions = [
         one | verdict if one.get("reason") in ("SufficientPods", "InsufficientPods") else one
         for one in status.get("conditions") or ()

@@ -1,7 +1,7 @@
 """
 Finds the role of an object, so that the parts of a chart meet in the same clusters without a policy.
 
-See federation/decisions/0020-roles.md. Reads the caches only.
+See federation/decisions/0015-roles.md. Reads the caches only.
 """
 
 from collections.abc import Callable, Iterable, Iterator

@@ -15,8 +15,8 @@ from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.templates import Templates
 from federation.placement.policies import DIVIDED, OverridePolicy
-from federation.placement.rendering.overrides import override
 from federation.placement.record import Record, record_of
+from federation.placement.rendering.overrides import override
 from federation.placement.rollout.disruptions import Guarded, share_budget
 from federation.placement.rollout.state import Rollout
 from federation.placement.status.conditions import number
@@ -34,7 +34,9 @@ class DisruptionBudgets:
     fleet: Fleet
     clusters: Informer
 
-    def share(self, info: TemplateInfo, record: Record, overrides: Sequence[OverridePolicy], now: dt.datetime) -> tuple[Rollout | None, float | None]:
+    def share(
+        self, info: TemplateInfo, record: Record, overrides: Sequence[OverridePolicy], now: dt.datetime
+    ) -> tuple[Rollout | None, float | None]:
         """
         Return the clusters' parts of the budget and the seconds until a recheck.
 

@@ -2,7 +2,7 @@
 Adds the rollout to each Placement that the placement controller has decided, and says when to look again.
 
 Workloads always have one. Other kinds have one if a policy stages them. For PodDisruptionBudgets and Jobs it holds only
-each cluster's part of their limits. See federation/decisions/0015-rollouts.md.
+each cluster's part of their limits. See federation/decisions/0014-rollouts.md.
 """
 
 import datetime as dt
