@@ -282,7 +282,7 @@ def _respond(project: Project, method: str, path: str, given: dict[str, Any]) ->
     is_late = project.is_slow and "late" in CALLS.get(call, ()) and path not in project.seen
     fault = project.faults.fault_of(call, path + json.dumps(given), would_succeed=not is_late)
     if fault == "rejected":
-        raise RefusalError(400, "injected_fault")
+        raise RefusalError(401, "unauthorized", "injected fault")
     rules = CALLS.get(call)
     if rules is None:
         raise RefusalError(400, "unaudited_call", f"add {method} {path} to hetzner_calls.toml")
@@ -298,7 +298,7 @@ def _respond(project: Project, method: str, path: str, given: dict[str, Any]) ->
         raise RefusalError(422, rules["late"])
     answer = _answer(project, method, path, given)
     if fault:
-        raise RefusalError(500, "server_error") if fault == "lost" else RefusalError(400, "injected_fault")
+        raise RefusalError(500, "server_error", "injected fault")
     return answer
 
 

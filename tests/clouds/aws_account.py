@@ -69,8 +69,7 @@ def call_action(self: Any) -> Any:
         response = self.serialized(known) if known else _call_action(self)
         if not fault:
             return response
-        code, status = ("InternalError", 500) if fault == "lost" else ("InjectedFault", 400)
-        return status, *self.serialized(ActionResult(EC2ClientError(code, "The simulation lost the response")))[1:]
+        return 500, *self.serialized(ActionResult(EC2ClientError("InternalError", "Injected loss of the response")))[1:]
 
 
 def _fault(request: Request, *, would_succeed: bool = True) -> str:

@@ -118,3 +118,8 @@ def client_ip_kept_for_udp(request: Request) -> bool:
 def running_targets(request: Request) -> bool:
     instances = [one for one in request.values("Targets.Id") if one.startswith("i-")]
     return all(request.ec2.get_instance(one).state == "running" for one in instances)
+
+
+def role_in_profile(request: Request) -> bool:
+    profile = request.iam.get_instance_profile(request.value("InstanceProfileName"))
+    return request.value("RoleName") in {one.name for one in profile.roles}

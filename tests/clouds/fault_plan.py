@@ -28,11 +28,13 @@ class FaultPlan:
 
     def fault_of(self, call: str, parameters: str, *, would_succeed: bool = True) -> str:
         """Count a call, and return its fault or "". During an outage, that is `rejected`."""
+        # A first run that creates nothing keeps no state, so the next one sends different requests.
+        is_spared = self._fault == "rejected" and not any(map(is_write, self._calls))
         self._calls.append(call)
         if self._is_down:
             return "rejected"
         is_new_write = would_succeed and is_write(call) and call + parameters not in self._failed
-        if len(self._calls) != self._at and not (self._at == EVERY_WRITE and is_new_write):
+        if len(self._calls) != self._at and not (self._at == EVERY_WRITE and is_new_write and not is_spared):
             return ""
         self._failed.add(call + parameters)
         self._is_down = self._fault == "outage"

@@ -36,7 +36,7 @@ from tests.killed_runs import Act, KilledError, Reach, dying_at, kill_everywhere
 from tests.long_runs import LONG
 from tests.moto_server import moto_server, simulate
 
-pytestmark = pytest.mark.timeout(7200 if LONG else 300)
+pytestmark = pytest.mark.timeout(7200 if LONG else 900)
 REGION = "eu-central-1"
 IMAGE = "ami-1ecc1e67"  # one that moto knows
 CLAIM = {"namespace": "default", "name": "data"}

@@ -303,12 +303,13 @@ class CloudMachines:
                 if resource.kind != MACHINE and (found := self._wait_listed(resource.name)):
                     return found
                 raise
-            except RejectedError as error:
-                if may_exist:  # keep the journal entry
-                    raise CloudError(error.what, why=error.why, next_step=error.next_step) from error
-                raise
 
-        made = self._backoff.retrying(attempt)
+        try:
+            made = self._backoff.retrying(attempt)
+        except RejectedError as error:
+            if may_exist:  # keep the journal entry
+                raise CloudError(error.what, why=error.why, next_step=error.next_step) from error
+            raise
         self._reach(f"made {resource.name}")
         return made
 
@@ -325,8 +326,9 @@ class CloudMachines:
         deadline = time.monotonic() + self._visibility_timeout
         requested = self._entries().keys() & names
         while True:
+            is_last = time.monotonic() >= deadline  # a slow observation shows the state at its start
             existing = await asyncio.to_thread(self._observe)
-            if not requested - existing.keys() or time.monotonic() > deadline:
+            if not requested - existing.keys() or is_last:
                 return existing
             await asyncio.sleep(self._poll_interval)
 
@@ -386,6 +388,7 @@ class CloudMachines:
         """
         deadline = time.monotonic() + self._visibility_timeout
         while True:
+            is_last = time.monotonic() >= deadline
             existing = await self._observe_until_visible(self._without_attachments(self._entries()))
             known = self._entries().keys()
             owned = {
@@ -399,7 +402,7 @@ class CloudMachines:
             unknown = sorted(living - known)
             if not unknown:
                 return existing
-            if time.monotonic() > deadline:
+            if is_last:
                 listed = ", ".join(f"{name} ({existing[name].id})" for name in unknown)
                 raise CloudError(
                     "nothing was deleted",

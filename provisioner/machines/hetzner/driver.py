@@ -19,6 +19,7 @@ from provisioner.machines.cloud.driver import (
     ExistingResource,
     Leftover,
     NotYetError,
+    RejectedError,
     Volume,
 )
 from provisioner.machines.cloud.retries import Backoff
@@ -146,8 +147,7 @@ class HetznerDriver:
             network=Network(id=int(existing["network"].id)),
             labels=self._labels(resource),
         )
-        made.action.wait_until_finished()
-        return self._client.load_balancers.get_by_id(made.load_balancer.id)  # reload to get the assigned addresses
+        return _when_created(made.load_balancer, [made.action])
 
     def _machine(self, resource: CloudResource, existing: Existing, name: str) -> Any:
         from hcloud.firewalls import Firewall
@@ -173,9 +173,7 @@ class HetznerDriver:
             ),
             start_after_create=False,  # attach it to the network first
         )
-        for action in (made.action, *made.next_actions):
-            action.wait_until_finished()
-        return self._client.servers.get_by_id(made.server.id)
+        return _when_created(made.server, [made.action, *made.next_actions])
 
     def _attach(self, resource: CloudResource, existing: Existing) -> ExistingResource:
         from hcloud.networks import Network
@@ -381,6 +379,18 @@ class HetznerDriver:
             if total
             else ""
         )
+
+
+def _when_created(one: Any, actions: Sequence[Any]) -> Any:
+    """Wait for an accepted request, and return the resource with its assigned addresses."""
+    try:
+        with translate_errors(f"create {one.name}"):
+            for action in actions:
+                action.wait_until_finished()
+            one.reload()
+    except RejectedError as error:  # only a read was rejected, and the resource exists
+        raise CloudError(error.what, why=error.why, next_step=error.next_step) from error
+    return one
 
 
 def _admin_rules(networks: Collection[str]) -> list[Any]:
