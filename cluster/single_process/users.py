@@ -3,7 +3,6 @@
 import base64
 import datetime as dt
 import json
-import ssl
 import tempfile
 import urllib.error
 import urllib.request
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from cluster.net.server_verification import verifying_context
 from cluster.pki.authority import load_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from cluster.process.atomic_file import write_atomically
@@ -72,7 +72,7 @@ def grant(
 ) -> None:
     """Bind a ClusterRole and a role with `rules` to the user. Raises ValueError with the apiserver's message."""
     opener = urllib.request.build_opener(
-        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=ca_file))
+        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=verifying_context(cafile=ca_file))
     )
 
     def call(path: str, body: Mapping[str, Any] | None = None) -> str:

@@ -48,7 +48,7 @@ _COLUMNS = ("NAME", "STATE", "DESIRED", "CURRENT", "UP-TO-DATE", "TYPE", "ARCH",
 
 @click.group()
 def pools() -> None:
-    """Manage node pools: sets of identical workers on local or cloud machines."""
+    """Manage node pools: sets of identical workers."""
 
 
 @pools.command("list")

@@ -1,7 +1,7 @@
 """One namespace can neither take the traffic of another nor delay its changes."""
 
 import asyncio
-import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +23,7 @@ from tests.fakes import virtual_time
 from tests.fakes.ingress_objects import ingress, merged
 from tests.fakes.ingress_requests import Request, find
 from tests.fakes.memory_api import MemoryApi, MemoryClient
+from tests.linear_work import assert_linear_work
 from tests.unit.ingress.gateway.cluster import Cluster, conditions_of
 
 SETTINGS = HaproxySettings(Path("/run/socket"))
@@ -152,16 +153,14 @@ def test_problems_are_truncated() -> None:
 
 
 def test_work_grows_linearly_with_routes_and_canaries() -> None:
-    def seconds(count: int) -> float:
+    def prepare(count: int) -> Callable[[], object]:
         paths = [f"/{number}" for number in range(count)]
         tls = {"tls": [{"hosts": [f"h{number}"], "secretName": "tls"} for number in range(count)]}
         canary = ingress("shop/b", "shop", *paths, canary="true", canary_weight="1")
-        began = time.process_time()
-        traffic, _ = merged(ingress("shop/a", "shop", *paths, spec=tls), canary, pems={"tls": "PEM"})
-        render_lines(configure(traffic, SETTINGS), {}, "1")
-        return time.process_time() - began
+        main = ingress("shop/a", "shop", *paths, spec=tls)
+        return lambda: render_lines(configure(merged(main, canary, pems={"tls": "PEM"})[0], SETTINGS), {}, "1")
 
-    assert seconds(2000) < 60 * max(seconds(100), 0.005)  # 20 if linear, 400 if quadratic
+    assert_linear_work(prepare, 125)
 
 
 def test_copies_for_server_aliases_count_against_the_limit() -> None:

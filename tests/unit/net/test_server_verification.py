@@ -110,7 +110,11 @@ def test_text_between_certificates_is_ignored(chain: tuple[ssl.SSLContext, str, 
 
 def test_all_clients_use_verifying_context() -> None:
     """All verifying contexts come from `verifying_context`, except in host scripts that use only Hanse's CA."""
-    on_hosts = {"provisioner/operations/federation_probe.py", "provisioner/operations/etcd_members.py"}
+    on_hosts = {
+        "provisioner/operations/federation_probe.py",
+        "provisioner/operations/etcd_members.py",
+        "provisioner/actions/status/controllers.py",
+    }
     found = set()
     for package in ("cluster", "federation", "provisioner", "inventory"):
         for path in (ROOT / package).rglob("*.py"):
