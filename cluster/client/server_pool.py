@@ -345,7 +345,9 @@ class ServerPool:
         try:
             answered = orjson.loads(content)
         except orjson.JSONDecodeError:
-            answered = content[:1024].decode("utf-8", "replace")
+            # A failed health check lists dozens of passed checks, which would push the failed ones out of the message.
+            lines = (line for line in content[:16384].split(b"\n") if not line.startswith(b"[+]"))
+            answered = b"\n".join(lines)[:1024].decode("utf-8", "replace")
         return from_status(answered, response.status)
 
     def pass_over(self) -> None:
