@@ -14,10 +14,12 @@ from typing import Any, TypeVar
 
 import pytest
 
+from cluster.api.resources import NAMESPACES
 from cluster.client.kubeconfig import ClientConfig, load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.settings import SERVERS_EXTENSION
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.host.home import FederationConfig, Home
 from federation.host.services import prepare, url
@@ -145,9 +147,15 @@ def _apiserver(made: Federation, at: str, argv: Sequence[str]) -> Iterator["subp
         yield running
 
 
+def _is_leaving(kubeconfig: pathlib.Path) -> bool:
+    selector = f"metadata.name={SYSTEM_NAMESPACE},status.phase=Terminating"
+    return bool(call(load_kubeconfig(kubeconfig), lambda it: it.list(NAMESPACES, field_selector=selector))["items"])
+
+
 @contextlib.contextmanager
 def agent(log: pathlib.Path, kubeconfig: pathlib.Path, arguments: list[str]) -> Iterator["subprocess.Popen[bytes]"]:
     """Run an agent manually, as on a host that reaches both the federation and the member."""
+    eventually(lambda: not _is_leaving(kubeconfig), "the Namespace of an earlier membership is deleted")
     argv = (sys.executable, "-m", "federation.agent", f"--kubeconfig={kubeconfig}", *arguments)
     with process(log, *argv) as running:
         yield running
