@@ -366,6 +366,7 @@ async def test_a_member_without_server_side_apply_gets_merges(endpoint: Endpoint
         assert [one["name"] for one in copy["spec"]["template"]["spec"]["containers"]] == ["web", "theirs"]
         template = await links.federation.get(DEPLOYMENTS, template["metadata"]["name"], namespace="default")
         template["spec"]["template"]["spec"]["containers"][0]["env"].pop(0)
+        del template["metadata"]["resourceVersion"]  # the status controller also writes the template
         template = await links.federation.update(DEPLOYMENTS, template)
         await links.place(template, {"name": east.name, "replicas": 2})
         env = "spec__template__spec__containers__0__env"
