@@ -35,7 +35,7 @@ async def sign_in(page: Page, url: str, token: str) -> None:
     await page.run("document.getElementById('token').focus()")
     await page.type(token)
     await page.press("Enter")
-    await page.until("document.getElementById('app')?.hidden === false")
+    await page.until("document.getElementById('app')?.hidden === false && document.querySelector('#page .content')")
 
 
 async def go(page: Page, address: str) -> None:

@@ -171,7 +171,7 @@ async function submitted(event) {
   try {
     await signIn(byId("token").value.trim(), byId("keep").checked);
     byId("token").value = "";
-    byId("page").focus();
+    if (!byId("app").contains(document.activeElement)) byId("page").focus(); // the user may already be searching
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
     notice.textContent = error.code === 401 ? t("signIn.refused") : error.message;
