@@ -11,7 +11,7 @@ from cluster.apiserver.negotiation import OBJECT, View
 from cluster.apiserver.reads import representations
 from cluster.apiserver.reads.list_cache import Items, ListBodies
 from cluster.apiserver.reads.list_options import EXACT, NOT_OLDER_THAN, ListOptions, decode_continue, encode_continue
-from cluster.apiserver.reads.selection import Matches, everything
+from cluster.apiserver.reads.selection import Matches, candidates, everything
 from cluster.apiserver.registry.kinds import Kind
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Gone, Timeout
@@ -130,7 +130,8 @@ class Lister:
     ) -> tuple[list[Entry], representations.ListMeta]:
         if kind.cache.unreadable:
             kind.cache.check_readable(namespace)
-        found = kind.cache.entries(namespace, cache_key(namespace, after) if namespace and after else after)
+        start = cache_key(namespace, after) if namespace and after else after
+        found = candidates(kind.cache, namespace, matches, start)
         if matches is not everything:
             found = filter(matches, found)
         if not limit:

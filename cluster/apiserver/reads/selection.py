@@ -4,15 +4,18 @@ Filters the objects of a list or watch with label and field selectors.
 No I/O. Field values are computed once per object and cached on its entry.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 
 from cluster.api import selectable_fields
 from cluster.api.custom_resource import CustomResource
-from cluster.api.resources import EVENTS, Resource, named
+from cluster.api.resources import EVENTS, PODS, Resource, named
 from cluster.machinery.field_selectors import FieldSelector
 from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import BadRequest
 from cluster.store.encoding import Entry
+from cluster.store.indexes import index_of, name_of, node_of
+from cluster.store.watch_cache import Deliver, WatchCache, cache_key
 
 Matches = Callable[[Entry], bool]
 
@@ -21,6 +24,40 @@ _EVENTS = (EVENTS, named("events.events.k8s.io"))
 
 def everything(entry: Entry) -> bool:
     return True
+
+
+@dataclass(frozen=True, slots=True)
+class _Indexed:
+    """A predicate that can only match objects for which `value_of` returns `value`."""
+
+    matches: Matches
+    value_of: Callable[[Entry], str]
+    value: str
+
+    def __call__(self, entry: Entry) -> bool:
+        return self.value_of(entry) == self.value and self.matches(entry)
+
+
+def candidates(cache: WatchCache, namespace: str, matches: Matches, after: str = "") -> Iterator[Entry]:
+    """Like `WatchCache.entries`, but skip objects that cannot match if that needs no scan."""
+    if isinstance(matches, _Indexed):
+        if matches.value_of is node_of:
+            return iter(index_of(cache, node_of).entries(matches.value, namespace, after))
+        entry = cache.get(namespace, matches.value)
+        if entry is not None:
+            return iter([entry] if cache_key(namespace, matches.value) > after else [])
+        if namespace:
+            return iter(())
+    return cache.entries(namespace, after)
+
+
+def subscribe(
+    cache: WatchCache, matches: Matches, deliver: Deliver, on_reset: Callable[[], None]
+) -> Callable[[], None]:
+    """Like `WatchCache.subscribe`, but skip changes of objects that cannot match if an index allows it."""
+    if isinstance(matches, _Indexed):
+        return index_of(cache, matches.value_of).subscribe(matches.value, deliver, on_reset)
+    return cache.subscribe(deliver, on_reset)
 
 
 def build(resource: Resource, label_text: str, field_text: str, name: str = "") -> Matches:
@@ -36,19 +73,27 @@ def build(resource: Resource, label_text: str, field_text: str, name: str = "") 
         for term in fields.terms:
             if not selectable_fields.is_selectable(resource, term.field):
                 raise BadRequest(_unsupported_field_message(resource, term.field))
-    if labels is None and fields is None and not name:
-        return everything
-    if labels is not None and fields is None and not name:
-        return _label_predicate(labels)
+    if fields is not None and not name and (wanted := fields.exact("metadata.name")):
+        name, fields = wanted, _without(fields, "metadata.name", wanted)
+    if name:
+        return _Indexed(_predicate(resource, labels, fields), name_of, name)
+    if fields is not None and resource is PODS and (node := fields.exact("spec.nodeName")):
+        return _Indexed(_predicate(resource, labels, _without(fields, "spec.nodeName", node)), node_of, node)
+    return _predicate(resource, labels, fields)
 
-    def matches(entry: Entry) -> bool:
-        if name and entry.name != name:
-            return False
-        if labels is not None and not labels.matches(entry.labels):
-            return False
-        return fields is None or fields.matches(field_values(resource, entry))
 
-    return matches
+def _without(fields: FieldSelector, field: str, value: str) -> FieldSelector | None:
+    """Return the selector without the term `field=value`, or None if it has no other term."""
+    others = tuple(term for term in fields.terms if (term.field, term.value, term.equal) != (field, value, True))
+    return FieldSelector(others) if others else None
+
+
+def _predicate(resource: Resource, labels: Selector | None, fields: FieldSelector | None) -> Matches:
+    if fields is None:
+        return everything if labels is None else _label_predicate(labels)
+    return lambda entry: (
+        (labels is None or labels.matches(entry.labels)) and fields.matches(field_values(resource, entry))
+    )
 
 
 def _label_predicate(labels: Selector) -> Matches:

@@ -20,7 +20,7 @@ from cluster.apiserver.negotiation import OBJECT, TABLE, View
 from cluster.apiserver.reads import representations
 from cluster.apiserver.reads.list import Lister
 from cluster.apiserver.reads.list_options import NOT_OLDER_THAN, ListOptions
-from cluster.apiserver.reads.selection import Matches, everything
+from cluster.apiserver.reads.selection import Matches, candidates, everything, subscribe
 from cluster.apiserver.reads.watch_batches import WatchBatcher
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.requests import UserInfo
@@ -286,7 +286,7 @@ class Watcher:
         reading = _start_websocket_reader(response, stream.done)
         try:
             async with asyncio.timeout(options.timeout_seconds or random.uniform(MIN_SECONDS, MAX_SECONDS)):  # noqa: S311
-                stops.append(kind.cache.subscribe(stream.deliver, stream.end))
+                stops.append(subscribe(kind.cache, matches, stream.deliver, stream.end))
                 await self._begin(stream, kind, namespace, options, matches, state=state)
                 if options.allow_bookmarks:
                     stops.append(self._cache.subscribe_bookmarks(stream.bookmark))
@@ -316,7 +316,7 @@ class Watcher:
         """Send the initial or missed events. Nothing is awaited between the subscription and the snapshot."""
         if state:
             revision = self._cache.revision
-            found = kind.cache.entries(namespace)
+            found = candidates(kind.cache, namespace, matches)
             entries = list(found if matches is everything or kind.converts else filter(matches, found))
             stream.from_revision = revision
             await stream.write_state(entries)
