@@ -269,7 +269,13 @@ class Apiserver:
         self._watch_files(context)
         handle: Handle = handler.handle
         request_factory = _request
-        reads: FastReads | None = FastReads(
+        auditing = None
+        if self.audit is not None:
+            from cluster.apiserver.fast_path.auditing import Auditing  # imported lazily to keep startup fast
+
+            handle, request_factory = partial(self.audit.handle, handle), self.audit.request_factory
+            auditing = Auditing(self.audit)
+        reads = FastReads(
             self.registry,
             self.cache,
             self.lister,
@@ -277,8 +283,9 @@ class Apiserver:
             self.security.authorizer,
             self.in_flight,
             self._is_remote,
+            auditing,
         )
-        writes: FastWrites | None = FastWrites(
+        writes = FastWrites(
             self.registry,
             self.verbs,
             self.security.authenticator,
@@ -287,10 +294,8 @@ class Apiserver:
             self._is_remote,
             self.options.request_timeout,
             handler.subresources.serve,
+            auditing,
         )
-        if self.audit is not None:
-            handle, request_factory = partial(self.audit.handle, handle), self.audit.request_factory
-            reads = writes = None  # audit logging must see every request, so the fast path is disabled
         server = Listener(
             handle,
             reads,

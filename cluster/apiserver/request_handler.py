@@ -20,7 +20,7 @@ from cluster.apiserver.profile import PublicPages, Views
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.request_timeout import seconds_allowed
 from cluster.apiserver.requests import ANONYMOUS, Attributes, Authorizer, Decision, UserInfo
-from cluster.apiserver.router import Route, attributes_of, route, segments_are_safe
+from cluster.apiserver.router import Route, request_attributes, route, segments_are_safe
 from cluster.apiserver.subresources import binding_and_eviction
 from cluster.apiserver.subresources.dispatch import Subresources
 from cluster.apiserver.verbs import Verbs
@@ -118,7 +118,7 @@ class RequestHandler:
         if self._public is not None and not found.resource and (page := self._public.find(request)) is not None:
             return page  # unauthenticated, because a browser needs the page before it can log in
         user = await (self._user(request) if self._audit is None else self._audited_user(request, found, self._audit))
-        attributes = _attributes(found, user)
+        attributes = request_attributes(found, user, found.name)
         decision = await self._authorizer.authorize(attributes)
         if self._audit is not None:
             self._audit.decided(request, decision)
@@ -168,7 +168,7 @@ class RequestHandler:
         return await impersonated(user, request.headers, self._authorizer)
 
     async def _audited_user(self, request: web.BaseRequest, found: Route, audit: "Audit") -> UserInfo:
-        attributes = _attributes(found, ANONYMOUS)
+        attributes = request_attributes(found, ANONYMOUS, found.name)
         audit.save_attributes(request, attributes)
         user = await self._authenticate(request)
         long_running = found.verb == "watch" or found.subresource in _LONG_RUNNING
@@ -228,11 +228,6 @@ class RequestHandler:
             return rejected
 
 
-def _attributes(found: Route, user: UserInfo) -> Attributes:
-    name, query = found.name or _name_in_selector(found), found.query
-    return attributes_of(found, user, name, query.get("labelSelector", ""), query.get("fieldSelector", ""))
-
-
 class Audit(Protocol):
     """The audit recorder."""
 
@@ -275,12 +270,3 @@ def _response_view(request: web.BaseRequest) -> View:
         return negotiate(request.headers.get("Accept", "")) if request.rel_url.path.startswith("/api") else View()
     except ApiError:
         return View()  # the NotAcceptable error itself is sent as JSON
-
-
-def _name_in_selector(found: Route) -> str:
-    """Return the name in a `metadata.name` field selector, which is authorized like a request for that name."""
-    selector = found.query.get("fieldSelector", "")
-    if found.verb in ("list", "watch", "deletecollection") and selector.startswith("metadata.name="):
-        name = selector[len("metadata.name=") :].lstrip("=")
-        return "" if "," in name else name
-    return ""

@@ -131,3 +131,17 @@ def attributes_of(
         label_selector=label_selector,
         field_selector=field_selector,
     )
+
+
+def request_attributes(route: Route, user: UserInfo, name: str) -> Attributes:
+    """Return the authorization attributes of a request, with its selectors. `name` is the object name in its path."""
+    labels, fields = route.query.get("labelSelector", ""), route.query.get("fieldSelector", "")
+    return attributes_of(route, user, name or _name_in_selector(route.verb, fields), labels, fields)
+
+
+def _name_in_selector(verb: str, selector: str) -> str:
+    """Return the name in a `metadata.name` field selector, which is authorized like a request for that name."""
+    if verb in ("list", "watch", "deletecollection") and selector.startswith("metadata.name="):
+        name = selector[len("metadata.name=") :].lstrip("=")
+        return "" if "," in name else name
+    return ""

@@ -1,13 +1,15 @@
 """Builds authentication, authorization and token signing from the flags."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import orjson
 from aiohttp import web
 from cryptography import x509
 
+from cluster.api.resources import PODS
 from cluster.apiserver.authentication.authenticator import Authenticator, FrontProxySettings, load_token_file
 from cluster.apiserver.authentication.legacy_token_tracking import LegacyTokenUse
 from cluster.apiserver.authentication.service_account_tokens import MAX_EXPIRATION, TokenIssuer, TokenVerifier
@@ -20,8 +22,10 @@ from cluster.apiserver.profile import CLUSTER, Profile
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.reviews import Reviews
+from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Unauthorized
 from cluster.pki.service_account_keys import VerificationKey, json_web_keys, load_verification_keys
+from cluster.store.indexes import index_of, node_of
 
 _JWKS_PATH = "/openid/v1/jwks"
 
@@ -116,13 +120,18 @@ def build(options: Options, registry: Registry, profile: Profile = CLUSTER) -> S
         anonymous_paths=paths,
         front_proxy=_front_proxy(options),
         others=(*sources.sources, *(make(options) for make in profile.token_sources)),
+        cached_external_user=sources.cached_user,
     )
     first = profile.authorizer(registry) if profile.authorizer is not None else None
-    authorizers = AuthorizerSources(options, registry, first)
+    authorizers = AuthorizerSources(options, registry, first, partial(_pods_on, registry))
     authorizer = authorizers.chain
     reviews = Reviews(authenticator, authorizer)
     pages = _token_pages(options, issuer, keys)
     return Security(options, authenticator, verifier, authorizer, reviews, issuer, pages, sources, authorizers)
+
+
+def _pods_on(registry: Registry, node: str, namespace: str) -> Iterator[Object]:
+    return (entry.decode() for entry in index_of(registry.kind(PODS).cache, node_of).entries(node, namespace))
 
 
 def _verification_keys(options: Options) -> list[VerificationKey]:

@@ -111,6 +111,11 @@ class Policy:
                 return rule.decided
         return _NOT_AUDITED
 
+    @property
+    def depends_on_names(self) -> bool:
+        """Whether requests that differ only in the object's name can match different rules."""
+        return any(resources.names for rule in self.rules for resources in rule.resources)
+
 
 _NOT_AUDITED = AuditConfig(Level.NONE, frozenset(), omit_managed_fields=False)
 

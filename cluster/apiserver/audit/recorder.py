@@ -20,14 +20,13 @@ from aiohttp import web
 from cluster.apiserver.audit import policy, webhook
 from cluster.apiserver.audit.log_file import LogFile
 from cluster.apiserver.audit.options import AuditOptions
-from cluster.apiserver.audit.policy import Level, Stage
+from cluster.apiserver.audit.policy import AuditConfig, Level, Stage
 from cluster.apiserver.audit.queue import AuditQueue
-from cluster.apiserver.audit.trail import HEADER, KEY, Trail, trail_of
+from cluster.apiserver.audit.trail import HEADER, KEY, Origin, Trail, trail_of
 from cluster.apiserver.requests import Attributes, Decision, UserInfo
 from cluster.apiserver.webhooks.kubeconfig import KubeconfigWebhook, load_config
 from cluster.machinery.decode import BODY_LIMIT
 from cluster.machinery.status_errors import InternalError
-from cluster.store.backend import StoreError
 
 log = logging.getLogger(__name__)
 
@@ -62,7 +61,7 @@ class Recorder:
         request[_ATTRIBUTES] = attributes
 
     def __init__(self, rules: policy.Policy, queues: list[AuditQueue], hook: webhook.AuditWebhook | None) -> None:
-        self._policy = rules
+        self.policy = rules
         self._queues = queues
         self._hook = hook
 
@@ -81,20 +80,28 @@ class Recorder:
 
         Raises InternalError if a blocking-strict backend cannot store the event.
         """
-        decided = self._policy.decide(attributes)
+        decided = self.policy.decide(attributes)
         if decided.level == Level.NONE:
             return
-        trail = Trail(request, decided, attributes)
+        trail = Trail(Origin.of(request), decided, attributes)
         if long_running:
             trail.on_start = functools.partial(self._emit_response_started, trail)
         request[KEY] = trail
+        await self.received(trail)
+
+    async def received(self, trail: Trail) -> None:
+        """Emit RequestReceived. Raises InternalError if a blocking-strict backend cannot store the event."""
         for queue, done in self._put(trail, Stage.REQUEST_RECEIVED):
             if not await done and queue.strict:
                 raise InternalError("Internal error occurred: failed to store audit event")
 
+    def can_reject(self, decided: AuditConfig) -> bool:
+        """Return whether `received` can reject a request that has these settings."""
+        return Stage.REQUEST_RECEIVED not in decided.omitted and any(queue.strict for queue in self._queues)
+
     async def authorized_write(self, request: web.BaseRequest, user: UserInfo) -> None:
         if (trail := trail_of(request)) is not None:
-            await trail.read_large_request(user)
+            await trail.read_large_request(await request.read(), user)
 
     def impersonated(self, request: web.BaseRequest, user: UserInfo) -> None:
         if (trail := trail_of(request)) is not None:
@@ -105,10 +112,8 @@ class Recorder:
             trail.decide(decision)
 
     def failed(self, request: web.BaseRequest, error: Exception) -> None:
-        """Record an internal error. Storage errors and timeouts do not count."""
-        trail = trail_of(request)
-        if trail is not None and not isinstance(error, StoreError | TimeoutError):
-            trail.panic(type(error).__name__)
+        if (trail := trail_of(request)) is not None:
+            trail.panic(error)
 
     def annotations(self, request: web.BaseRequest) -> dict[str, str]:
         trail = trail_of(request)
@@ -121,7 +126,7 @@ class Recorder:
         except BaseException:
             # The client disconnected or the server is stopping. There is no response, but the request is still audited.
             if (trail := trail_of(request)) is not None:
-                self._end(trail)
+                self.end(trail, request._read_bytes or b"")
             raise
         trail = trail_of(request)
         if trail is None and response.status == 401:
@@ -132,9 +137,7 @@ class Recorder:
                     await done
             return response
         if trail is not None:
-            if not trail.panicked:
-                trail.read_response(response)
-            for done in self._end(trail):
+            for done in self.end(trail, request._read_bytes or b"", response):
                 await done
         return response
 
@@ -161,9 +164,12 @@ class Recorder:
         if self._hook is not None:
             await self._hook.close()
 
-    def _end(self, trail: Trail) -> list[asyncio.Future[bool]]:
+    def end(self, trail: Trail, body: bytes, response: web.StreamResponse | None = None) -> list[asyncio.Future[bool]]:
+        """Emit a request's last events. Return the futures to await before the response is sent."""
+        if response is not None and not trail.panicked:
+            trail.read_response(response)
         if not trail.request_is_read:
-            trail.read_request()
+            trail.read_request(body)
         if trail.panicked:
             return self.emit(trail, Stage.PANIC)
         waiting = []
@@ -174,7 +180,7 @@ class Recorder:
     def _put(self, trail: Trail, stage: Stage) -> list[tuple[AuditQueue, asyncio.Future[bool]]]:
         if stage in trail.decided.omitted:
             return []
-        event = trail.event(stage, at=trail.received if stage == Stage.REQUEST_RECEIVED else None)
+        event = trail.event(stage)
         waiting = []
         for queue in self._queues:
             done = queue.put(event)
@@ -184,10 +190,10 @@ class Recorder:
 
     def _unauthenticated(self, request: web.BaseRequest) -> Trail | None:
         attributes = request.get(_ATTRIBUTES)
-        decided = self._policy.decide(attributes, known=False) if attributes is not None else None
+        decided = self.policy.decide(attributes, known=False) if attributes is not None else None
         if attributes is None or decided is None or decided.level == Level.NONE:
             return None
-        trail = Trail(request, decided, attributes, known=False)
+        trail = Trail(Origin.of(request), decided, attributes, known=False)
         request[KEY] = trail
         trail.fail(_attempted(request), 401)
         return trail

@@ -8,9 +8,9 @@ Source: k8s.io/apiserver, pkg/audit/request.go and pkg/apis/audit/v1.
 
 import datetime as dt
 import ipaddress
-import uuid
+import os
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 import orjson
 from aiohttp import web
@@ -21,7 +21,7 @@ from cluster.apiserver.requests import Attributes, Decision, UserInfo, user_info
 from cluster.machinery import decode
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
-from cluster.machinery.timestamps import format_micro_time
+from cluster.store.errors import StoreError
 
 HEADER = "Audit-Id"
 _MAX_ID = 64
@@ -30,34 +30,46 @@ _STATUS_FIELDS = ("metadata", "status", "message", "reason", "details", "code")
 _CLOSED_EARLY: Object = {"metadata": {}, "status": "Success", "message": "Connection closed early", "code": 200}
 
 
+class Origin(NamedTuple):
+    """What an audit event records about the HTTP request."""
+
+    method: str
+    uri: str
+    headers: Mapping[str, str]
+    sources: list[str]
+    """The source IP addresses, client first."""
+
+    @staticmethod
+    def of(request: web.BaseRequest) -> "Origin":
+        return Origin(request.method, request.rel_url.raw_path_qs, request.headers, source_addresses(request))
+
+
 class Trail:
     """The audit record of one request."""
 
-    def __init__(
-        self, request: web.BaseRequest, decided: AuditConfig, attributes: Attributes, *, known: bool = True
-    ) -> None:
+    def __init__(self, origin: Origin, decided: AuditConfig, attributes: Attributes, *, known: bool = True) -> None:
         """`known` is false if authentication failed."""
-        self.id = request.headers.get(HEADER, "")[:_MAX_ID] or str(uuid.uuid4())
+        self.id = origin.headers.get(HEADER, "")[:_MAX_ID] or _new_id()
         self.decided = decided
         self.annotations: dict[str, str] = {}
-        self.received = dt.datetime.now(dt.UTC)
+        self.received = _now()
         self.on_start: Callable[[], Awaitable[None]] | None = None
         """Set for long-running requests: emits the ResponseStarted event."""
         self.started = False
         self.panicked = ""
         """The exception type of an internal error, or an empty string."""
-        self._request = request
+        self._request = origin
         self._impersonated: UserInfo | None = None
         self._status: Object | None = None
         self._objects: dict[str, Any] = {}
-        agent = request.headers.get("User-Agent", "")
+        agent = origin.headers.get("User-Agent", "")
         self._head: Object = {
-            "requestURI": request.rel_url.raw_path_qs,
+            "requestURI": origin.uri,
             "verb": attributes.verb,
             "user": user_info(attributes.user) if known else {},
         }
         self._origin: Object = {
-            "sourceIPs": source_addresses(request),
+            "sourceIPs": origin.sources,
             "userAgent": agent if len(agent) <= _MAX_USER_AGENT else agent[:_MAX_USER_AGENT] + "...TRUNCATED",
         }
         self.request_is_read = False
@@ -87,28 +99,32 @@ class Trail:
         """Set the response status explicitly, when it cannot be read from a response."""
         self._status = {"metadata": {}, "message": message, "code": code}
 
-    def panic(self, error: str) -> None:
-        """Record an internal error by its exception type, never its message."""
-        self.panicked = error
+    def panic(self, error: Exception) -> None:
+        """Record an internal error by its exception type, never its message. Other errors are ordinary responses."""
+        if isinstance(error, ApiError | StoreError | TimeoutError):
+            return
+        self.panicked = type(error).__name__
         self._status = {
             "metadata": {},
             "status": "Failure",
-            "message": f"APIServer panic'd: {error}",
+            "message": f"APIServer panic'd: {self.panicked}",
             "reason": "InternalError",
             "code": 500,
         }
 
-    async def read_large_request(self, user: UserInfo) -> None:
+    async def read_large_request(self, body: bytes, user: UserInfo) -> None:
         """Record a large body in a worker thread, before the request is served."""
-        if workers.is_large(await self._request.read()):
+        if workers.is_large(body):
             self.request_is_read = True
-            await workers.run_if(True, user, self.read_request)
+            await workers.run_if(True, user, self.read_request, body)
 
-    def read_request(self) -> None:
-        """Record the object reference and, if the level requires it, the request body, which must already be read."""
-        if self._reference is None or not self._request._read_bytes:
+    def read_request(self, body: bytes) -> None:
+        """Record the object reference and, if the level requires it, the request body."""
+        if self._reference is None or not body:
             return
-        obj = _decoded(self._request._read_bytes, self._request.headers.get("Content-Type", ""))
+        if self._request.method == "PATCH" and self.decided.level < Level.REQUEST:
+            return
+        obj = _decoded(body, self._request.headers.get("Content-Type", ""))
         metadata = obj.get("metadata") if isinstance(obj, dict) else None
         if isinstance(metadata, dict) and self._request.method != "PATCH":
             fields = {"namespace": "namespace", "name": "name", "uid": "uid", "resourceVersion": "resourceVersion"}
@@ -117,6 +133,10 @@ class Trail:
                     self._reference.setdefault(field, metadata[key])
         if self.decided.level >= Level.REQUEST and obj is not None:
             self._objects["requestObject"] = self._without_omitted_fields(obj)
+
+    def responded(self, status: int) -> None:
+        """Record the status of a response whose body is not needed."""
+        self._status = {"metadata": {}, "code": status}
 
     def read_response(self, response: web.StreamResponse) -> None:
         """Record the response status and, if the level requires it, the response body."""
@@ -134,7 +154,7 @@ class Trail:
         if full and obj is not None:
             self._objects["responseObject"] = self._without_omitted_fields(obj)
 
-    def event(self, stage: Stage, *, at: dt.datetime | None = None) -> Object:
+    def event(self, stage: Stage) -> Object:
         """Return the audit Event for the record's current state."""
         event: Object = {
             "kind": "Event",
@@ -154,8 +174,8 @@ class Trail:
         if stage != Stage.REQUEST_RECEIVED:
             event["responseStatus"] = self._status or _CLOSED_EARLY
             event.update(self._objects)
-        event["requestReceivedTimestamp"] = format_micro_time(self.received)
-        event["stageTimestamp"] = format_micro_time(at or dt.datetime.now(dt.UTC))
+        event["requestReceivedTimestamp"] = self.received
+        event["stageTimestamp"] = self.received if stage == Stage.REQUEST_RECEIVED else _now()
         if self.annotations:
             event["annotations"] = dict(sorted(self.annotations.items()))
         return event
@@ -189,8 +209,20 @@ def source_addresses(request: web.BaseRequest) -> list[str]:
     return found
 
 
+def _now() -> str:
+    return dt.datetime.now(dt.UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
+
+
+def _new_id() -> str:
+    """Return a random UUID, in a third of the time that `uuid.uuid4` takes."""
+    text = os.urandom(16).hex()
+    return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-{'89ab'[int(text[16], 16) & 3]}{text[17:20]}-{text[20:]}"
+
+
 def _address(text: str) -> list[str]:
     """Return the IP address in a list, or an empty list if the string is not one (e.g. a proxy's own identifier)."""
+    if not text:
+        return []
     try:
         return [str(ipaddress.ip_address(text.strip()))]
     except ValueError:

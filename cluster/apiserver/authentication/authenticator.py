@@ -42,7 +42,8 @@ BOOTSTRAP_NAMESPACE = "kube-system"
 BOOTSTRAP_TOKEN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")
 BOOTSTRAP_GROUP = "system:bootstrappers"
 WEBSOCKET_TOKEN_PREFIX = "base64url.bearer.authorization.k8s.io."  # noqa: S105
-CERTIFICATE_CACHE_SIZE = 4096
+CERTIFICATE_CACHE_SIZE = 20_000
+"""Enough for the kubelet and kube-proxy of 5,000 nodes while they renew their certificates."""
 # Upstream's OID for a user's UID in a certificate. Hanse has no private enterprise number of its own.
 UID_OID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
 
@@ -106,6 +107,7 @@ class Authenticator:
         anonymous_paths: Sequence[str] = (),
         front_proxy: FrontProxySettings | None = None,
         others: Sequence[TokenSource] = (),
+        cached_external_user: Callable[[bytes], UserInfo | None] = lambda _: None,
         clock: Callable[[], float] = time.time,
     ) -> None:
         """
@@ -122,6 +124,7 @@ class Authenticator:
             anonymous_paths: Paths that allow anonymous requests even if `anonymous` is off, e.g. /livez.
             front_proxy: `--requestheader-*`.
             others: External authenticators, tried in order for tokens that the built-in ones do not accept.
+            cached_external_user: Given a token's SHA-256, returns the user if `others` would accept it without I/O.
             clock: Returns Unix time in seconds.
         """
         self._reader = reader
@@ -137,6 +140,7 @@ class Authenticator:
         self._anonymous_paths = frozenset(anonymous_paths)
         self._front_proxy = front_proxy
         self._others = tuple(others)
+        self._cached_external_user = cached_external_user
         self._clock = clock
         self._certificates: dict[bytes, _CachedCertificate] = {}
 
@@ -175,7 +179,7 @@ class Authenticator:
                 return known.user if known.proxy_name is None else None
         if token is None:
             return None
-        return self._static.get(token) or self._recent.find(token)
+        return self._static.get(token) or self._recent.find(token) or self._cached_external_user(token)
 
     async def authenticate(
         self, headers: Headers, peer_certificate_der: bytes | None = None, path: str = ""
@@ -201,6 +205,8 @@ class Authenticator:
             return None  # ambiguous credentials: another component might pick a different header
         token = _bearer_token(authorization[0] if authorization else "") or _websocket_token(headers)
         if token:
+            if (user := self.cached_user(_digest(token), None)) is not None:
+                return user
             try:
                 found = await self.authenticate_token(token, self.audiences)
             except TokenRejected as rejected:

@@ -12,6 +12,7 @@ from cluster.apiserver.authentication.authenticator import AuthenticatedToken, A
 from cluster.apiserver.configuration.file_reload import FileChanges
 from cluster.apiserver.flags.access_options import OidcFlags
 from cluster.apiserver.flags.options import Options
+from cluster.apiserver.requests import UserInfo
 
 if TYPE_CHECKING:
     from cluster.apiserver.authentication.oidc.authenticator import JwtAuthenticator
@@ -49,6 +50,12 @@ class TokenSources:
                 return AuthenticatedToken(found.user, found.audiences) if found is not None else None
 
             self.sources.append(by_webhook)
+
+    def cached_user(self, digest: bytes) -> UserInfo | None:
+        """Return the user of a request whose token has this SHA-256, if an authenticator has a valid cached result."""
+        if self.issuers is not None and (user := self.issuers.cached_user(digest)) is not None:
+            return user
+        return self.webhook.cached_user(digest) if self.webhook is not None else None
 
     async def _authenticate_by_issuer(self, token: str, audiences: Sequence[str]) -> AuthenticatedToken | None:
         assert self.issuers is not None  # noqa: S101 - registered only if there are issuers

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 
 import orjson
 
+from cluster.apiserver.authentication.authenticator import with_authenticated_group
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.webhooks.kubeconfig import KubeconfigWebhook, WebhookError, post_with_backoff
@@ -59,7 +60,14 @@ class TokenWebhook:
         self.initial_backoff = initial_backoff
         self._clock = clock
         self._cache: dict[bytes, tuple[float, ReviewedToken | None]] = {}
+        self._users: dict[bytes, tuple[float, UserInfo]] = {}
+        """The expiry and user of the tokens that are valid for the server's own audiences, by the token's SHA-256."""
         self._pending: dict[bytes, asyncio.Task[ReviewedToken | None]] = {}
+
+    def cached_user(self, digest: bytes) -> UserInfo | None:
+        """Return the user of a request whose token has this SHA-256, while the token's review is cached."""
+        known = self._users.get(digest)
+        return known[1] if known is not None and self._clock() < known[0] else None
 
     async def authenticate(self, token: str, audiences: Sequence[str]) -> ReviewedToken | None:
         """Return None if the webhook does not authenticate the token. Raises TokenRejected if the webhook fails."""
@@ -80,7 +88,12 @@ class TokenWebhook:
         if self._ttl:
             if len(self._cache) >= _CACHE_SIZE:
                 self._cache.clear()
-            self._cache[digest] = (self._clock() + self._ttl, response)
+                self._users.clear()
+            expires = self._clock() + self._ttl
+            self._cache[digest] = (expires, response)
+            if response is not None and tuple(audiences) == self._own:
+                key = hashlib.sha256(token.encode()).digest()
+                self._users[key] = (expires, with_authenticated_group(response.user))
         return response
 
     async def _review(self, token: str, audiences: Sequence[str]) -> ReviewedToken | None:

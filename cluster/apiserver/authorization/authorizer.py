@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Protocol
 
 from cluster import text_file
-from cluster.apiserver.authorization.node import NodeAuthorizer
+from cluster.apiserver.authorization.node import NodeAuthorizer, PodsOn
 from cluster.apiserver.authorization.rbac import PolicyRule, RbacAuthorizer, aggregate
 from cluster.apiserver.requests import Attributes, Authorizer, Decision, ObjectReader, UserInfo
 from cluster.machinery.field_errors import quoted
@@ -180,29 +180,40 @@ class UnionAuthorizer:
                 reasons.append(decision.reason)
         return Decision(False, "\n".join(reasons))
 
-    def allows_every_name(self, attributes: Attributes) -> bool:
+    def allow_now(self, attributes: Attributes) -> Decision | None:
         """
-        Return True if the request is allowed for any object name until an RBAC object changes.
+        Return what `authorize` would, if it allows the request and needs no I/O for that.
 
-        False is not a denial: the caller must then use `authorize`.
+        None is not a denial: the caller must then use `authorize`.
         """
         if SUPER_GROUP in attributes.user.groups:
-            return True
-        if self._first is not None and self._first.handles(attributes.user):
-            return False
-        for authorizer in self._authorizers:
-            match authorizer:
-                case RbacAuthorizer():
-                    if authorizer.allows_every_name(attributes):
-                        return True
-                case NodeAuthorizer():
-                    if authorizer.node_name(attributes.user) is not None:
-                        return False  # a node's access depends on its Pods, which change
-                case AlwaysAllow():
-                    return True
-                case _:
-                    return False  # other authorizers may deny, or use additional attributes
-        return False
+            return Decision(True)
+        for authorizer in self._chain_of(attributes.user):
+            if isinstance(authorizer, AlwaysAllow):
+                return Decision(True)
+            if not isinstance(authorizer, RbacAuthorizer | NodeAuthorizer):
+                return None  # other authorizers may deny
+            if (decision := authorizer.decide(attributes)).allowed:
+                return decision
+        return None
+
+    def allow_every_name(self, attributes: Attributes) -> Decision | None:
+        """Like `allow_now`, if the decision is the same for all object names until an RBAC object changes."""
+        if SUPER_GROUP in attributes.user.groups:
+            return Decision(True)
+        for authorizer in self._chain_of(attributes.user):
+            if isinstance(authorizer, AlwaysAllow):
+                return Decision(True)
+            if isinstance(authorizer, RbacAuthorizer):
+                return authorizer.allow_every_name(attributes)
+            if not isinstance(authorizer, NodeAuthorizer) or authorizer.handles(attributes.user):
+                return None  # a node's access depends on its Pods, which change
+        return None
+
+    def _chain_of(self, user: UserInfo) -> tuple[Authorizer, ...]:
+        if self._first is not None and self._first.handles(user):
+            return (self._first, *self._authorizers)
+        return self._authorizers
 
     def rules_for(self, user: UserInfo, namespace: str) -> tuple[list[PolicyRule], bool, str]:
         """
@@ -233,6 +244,7 @@ def build_authorizer(
     abac_policies: Sequence[AbacPolicy] = (),
     webhooks: Sequence[Authorizer] = (),
     first: UserAuthorizer | None = None,
+    pods_on: PodsOn | None = None,
 ) -> UnionAuthorizer:
     """
     Build the chain for `--authorization-mode` or a configuration file, in the given order.
@@ -243,6 +255,7 @@ def build_authorizer(
         abac_policies: The result of `load_abac_policies`; used only by the ABAC mode.
         webhooks: One authorizer for each Webhook mode, in order.
         first: An authorizer that runs before all others.
+        pods_on: Finds the Pods of a node faster than `reader`.
 
     Raises:
         ValueError: A mode is unknown or repeated, or there is no mode.
@@ -257,7 +270,7 @@ def build_authorizer(
     for mode in modes:
         match mode:
             case "Node":
-                chain.append((mode, NodeAuthorizer(reader)))
+                chain.append((mode, NodeAuthorizer(reader, pods_on)))
             case "RBAC":
                 chain.append((mode, RbacAuthorizer(reader)))
             case "ABAC":

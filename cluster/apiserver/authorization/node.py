@@ -8,6 +8,8 @@ checks contents.
 Source: kubernetes, plugin/pkg/auth/authorizer/node.
 """
 
+from collections.abc import Callable, Iterable
+
 from cluster.api import resources
 from cluster.api.pod_references import references_of
 from cluster.apiserver.authorization.ingress import IngressAuthorizer
@@ -52,16 +54,29 @@ def node_name_of(user: UserInfo) -> str | None:
     return user.name.removeprefix(NODE_USER_PREFIX)
 
 
+PodsOn = Callable[[str, str], Iterable[Object]]
+"""Returns the Pods of a node (the first argument) in a namespace (the second)."""
+
+
 class NodeAuthorizer:
-    def __init__(self, reader: ObjectReader) -> None:
+    def __init__(self, reader: ObjectReader, pods_on: PodsOn | None = None) -> None:
+        """Without `pods_on`, the authorizer searches all Pods of a namespace."""
         self._reader = reader
+        self._pods_on = pods_on or (lambda _node, namespace: reader.list(resources.PODS, namespace))
         self._witnesses: dict[tuple[str, str, str, str], str] = {}
         self._ingress = IngressAuthorizer(reader)
 
     def node_name(self, user: UserInfo) -> str | None:
         return node_name_of(user)
 
+    def handles(self, user: UserInfo) -> bool:
+        """Return False if this authorizer has no opinion on any request of the user."""
+        return node_name_of(user) is not None or self._ingress.handles(user)
+
     async def authorize(self, attributes: Attributes) -> Decision:
+        return self.decide(attributes)
+
+    def decide(self, attributes: Attributes) -> Decision:
         node = node_name_of(attributes.user)
         if node is None:
             return self._ingress.authorize(attributes) if self._ingress.handles(attributes.user) else _no_opinion("")
@@ -215,7 +230,7 @@ class NodeAuthorizer:
             pod = self._reader.get(resources.PODS, namespace, witness)
             if pod is not None and _pod_references(pod, node, resource, namespace, name):
                 return True
-        for pod in self._reader.list(resources.PODS, namespace):
+        for pod in self._pods_on(node, namespace):
             if _pod_references(pod, node, resource, namespace, name):
                 if len(self._witnesses) >= WITNESS_CACHE_SIZE:
                     self._witnesses.clear()

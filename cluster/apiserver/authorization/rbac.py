@@ -8,7 +8,7 @@ Source: kubernetes, plugin/pkg/auth/authorizer/rbac and pkg/registry/rbac/valida
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from cluster.api import resources
 from cluster.apiserver.requests import Attributes, Decision, ObjectReader, UserInfo
@@ -139,14 +139,15 @@ class RbacAuthorizer:
         decision = self._decisions[key] = self._evaluate(a)
         return decision
 
-    def allows_every_name(self, a: Attributes) -> bool:
-        """Return whether a rule without resourceNames allows the request. `a.name` is ignored."""
+    def allow_every_name(self, a: Attributes) -> Decision | None:
+        """Return the decision if it allows the request, with the same reason, for any value of `a.name`."""
         self._refresh()
-        return any(
-            not rule.resource_names and rule.allows(a)
-            for grant in self._grants(a.user, a.namespace)
-            for rule in grant.rules
-        )
+        for grant in self._grants(a.user, a.namespace):
+            if any(not rule.resource_names and rule.allows(a) for rule in grant.rules):
+                return Decision(True, grant.reason)
+            if any(rule.resource_names and replace(rule, resource_names=()).allows(a) for rule in grant.rules):
+                return None
+        return None
 
     def rules_for(self, user: UserInfo, namespace: str) -> tuple[list[PolicyRule], list[str]]:
         """Return (rules, errors) for the user in the namespace."""

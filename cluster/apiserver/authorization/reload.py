@@ -14,6 +14,7 @@ from cluster.apiserver.authorization.authorizer import (
     build_authorizer,
     load_abac_policies,
 )
+from cluster.apiserver.authorization.node import PodsOn
 from cluster.apiserver.configuration.file_reload import FileChanges
 from cluster.apiserver.flags.access_options import AccessOptions
 from cluster.apiserver.flags.options import Options
@@ -25,7 +26,9 @@ if TYPE_CHECKING:
 
 
 class AuthorizerSources:
-    def __init__(self, options: Options, reader: ObjectReader, first: UserAuthorizer | None = None) -> None:
+    def __init__(
+        self, options: Options, reader: ObjectReader, first: UserAuthorizer | None = None, pods_on: PodsOn | None = None
+    ) -> None:
         """Raises OSError or ValueError for invalid files or flags."""
         self._options = options
         path = options.authorization_policy_file
@@ -39,7 +42,7 @@ class AuthorizerSources:
         self._webhooks = list(webhooks)
         """All webhooks created so far, to be closed at shutdown."""
         self.chain: UnionAuthorizer = build_authorizer(
-            kinds, reader, abac_policies=self._policies, webhooks=webhooks, first=first
+            kinds, reader, abac_policies=self._policies, webhooks=webhooks, first=first, pods_on=pods_on
         )
 
     def _read_config(self) -> "tuple[list[str], list[AccessWebhook]]":

@@ -1,7 +1,8 @@
-"""Caches authorization decisions and flow control classification for the fast path until their inputs change."""
+"""Caches the authorization decision, flow and audit settings of a user on a route until their inputs change."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from cluster.apiserver.authorization.authorizer import UnionAuthorizer
 from cluster.apiserver.authorization.rbac import CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES
@@ -9,10 +10,27 @@ from cluster.apiserver.flow_control.controller import Flow
 from cluster.apiserver.in_flight import InFlight
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.registry import Registry
-from cluster.apiserver.requests import UserInfo
-from cluster.apiserver.router import Route, attributes_of
+from cluster.apiserver.requests import Attributes, Decision, UserInfo
+from cluster.apiserver.router import Route, request_attributes
 
-MAX_USERS_PER_ROUTE = 4096
+if TYPE_CHECKING:
+    from cluster.apiserver.audit.policy import AuditConfig
+
+SIZE = 100_000
+"""The number of pairs of a route and a user; about 200 bytes each."""
+
+
+@dataclass(slots=True, eq=False)
+class Access:
+    """What applies to all requests of one user on one route."""
+
+    user: UserInfo
+    decision: Decision | None
+    """The decision that allows every object name, or None if each request must be authorized."""
+    flow: Flow | None
+    """None if API Priority and Fairness is disabled."""
+    audit: "AuditConfig | None" = None
+    """The audit settings, once they are known to be the same for every object name."""
 
 
 @dataclass(slots=True, eq=False)
@@ -21,12 +39,11 @@ class CachedRoute:
 
     route: Route
     kind: Kind
-    allowed: dict[int, UserInfo] = field(default_factory=dict, kw_only=True)
-    """The users that are authorized for this route, keyed by object identity."""
-    flows: dict[int, Flow] = field(default_factory=dict, kw_only=True)
-    """The flow of each of these users, keyed by object identity."""
-    flows_generation: int = field(default=-1, kw_only=True)
-    """The flow control generation for which `flows` is valid."""
+    users: dict[int, Access] = field(default_factory=dict, kw_only=True)
+    """Keyed by the identity of the user, whom the value keeps alive."""
+
+    def attributes(self, user: UserInfo, name: str) -> Attributes:
+        return request_attributes(self.route, user, name)
 
 
 class AuthorizationCache:
@@ -37,46 +54,34 @@ class AuthorizationCache:
         Create the cache.
 
         Args:
-            invalidate: Called when RBAC objects change; it must drop all cached routes.
+            invalidate: Called when RBAC or flow control objects change; it must drop all cached routes.
         """
         self._authorizer = authorizer
-        self._in_flight = in_flight
+        self._flow_control = in_flight.flow_control
         self._invalidate = invalidate
         self._roles = [
             registry.kind(kind).cache for kind in (ROLES, ROLE_BINDINGS, CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS)
         ]
         self._seen: tuple[int, ...] = ()
+        self._size = 0
 
-    def allows(self, cached: CachedRoute, user: UserInfo) -> bool:
-        """Return True if the user is authorized for any object name. False sends the request to the handler."""
+    def authorize(self, cached: CachedRoute, user: UserInfo, name: str) -> tuple[Access, Decision] | None:
+        """Return the user's access and the decision that allows the request. None sends the request to the handler."""
         roles, bindings, cluster_roles, cluster_bindings = self._roles
-        changes = (roles.changes, bindings.changes, cluster_roles.changes, cluster_bindings.changes)
-        seen = (*changes, self._authorizer.generation)
-        if seen != self._seen:
-            self._seen = seen
+        control = self._flow_control
+        seen = (
+            roles.changes, bindings.changes, cluster_roles.changes, cluster_bindings.changes,
+            self._authorizer.generation, 0 if control is None else control.generation,
+        )  # fmt: skip
+        if seen != self._seen or self._size >= SIZE:
+            self._seen, self._size = seen, 0
             self._invalidate()
-            cached.allowed.clear()
-            cached.flows.clear()
-        if cached.allowed.get(id(user)) is user:
-            return True
-        if not self._authorizer.allows_every_name(attributes_of(cached.route, user)):
-            return False
-        if len(cached.allowed) >= MAX_USERS_PER_ROUTE:
-            cached.allowed.clear()
-            cached.flows.clear()
-        cached.allowed[id(user)] = user
-        return True
-
-    def flow(self, cached: CachedRoute, user: UserInfo) -> Flow | None:
-        """Return the request's flow, or None if API Priority and Fairness is disabled."""
-        control = self._in_flight.flow_control
-        if control is None:
-            return None
-        if cached.flows_generation != control.generation or len(cached.flows) > MAX_USERS_PER_ROUTE:
-            cached.flows.clear()
-            cached.flows_generation = control.generation
-        found = cached.flows.get(id(user))
-        if found is None:
-            # The id is safe as a key: `allowed` has just stored this user and keeps it alive.
-            found = cached.flows[id(user)] = control.classify(attributes_of(cached.route, user))
-        return found
+            cached.users.clear()
+        access = cached.users.get(id(user))
+        if access is None:
+            attributes = cached.attributes(user, name)
+            flow = None if control is None else control.classify(attributes)
+            access = cached.users[id(user)] = Access(user, self._authorizer.allow_every_name(attributes), flow)
+            self._size += 1
+        decision = access.decision or self._authorizer.allow_now(cached.attributes(user, name))
+        return None if decision is None else (access, decision)

@@ -60,6 +60,7 @@ class Connection(RequestHandler):
         self._reads = reads
         self._writes = writes
         self._peer: bytes | None = None
+        self._address = ""
         self._boundary = Boundary()
         self._read: ReadRequest | None = None
         """The read that the fast path is serving."""
@@ -83,11 +84,12 @@ class Connection(RequestHandler):
         super().connection_made(transport)
         tls = transport.get_extra_info("ssl_object")
         self._peer = (tls.getpeercert(True) or None) if tls is not None else None
+        self._address = (transport.get_extra_info("peername") or ("",))[0]
         self._head_timer = self._loop.call_later(HEAD_SECONDS, self._on_head_timeout)
         if self._peer is not None:
             self._unauthenticated = None  # the handshake has verified the client certificate
         elif self._unauthenticated is not None:
-            self._unauthenticated.add(self, (transport.get_extra_info("peername") or ("",))[0])
+            self._unauthenticated.add(self, self._address)
 
     def connection_lost(self, exc: BaseException | None) -> None:
         if self._unauthenticated is not None:
@@ -97,6 +99,7 @@ class Connection(RequestHandler):
         self._unwritten.clear()
         if self._read is not None:
             self._read.close()
+            self._read.audit(None)
             self._end()
         elif self._write is not None:
             if self._write_task is not None:
@@ -121,11 +124,12 @@ class Connection(RequestHandler):
             and not (self._messages or self._upgraded or self._close or self._force_close or self._buffer_paused)
         ):
             if (head := split(data)) is not None:
-                if (read := reads.open(head[0], head[1], self._peer, time.perf_counter())) is not None:
+                read = reads.open(head[0], head[1], self._peer, self._address, time.perf_counter())
+                if read is not None:
                     self._begin(read, reads, data)
                     return
             elif (write_head := split_write(data, BODY_LIMIT)) is not None:
-                write = writes.open(write_head, self._peer, time.perf_counter())
+                write = writes.open(write_head, self._peer, self._address, time.perf_counter())
                 if write is not None:
                     self._stop_head_timer()
                     if self._unauthenticated is not None:
@@ -194,15 +198,24 @@ class Connection(RequestHandler):
             # The handler sends the error response; only the traceback is logged here.
             log.exception("a fast path read failed")
             parts = None
-        transport = self.transport
-        if parts is None or transport is None:
+        if parts is None or self.transport is None:
             self._fall_back()
             return
         read.close()
-        length = sum(map(len, parts))
-        flow = read.slot.flow
-        head = _head.of(length, b"" if flow is None else flow.lines)
+        headers = read.response_headers()
         read.cached_route.ended(time.perf_counter() - read.began)
+        logged = read.audit(200)
+        if logged is None:
+            self._send_read_response(read, headers, parts)
+        else:
+            logged.add_done_callback(lambda _: self._send_read_response(read, headers, parts))
+
+    def _send_read_response(self, read: ReadRequest, headers: bytes, parts: tuple[bytes, ...]) -> None:
+        transport = self.transport
+        if self._read is not read or transport is None:
+            return  # the client disconnected
+        length = sum(map(len, parts))
+        head = _head.of(length, headers)
         if length <= CHUNK_SIZE:
             transport.write(b"".join((head, *parts)))
             self._end()
@@ -225,7 +238,7 @@ class Connection(RequestHandler):
             self._next_keepalive_close_time = self._loop.time() + self._keepalive_timeout
             self._write_task = writes.start(write, data, self._send_write_response)
         if self._write_task is None:
-            self._fall_back()  # pipelined requests, or no free slot
+            self._fall_back()  # pipelined requests, no certain permission, or no free slot
 
     def _send_write_response(self, response: web.Response) -> None:
         transport, writes = self.transport, self._writes

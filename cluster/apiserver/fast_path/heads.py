@@ -14,7 +14,7 @@ from cluster.machinery.status_errors import ApiError
 
 HEAD_LIMIT = 8190
 """The maximum size in bytes of a request head on the fast path."""
-HEADER_CACHE_SIZE = 1024
+HEADER_CACHE_SIZE = 10_000
 _END = b"\r\n\r\n"
 _TARGET = re.compile(rb"GET (/[!\"$-~]*) HTTP/1\.1")
 _HEADER = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):([\t -~]*)")
@@ -27,6 +27,7 @@ _UNSUPPORTED_HEADERS = re.compile(
     rb"content-length|transfer-encoding|expect|upgrade|te|trailer|http2-settings|impersonate-.*|sec-websocket-.*"
 )
 _SINGLE_VALUE_HEADERS = frozenset([b"authorization", b"accept", b"host", b"connection", b"content-type", b"user-agent"])
+_FORWARDING_HEADERS = frozenset([b"x-forwarded-for", b"x-real-ip", b"audit-id"])
 _KEPT = ((b"accept", "Accept"), (b"content-type", "Content-Type"), (b"user-agent", "User-Agent"))
 
 
@@ -38,6 +39,8 @@ class ParsedHeaders:
     view: View
     headers: Mapping[str, str]
     """Accept, Content-Type and User-Agent. The token is not included."""
+    forwarded: bool
+    """Whether a proxy added headers that belong in an audit event."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +119,8 @@ def read_headers(block: bytes) -> ParsedHeaders | None:
         return None
     if view.yaml or view.protobuf:
         return None
-    return ParsedHeaders(token, view, {name: seen[key].decode("ascii") for key, name in _KEPT if key in seen})
+    kept = {name: seen[key].decode("ascii") for key, name in _KEPT if key in seen}
+    return ParsedHeaders(token, view, kept, not _FORWARDING_HEADERS.isdisjoint(seen))
 
 
 class HeaderCache:

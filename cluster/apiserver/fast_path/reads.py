@@ -5,10 +5,12 @@ Each step either succeeds with certainty or falls back to the handler. No error 
 messages exist in one place. Users, routes and authorization decisions are cached until their inputs change.
 """
 
+import asyncio
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from cluster.apiserver.authentication.authenticator import Authenticator
 from cluster.apiserver.authorization.authorizer import UnionAuthorizer
@@ -24,10 +26,14 @@ from cluster.apiserver.reads.selection import Matches
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.request_timeout import seconds_allowed
-from cluster.apiserver.requests import UserInfo
+from cluster.apiserver.requests import Decision, UserInfo
 from cluster.apiserver.router import Route, route, segments_are_safe
 from cluster.machinery.status_errors import ApiError
 from cluster.store.cacher import Cacher
+
+if TYPE_CHECKING:
+    from cluster.apiserver.audit.trail import Trail
+    from cluster.apiserver.fast_path.auditing import Auditing
 
 ROUTE_CACHE_SIZE = 4096
 _NAME = re.compile(rb"[A-Za-z0-9][-A-Za-z0-9._:]*")
@@ -59,6 +65,9 @@ class ReadRequest:
     began: float
     slot: Slot
     _reads: "FastReads"
+    decision: Decision
+    trail: "Trail | None"
+    """The audit record, until its events have been emitted."""
 
     def body_parts(self) -> tuple[bytes, ...] | None:
         """Return the body in parts from the current cache, or None to fall back to the handler."""
@@ -67,6 +76,26 @@ class ReadRequest:
     def close(self) -> None:
         """Release the request's slot. The response may still be in transit."""
         self.slot.leave()
+
+    def response_headers(self) -> bytes:
+        """Return the header lines that identify the request's flow and audit record."""
+        lines = b"" if self.slot.flow is None else self.slot.flow.lines
+        return lines if self.trail is None else b"%bAudit-Id: %b\r\n" % (lines, self.trail.id.encode())
+
+    def audit(self, status: int | None) -> asyncio.Future[Any] | None:
+        """
+        Emit the audit events, if any. Return a future if the response must wait for a blocking backend.
+
+        Args:
+            status: None if the client disconnected.
+        """
+        trail, auditing, self.trail = self.trail, self._reads.auditing, None
+        if trail is None or auditing is None:
+            return None
+        waiting = auditing.end_read(trail, self.decision, status)
+        if len(waiting) > 1:
+            return asyncio.gather(*waiting)
+        return waiting[0] if waiting else None
 
 
 class FastReads:
@@ -79,6 +108,7 @@ class FastReads:
         authorizer: UnionAuthorizer,
         in_flight: InFlight,
         is_remote: Callable[[Route], bool],
+        auditing: "Auditing | None" = None,
     ) -> None:
         """
         Create the read fast path.
@@ -92,12 +122,13 @@ class FastReads:
         self._authenticator = authenticator
         self.in_flight = in_flight
         self._is_remote = is_remote
+        self.auditing = auditing
         self._headers = HeaderCache()
         self._exact: dict[bytes, ReadRoute | None] = {}
         self._named: dict[tuple[bytes, bytes], ReadRoute | None] = {}
         self._authorization = AuthorizationCache(registry, authorizer, in_flight, self._clear_routes)
 
-    def open(self, target: bytes, block: bytes, peer: bytes | None, now: float) -> ReadRequest | None:
+    def open(self, target: bytes, block: bytes, peer: bytes | None, address: str, now: float) -> ReadRequest | None:
         """
         Authorize a read and acquire its slot. Return None to fall back to the handler.
 
@@ -105,10 +136,11 @@ class FastReads:
             target: The path and query.
             block: The header lines.
             peer: The connection's client certificate.
+            address: The client's IP address.
             now: The start time (perf_counter).
         """
         head = self._headers.read(block)
-        if head is None:
+        if head is None or (head.forwarded and self.auditing is not None):
             return None
         user = self._authenticator.cached_user(head.token, peer)
         if user is None:
@@ -125,13 +157,22 @@ class FastReads:
             return None
         if head.view.shape != OBJECT and (head.view.shape != PARTIAL or cached_route.options is not None):
             return None
-        if self._is_remote(cached_route.route) or not self._authorization.allows(cached_route, user):
+        if self._is_remote(cached_route.route) or self.in_flight.draining:
             return None
-        if self.in_flight.draining:
+        allowed = self._authorization.authorize(cached_route, user, name)
+        if allowed is None:
             return None
+        access, decision = allowed
+        trail = None
+        if self.auditing is not None:
+            trail = self.auditing.begin(cached_route, access, name, target, head, address)
+            if trail is not None and self.auditing.needs_handler(trail):
+                return None
         width = list_width(kind, cached_route.route.namespace) if cached_route.options is not None else 1
-        slot = self.in_flight.try_enter_read(self._authorization.flow(cached_route, user), width)
-        return None if slot is None else ReadRequest(cached_route, user, name, head.view, now, slot, self)
+        slot = self.in_flight.try_enter_read(access.flow, width)
+        if slot is None:
+            return None
+        return ReadRequest(cached_route, user, name, head.view, now, slot, self, decision, trail)
 
     def body_parts(self, read: ReadRequest) -> tuple[bytes, ...] | None:
         cached_route = read.cached_route

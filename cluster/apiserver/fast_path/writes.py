@@ -13,6 +13,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from aiohttp import web
 
@@ -22,21 +23,27 @@ from cluster.apiserver.authorization.authorizer import UnionAuthorizer
 from cluster.apiserver.call import Call
 from cluster.apiserver.fast_path.authorization_cache import AuthorizationCache, CachedRoute
 from cluster.apiserver.fast_path.deadlines import Deadlines
-from cluster.apiserver.fast_path.heads import HeaderCache, WriteHead
+from cluster.apiserver.fast_path.heads import HeaderCache, ParsedHeaders, WriteHead
 from cluster.apiserver.in_flight import InFlight, Slot
 from cluster.apiserver.registry.registry import Registry
-from cluster.apiserver.requests import UserInfo
+from cluster.apiserver.request_timeout import seconds_allowed
+from cluster.apiserver.requests import Decision, UserInfo
 from cluster.apiserver.router import Route, route, segments_are_safe
 from cluster.apiserver.verbs import Verbs
 from cluster.machinery.status_errors import ApiError
 
+if TYPE_CHECKING:
+    from cluster.apiserver.audit.trail import Trail
+    from cluster.apiserver.fast_path.auditing import Auditing
+
 BODY_LIMIT = 64 << 10
 """The maximum body size in bytes on the fast path. Larger requests are streamed to the handler."""
 ROUTE_CACHE_SIZE = 4096
+_MAX_TIMEOUTS = 64
 _PLACEHOLDER = "x"
 _VERBS = frozenset(["create", "update", "patch", "delete"])
 _SUBRESOURCES = (b"/binding", b"/status")
-_PARAMETERS = frozenset(["fieldManager", "fieldValidation", "dryRun", "force", "pretty"])
+_PARAMETERS = frozenset(["fieldManager", "fieldValidation", "dryRun", "force", "pretty", "timeout"])
 
 log = logging.getLogger(__name__)
 
@@ -47,6 +54,7 @@ ResponseCallback = Callable[[web.Response], None]
 class WriteRoute(CachedRoute):
     """The resolved route of a write method and URL."""
 
+    deadlines: Deadlines
     ended: dict[int, Callable[[float], None]] = field(default_factory=dict)
     """By status code, a callback that records the duration in seconds of each response in the metrics."""
 
@@ -58,12 +66,18 @@ class WriteRequest:
     cached_route: WriteRoute
     user: UserInfo
     name: str
-    headers: Mapping[str, str]
+    target: bytes
+    head: ParsedHeaders
+    address: str
     began: float
     size: int
     """The size of head and body in bytes."""
     body_at: int
     body: bytes = b""
+
+    @property
+    def headers(self) -> Mapping[str, str]:
+        return self.head.headers
 
     async def read(self) -> bytes:
         return self.body
@@ -80,6 +94,7 @@ class FastWrites:
         is_remote: Callable[[Route], bool],
         request_timeout: float,
         write_subresource: Callable[[Verbs, Call], Awaitable[web.StreamResponse]],
+        auditing: "Auditing | None" = None,
     ) -> None:
         """
         Create the write fast path.
@@ -98,18 +113,22 @@ class FastWrites:
         self._headers = HeaderCache()
         self._routes: dict[tuple[str, bytes, bytes, bytes], WriteRoute | None] = {}
         self._authorization = AuthorizationCache(registry, authorizer, in_flight, self._routes.clear)
-        self._deadlines = Deadlines(request_timeout)
+        self._request_timeout = request_timeout
+        self._auditing = auditing
+        self._deadlines: dict[float, Deadlines] = {}
+        """One timer for each timeout that clients use."""
 
-    def open(self, head: WriteHead, peer: bytes | None, now: float) -> WriteRequest | None:
+    def open(self, head: WriteHead, peer: bytes | None, address: str, now: float) -> WriteRequest | None:
         """
-        Authenticate and authorize a write. Return None to fall back to the handler.
+        Authenticate a write and resolve its route. Return None to fall back to the handler.
 
         Args:
             peer: The connection's client certificate.
+            address: The client's IP address.
             now: The start time (perf_counter).
         """
         headers = self._headers.read(head.block)
-        if headers is None or self.in_flight.draining:
+        if headers is None or self.in_flight.draining or (headers.forwarded and self._auditing is not None):
             return None
         user = self._authenticator.cached_user(headers.token, peer)
         if user is None:
@@ -121,37 +140,59 @@ class FastWrites:
         if self._registry.find(resource.group, resource.version, resource.plural) is not cached_route.kind:
             self._routes.clear()
             return None
-        if self._is_remote(cached_route.route) or not self._authorization.allows(cached_route, user):
+        if self._is_remote(cached_route.route):
             return None
-        return WriteRequest(cached_route, user, name, headers.headers, now, head.end + head.length, head.end)
+        return WriteRequest(
+            cached_route, user, name, head.target, headers, address, now, head.end + head.length, head.end
+        )
 
     def start(self, write: WriteRequest, data: bytes, respond: ResponseCallback) -> "asyncio.Task[None] | None":
         """
         Start a fully received write in a task, which passes its response to `respond`.
 
-        The caller cancels the task if the client disconnects. Return None if no slot is free; the handler then queues
-        the request.
+        The caller cancels the task if the client disconnects. Return None if the write is not certain to be allowed or
+        no slot is free; the handler then rejects or queues the request.
         """
-        slot = self.in_flight.try_enter_write(self._authorization.flow(write.cached_route, write.user))
+        cached_route = write.cached_route
+        allowed = self._authorization.authorize(cached_route, write.user, write.name)
+        if allowed is None:
+            return None
+        access, decision = allowed
+        slot = self.in_flight.try_enter_write(access.flow)
         if slot is None:
             return None
         write.body = data[write.body_at :]
-        task = asyncio.get_running_loop().create_task(self._run(write, slot, respond))
-        self._deadlines.begin(task)
-        task.add_done_callback(partial(self._on_done, slot))
+        trail = None
+        if self._auditing is not None:
+            trail = self._auditing.begin(cached_route, access, write.name, write.target, write.head, write.address)
+        task = asyncio.get_running_loop().create_task(self._run(write, slot, decision, trail, respond))
+        cached_route.deadlines.begin(task)
+        task.add_done_callback(partial(self._on_done, slot, cached_route.deadlines))
         return task
 
-    async def _run(self, write: WriteRequest, slot: Slot, respond: ResponseCallback) -> None:
-        task = asyncio.current_task()
+    async def _run(
+        self, write: WriteRequest, slot: Slot, decision: Decision, trail: "Trail | None", respond: ResponseCallback
+    ) -> None:
+        task, deadlines = asyncio.current_task(), write.cached_route.deadlines
+        assert task is not None  # noqa: S101 - `start` runs this in a task
+        recorder = None if self._auditing is None else self._auditing.recorder
         try:
-            response = await self._execute(write, slot)
+            if trail is not None and recorder is not None:
+                await recorder.received(trail)
+                trail.decide(decision)
+                await trail.read_large_request(write.body, write.user)
+            response = await self._execute(write, slot, {} if trail is None else trail.annotations)
         except asyncio.CancelledError:
-            if task is None or not self._deadlines.expired(task):
+            if not deadlines.expired(task):
+                if trail is not None and recorder is not None:
+                    recorder.end(trail, write.body)  # the client disconnected, but the write may have happened
                 raise
             task.uncancel()
             response = responses.error(responses.as_api_error(TimeoutError()))
         except Exception as error:
             response = responses.error(responses.as_api_error(error))
+            if trail is not None:
+                trail.panic(error)
         finally:
             slot.leave()
         ended = write.cached_route.ended.get(response.status)
@@ -159,15 +200,20 @@ class FastWrites:
             ended = self.in_flight.ended_with(write.cached_route.route, response.status)
             write.cached_route.ended[response.status] = ended
         ended(time.perf_counter() - write.began)
+        if trail is not None and recorder is not None:
+            deadlines.end(task)
+            response.headers["Audit-Id"] = trail.id
+            for done in recorder.end(trail, write.body, response):
+                await done
         respond(response)
 
-    async def _execute(self, write: WriteRequest, slot: Slot) -> web.Response:
+    async def _execute(self, write: WriteRequest, slot: Slot, annotations: dict[str, str]) -> web.Response:
         request_route = write.cached_route.route
         if write.name:
             subresource = f"/{request_route.subresource}" if request_route.subresource else ""
             path = request_route.path[: -len(_PLACEHOLDER + subresource)] + write.name + subresource
             request_route = replace(request_route, path=path, name=write.name)
-        call = Call(write, request_route, write.user, write.cached_route.kind)
+        call = Call(write, request_route, write.user, write.cached_route.kind, audit_annotations=annotations)
         try:
             if request_route.subresource:
                 written = await self._write_subresource(self._verbs, call)
@@ -185,10 +231,10 @@ class FastWrites:
             response.headers.update(slot.flow.headers)
         return response
 
-    def _on_done(self, slot: Slot, task: "asyncio.Task[None]") -> None:
+    def _on_done(self, slot: Slot, deadlines: Deadlines, task: "asyncio.Task[None]") -> None:
         """Clean up after the task, which may have been cancelled before it started."""
         slot.leave()
-        self._deadlines.end(task)
+        deadlines.end(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             log.error("cannot send the response to a write", exc_info=error)
 
@@ -215,6 +261,7 @@ class FastWrites:
         text = f"{path.decode()}/{_PLACEHOLDER}{subresource.decode()}" if names_one else path.decode()
         try:
             found = route(method, text, query.decode())
+            seconds = seconds_allowed(found, self._request_timeout)
         except ApiError:
             return None  # the handler reports the error
         if found.verb not in _VERBS or found.subresource != subresource[1:].decode() or not segments_are_safe(found):
@@ -227,7 +274,11 @@ class FastWrites:
         served = kind.resource.subresource(found.subresource) if subresource else kind.resource
         if served is None or found.verb not in served.verbs:
             return None
-        return WriteRoute(found, kind) if kind.resource.namespaced == bool(found.namespace) else None
+        if kind.resource.namespaced != bool(found.namespace):
+            return None
+        if seconds not in self._deadlines and len(self._deadlines) >= _MAX_TIMEOUTS:
+            self._deadlines.clear()  # running writes and cached routes keep their timers
+        return WriteRoute(found, kind, self._deadlines.setdefault(seconds, Deadlines(seconds)))
 
 
 def _is_simple_name(name: str) -> bool:

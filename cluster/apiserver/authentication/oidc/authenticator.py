@@ -14,6 +14,7 @@ from typing import Any, TypeGuard
 
 import jwt
 
+from cluster.apiserver.authentication.authenticator import with_authenticated_group
 from cluster.apiserver.authentication.oidc.claims import ClaimsRejected, user_of
 from cluster.apiserver.authentication.oidc.configuration import IssuerSettings
 from cluster.apiserver.authentication.oidc.key_set import IssuerKey, IssuerUnavailable, KeySet
@@ -30,7 +31,11 @@ class _CachedToken:
     user: UserInfo
     not_before: float
     expires: float
+    keys: KeySet
     generation: int
+    """The generation of `keys` that verified the token."""
+    authenticated: UserInfo
+    """`user` with the group system:authenticated."""
 
 
 class JwtAuthenticator:
@@ -52,6 +57,14 @@ class JwtAuthenticator:
         }
         self._cache.clear()
 
+    def cached_user(self, digest: bytes) -> UserInfo | None:
+        """Return the user of the token with this SHA-256 if the token has been verified and is still valid."""
+        known = self._cache.get(digest)
+        if known is None or known.generation != known.keys.generation:
+            return None
+        valid = known.not_before - NOT_BEFORE_LEEWAY <= self._clock() < known.expires
+        return known.authenticated if valid else None
+
     async def authenticate(self, token: str) -> UserInfo | None:
         """Return the user, or None if the issuer is not configured. Raises TokenRejected for an invalid token."""
         parsed = _decode_unverified(token)
@@ -68,7 +81,8 @@ class JwtAuthenticator:
             known = await self._verify(token, header, settings, keys)
             if len(self._cache) >= _CACHE_SIZE:
                 self._cache.clear()
-            self._cache[digest] = known
+            if self._issuers.get(claims["iss"]) is found:  # the configuration may have changed during verification
+                self._cache[digest] = known
         now = self._clock()
         if now >= known.expires:
             raise TokenRejected("oidc: verify token: oidc: token is expired")
@@ -97,7 +111,9 @@ class JwtAuthenticator:
             user = user_of(settings, claims)
         except ClaimsRejected as error:
             raise TokenRejected(str(error)) from None
-        return _CachedToken(user, float(not_before), float(expires), keys.generation)
+        return _CachedToken(
+            user, float(not_before), float(expires), keys, keys.generation, with_authenticated_group(user)
+        )
 
 
 def _decode_unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]] | None:
