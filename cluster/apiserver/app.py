@@ -33,6 +33,7 @@ from cluster.apiserver.fast_path.writes import FastWrites
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.flow_control.controller import FlowControl
 from cluster.apiserver.in_flight import InFlight
+from cluster.apiserver.limits import share
 from cluster.apiserver.monitoring.connection import Prometheus
 from cluster.apiserver.monitoring.control_plane import ControlPlaneMetrics
 from cluster.apiserver.monitoring.custom_metrics import CustomMetricsApi
@@ -60,6 +61,7 @@ from cluster.apiserver.subresources.kubelet_proxy import KubeletProxy
 from cluster.apiserver.unstored_resources import ReviewServer
 from cluster.apiserver.verbs import Verbs
 from cluster.apiserver.webhooks.service_resolver import ServiceResolver
+from cluster.apiserver.worker_processes.worker import Assignment, Worker
 from cluster.machinery.decode import BODY_LIMIT
 from cluster.process import systemd
 from cluster.process.serving_tls import RenewedContext
@@ -92,7 +94,11 @@ class Apiserver:
     An apiserver instance. `async with Apiserver(options).run()` starts it and enters the block once it is serving.
     """
 
-    def __init__(self, options: Options, profile: Profile = CLUSTER) -> None:
+    def __init__(self, options: Options, profile: Profile = CLUSTER, worker: Worker | None = None) -> None:
+        """`worker` is set if this is one of several processes that serve the port."""
+        if worker is None and (options.workers or 1) > 1:
+            raise ValueError(f"--workers={options.workers} is not possible when the apiserver shares its process")
+        self.worker = worker
         self.options = options
         self.profile = profile
         self.files = FileChanges(_files(options))
@@ -151,12 +157,12 @@ class Apiserver:
         self.prometheus = Prometheus(options.prometheus_url, options) if options.prometheus_url else None
         self.views = profile.views(self.registry, authorizer, self.kubelets, self.verbs) if profile.views else None
         self.audit = _recorder(options)
-        seats = options.max_requests_inflight + options.max_mutating_requests_inflight
+        seats = share.of(options.max_requests_inflight + options.max_mutating_requests_inflight)
         flow_control = FlowControl(self.registry, seats) if options.enable_priority_and_fairness else None
         self.in_flight = InFlight(
             RequestMetrics(self.aggregator.gauges),
-            options.max_requests_inflight,
-            options.max_mutating_requests_inflight,
+            share.of(options.max_requests_inflight),
+            share.of(options.max_mutating_requests_inflight),
             flow_control,
         )
         if flow_control is not None:
@@ -178,8 +184,9 @@ class Apiserver:
             audit=self.audit,
             files=self.files,
             views=self.views,
+            first=worker is None or worker.index == 0,
         )
-        self.port = 0
+        self.port = 0 if worker is None else worker.port
         """The port in use, which differs from the option if that is 0."""
         self.serving = serving_certificate.serving_files(options, post_start_hooks.service_address(options))
 
@@ -222,7 +229,8 @@ class Apiserver:
             self.files.on_change(
                 "the certificates for Prometheus", [authority, *proxy], self.prometheus.reload_certificate
             )
-        checks = health.Health(own_checks(self.cache, self.background.booted, lambda: self.in_flight.draining))
+        booted = self.background.booted if self.worker is None else self.worker.started
+        checks = health.Health(own_checks(self.cache, booted, lambda: self.in_flight.draining))
         tokens, prometheus = self.security.token_pages, self._prometheus_pages()
         more: list[Pages] = [self.views.pages] if self.views is not None and self.views.pages is not None else []
         if all(client) and authority:
@@ -230,6 +238,8 @@ class Apiserver:
         pages = NonResourceHandler(
             checks, metrics, tokens, self.advertised, self.custom, self.aggregator, prometheus, more
         )
+        if self.worker is not None:
+            pages.metrics_pages = {path: self.worker.summed(path, own) for path, own in pages.metrics_pages.items()}
         return RequestHandler(
             registry=self.registry,
             verbs=self.verbs,
@@ -322,8 +332,9 @@ class Apiserver:
                 finally:
                     self.in_flight.draining = True
                     running["endpoints"].cancel()
-                    await self.background.leave(self.port)
-                    await asyncio.sleep(self.options.shutdown_delay_duration)
+                    if self.worker is None or self.worker.stop.is_set():  # otherwise only this worker has failed
+                        await self.background.leave(self.port)
+                        await asyncio.sleep(self.options.shutdown_delay_duration)
                     listener.close()
                     # Close idle connections, which would otherwise be drained like running requests.
                     server.pre_shutdown()
@@ -376,7 +387,10 @@ class Apiserver:
             waiting.cancel()
             await boot
 
-    async def _listen(self, server: Listener, context: ssl.SSLContext) -> asyncio.Server:
+    async def _listen(self, server: Listener, context: ssl.SSLContext) -> asyncio.Server | Worker:
+        if self.worker is not None:
+            self.worker.listen(server, context, HANDSHAKE_SECONDS)
+            return self.worker
         loop = asyncio.get_running_loop()
         listener = await loop.create_server(
             server,
@@ -462,3 +476,13 @@ async def serve(options: Options, profile: Profile = CLUSTER) -> None:
         systemd.notify_ready()
         await stop.wait()
         systemd.notify_stopping()
+
+
+async def serve_as_worker(options: Options, assignment: Assignment) -> None:
+    """Serve the connections that the supervisor passes, until it shuts down."""
+    share.assign(assignment.index, assignment.count)
+    worker = Worker(assignment)
+    await worker.connect()
+    async with Apiserver(options, CLUSTER, worker).run():
+        worker.report_ready()
+        await worker.stop.wait()

@@ -13,6 +13,9 @@ from cluster.process import open_files
 
 if TYPE_CHECKING:
     from cluster.apiserver.profile import Profile
+    from cluster.apiserver.worker_processes.worker import Assignment
+
+_LOG_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 
 
 def run(
@@ -26,13 +29,11 @@ def run(
     """
     gc.disable()  # imports leave little garbage, and collecting it would take a tenth of the startup time
     parsed = options.parse(list(arguments), program)
-    logging.basicConfig(
-        level=logging.DEBUG if parsed.verbosity >= 4 else logging.INFO,
-        format="%(asctime)s %(levelname)s %(name)s: %(message)s",
-    )
+    logging.basicConfig(level=logging.DEBUG if parsed.verbosity >= 4 else logging.INFO, format=_LOG_FORMAT)
     from cluster.apiserver import app
     from cluster.apiserver.background import memory_release
     from cluster.apiserver.profile import CLUSTER
+    from cluster.apiserver.worker_processes import count as worker_count
 
     memory_release.use_one_heap()
     open_files.raise_limit()
@@ -41,11 +42,27 @@ def run(
     gc.freeze()
     gc.set_threshold(50_000, 20, 100)
     gc.enable()
-    failed = False
+    count = parsed.workers or (1 if selected is not CLUSTER else worker_count.for_this_host())
+    if count == 1:
+        return _exit_code(program, lambda: uvloop.run(app.serve(parsed, selected)))
+    if selected is not CLUSTER or sys.platform != "linux":
+        why = "it needs Linux" if selected is CLUSTER else "each connection from a member belongs to one process"
+        sys.stderr.write(f"{program} cannot run with --workers={count}: {why}\n")
+        return 2
+    from cluster.apiserver.worker_processes import supervisor
+
+    def work(assignment: "Assignment") -> int:
+        logging.basicConfig(format=_LOG_FORMAT.replace("%(name)s", f"worker {assignment.index} %(name)s"), force=True)
+        return _exit_code(program, lambda: uvloop.run(app.serve_as_worker(parsed, assignment)))
+
+    return _exit_code(program, lambda: supervisor.run(parsed, count, work))
+
+
+def _exit_code(program: str, serve: Callable[[], int | None]) -> int:
+    code = 1
     try:
-        uvloop.run(app.serve(parsed, selected))
+        code = serve() or 0
     except* (OSError, ValueError) as errors:
-        failed = True
         for error in errors.exceptions:
             sys.stderr.write(f"{program} cannot run: {error}\n")
-    return 1 if failed else 0
+    return code

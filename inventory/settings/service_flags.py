@@ -63,6 +63,8 @@ CONTROL_PLANE_FLAGS: Final[Mapping[str, tuple[str, ...]]] = {
         "shutdown-delay-duration",
         "token-auth-file",
         "v",
+        "worker-stall-timeout",
+        "workers",
     ),
     "controller_manager": (
         "bind-address",

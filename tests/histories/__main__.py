@@ -18,6 +18,7 @@ def main() -> int:
     parser.add_argument("--operations", type=int, default=4000)
     parser.add_argument("--clients", type=int, default=16)
     parser.add_argument("--apiservers", type=int, default=3)
+    parser.add_argument("--workers", type=int, default=1, help="processes of each API server")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--bug", default="")
     parser.add_argument("--calm", action="store_true", help="no kills and pauses")
@@ -26,6 +27,7 @@ def main() -> int:
         operations=given.operations,
         clients=given.clients,
         apiservers=given.apiservers,
+        workers=given.workers,
         seed=given.seed,
         bug=given.bug,
         trouble=not given.calm,

@@ -1,8 +1,11 @@
-"""Fault injection: kill or pause one API server or etcd at a time, then restart or resume it."""
+"""Fault injection: kill or pause one API server, worker or etcd at a time, then restart or resume it."""
 
 import asyncio
+import contextlib
 import random
 import signal
+
+import psutil
 
 from tests.histories.servers import Server, Servers
 
@@ -20,7 +23,9 @@ class Nemesis:
         while True:
             await asyncio.sleep(self._random.uniform(0.5, 1.5) * self._interval)
             victim = self._random.choice([*self._servers.apiservers, *self._servers.apiservers, self._servers.etcd])
-            if self._random.random() < 0.5:
+            if (workers := victim.workers()) and self._random.random() < 0.75:
+                await self._disturb(victim, self._random.choice(workers))
+            elif self._random.random() < 0.5:
                 await self._kill(victim)
             else:
                 await self._pause(victim)
@@ -33,6 +38,17 @@ class Nemesis:
                 await server.start()
         for server in self._servers.apiservers:
             await self._servers.wait_ready(server)
+
+    async def _disturb(self, server: Server, worker: psutil.Process) -> None:
+        """Kill or pause a worker. The supervisor replaces it, also if the pause is long."""
+        seconds = self._random.choice([0.0, self._random.uniform(0.2, 4.0)])
+        self._told.append(f"{f'paused for {seconds:.1f} s' if seconds else 'killed'} a worker of {server.name}")
+        with contextlib.suppress(psutil.NoSuchProcess):
+            worker.send_signal(signal.SIGSTOP if seconds else signal.SIGKILL)
+            try:
+                await asyncio.sleep(seconds)
+            finally:
+                worker.resume()
 
     async def _kill(self, victim: Server) -> None:
         self._told.append(f"killed {victim.name}")

@@ -28,6 +28,8 @@ class Settings:
     clients: int = 16
     watchers: int = 9
     apiservers: int = 3
+    workers: int = 1
+    """The number of processes of each API server."""
     keys: int = 24
     seed: int = 1
     trouble: bool = True
@@ -41,7 +43,7 @@ class Settings:
 async def run(settings: Settings) -> tuple[History, list[str]]:
     """Return the history and all violations found in it."""
     history = History()
-    async with running(settings.apiservers, settings.bug) as servers:
+    async with running(settings.apiservers, settings.bug, settings.workers) as servers:
         await _namespaces(servers)
         watchers = [Watcher(at, servers, history.watches, settings.seed) for at in range(settings.watchers)]
         async with asyncio.TaskGroup() as tasks:

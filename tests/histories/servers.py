@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import aiohttp
+import psutil
 
 from tests.integration.conftest import TOKEN, etcd_program
 from tests.ports import free_ports
@@ -38,6 +39,12 @@ class Server:
     def signal(self, number: signal.Signals) -> None:
         if self.process is not None and self.process.returncode is None:
             self.process.send_signal(number)
+
+    def workers(self) -> list[psutil.Process]:
+        """Return the worker processes, if the server has several."""
+        if self.process is None or self.process.returncode is not None:
+            return []
+        return psutil.Process(self.process.pid).children()
 
     async def kill(self) -> None:
         self.signal(signal.SIGCONT)
@@ -73,13 +80,13 @@ class Servers:
 
 
 @contextlib.asynccontextmanager
-async def running(apiservers: int, bug: str = "") -> AsyncIterator[Servers]:
+async def running(apiservers: int, bug: str = "", workers: int = 1) -> AsyncIterator[Servers]:
     """`bug` is planted in every apiserver; see `planted`."""
     shm = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
     directory = Path(tempfile.mkdtemp(prefix="history-", dir=shm))
     ports = free_ports(2 + apiservers)
     servers = Servers(_etcd(directory, *ports[:2]), [], directory)
-    servers.apiservers = [_apiserver(servers, at, port, bug) for at, port in enumerate(ports[2:])]
+    servers.apiservers = [_apiserver(servers, at, port, bug, workers) for at, port in enumerate(ports[2:])]
     try:
         await servers.etcd.start()
         for server in servers.apiservers:
@@ -103,7 +110,7 @@ def _etcd(directory: Path, client: int, peer: int) -> Server:
     return Server("etcd", url, argv, directory / "etcd.log")
 
 
-def _apiserver(servers: Servers, at: int, port: int, bug: str) -> Server:
+def _apiserver(servers: Servers, at: int, port: int, bug: str, workers: int) -> Server:
     name = f"apiserver-{at}"
     own = servers.directory / name
     own.mkdir()
@@ -114,5 +121,6 @@ def _apiserver(servers: Servers, at: int, port: int, bug: str) -> Server:
         sys.executable, "-m", *module, f"--etcd-servers={servers.etcd.url}", f"--secure-port={port}",
         "--bind-address=127.0.0.1", f"--cert-dir={own}", f"--token-auth-file={tokens}",
         "--authorization-mode=Node,RBAC", "--endpoint-reconciler-type=none", "--etcd-compaction-interval=0s",
+        f"--workers={workers}", "--worker-stall-timeout=3s",
     ]  # fmt: skip
     return Server(name, f"https://127.0.0.1:{port}", argv, servers.directory / f"{name}.log")

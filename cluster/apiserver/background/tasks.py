@@ -59,6 +59,8 @@ class BackgroundTasks:
     audit: "Recorder | None"
     files: FileChanges
     views: Views | None
+    first: bool
+    """False in all worker processes but one, which runs the jobs that a server needs only once."""
     booted: asyncio.Event = field(default_factory=asyncio.Event)
     """Set once the bootstrap objects exist and are in the watch cache."""
     etcd_files_changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -70,11 +72,7 @@ class BackgroundTasks:
             "watch-cache": self.cache.run(),
             "boot": self._boot(),
             "endpoints": self._reconcile_endpoints(port),
-            "service-repair": self._repair_services(),
-            "flow-schemas": self._after_boot(FlowSchemaConditions(self.registry, self.writer)),
-            "policy-types": self._after_boot(PolicyTypeChecker(self.registry, self.writer)),
             "custom-resources": self.custom.run(),
-            "api-service-registration": self._after_boot(self.registration),
             "aggregator": self.aggregator.run(),
             "compaction": compaction.run(self.backend, self.options.etcd_compaction_interval, self._on_compaction),
             "file-changes": self.files.run(),
@@ -82,6 +80,11 @@ class BackgroundTasks:
             "etcd-certificate": self._renew_etcd_channels(),
             "authorities": self._publish_authorities(),
         }
+        if self.first:
+            jobs["service-repair"] = self._repair_services()
+            jobs["flow-schemas"] = self._after_boot(FlowSchemaConditions(self.registry, self.writer))
+            jobs["policy-types"] = self._after_boot(PolicyTypeChecker(self.registry, self.writer))
+            jobs["api-service-registration"] = self._after_boot(self.registration)
         if self.flow_control is not None:
             jobs["flow-control"] = self.flow_control.run()
         if self.audit is not None:

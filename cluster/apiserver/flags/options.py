@@ -16,6 +16,9 @@ from cluster.apiserver.configuration.durations import duration
 from cluster.apiserver.flags import access_options
 from cluster.apiserver.flags.access_options import AccessOptions
 from cluster.process import flag_values
+from cluster.store.embedded.address import SCHEME
+
+MAX_WORKERS = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +86,10 @@ class Options:
     event_ttl: float
     endpoint_reconciler_type: str
     shutdown_delay_duration: float
+    workers: int | None
+    """The number of server processes; None to choose it from the host's CPUs and memory. Not an upstream flag."""
+    worker_stall_timeout: float
+    """Seconds without a response before a worker is replaced; 0 never replaces it. Not an upstream flag."""
     access: AccessOptions
     audit: AuditOptions
     verbosity: int
@@ -101,6 +108,14 @@ def _flag(text: str) -> bool:
     if text.lower() not in ("true", "false", "1", "0"):
         raise ValueError(f"{text!r} is neither true nor false")
     return text.lower() in ("true", "1")
+
+
+def _workers(text: str) -> int | None:
+    if text == "auto":
+        return None
+    if not (text.isascii() and text.isdigit() and 1 <= int(text) <= MAX_WORKERS):
+        raise argparse.ArgumentTypeError(f"{text!r} is neither auto nor a number from 1 to {MAX_WORKERS}")
+    return int(text)
 
 
 def _parser(program: str) -> argparse.ArgumentParser:
@@ -154,10 +169,12 @@ def _parser(program: str) -> argparse.ArgumentParser:
         "event-ttl": "1h",
         "shutdown-delay-duration": "0s",
         "request-timeout": "1m",
+        "worker-stall-timeout": "20s",
         "service-account-max-token-expiration": "0s",
     }.items():
         add(f"--{name}", type=duration, default=duration(text))
     add("--service-node-port-range", type=_ports, default=(30000, 32767))
+    add("--workers", type=_workers, metavar="N|auto", help="number of server processes (default: auto)")
     access_options.add_flags(parser, duration)
     audit_flags.add_flags(parser, duration, _flag)
     add("-v", "--v", dest="verbosity", type=int, default=0)
@@ -179,6 +196,10 @@ def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
         )
     if bool(given.tls_cert_file) != bool(given.tls_private_key_file):
         parser.error("--tls-cert-file and --tls-private-key-file must be specified together")
+    if any(server.startswith(SCHEME) for server in given.etcd_servers):
+        if (given.workers or 1) > 1:
+            parser.error(f"--workers={given.workers} needs etcd: only one process can open an embedded store")
+        given.workers = 1
     values = vars(given)
     for name in ("service_account_key_file", "service_account_issuer"):
         # Upstream does not split these values, so an existing file with a comma in its name is kept intact.

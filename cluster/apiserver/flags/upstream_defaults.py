@@ -1,12 +1,15 @@
 """Upstream's values for the flags whose default differs in Hanse. The apiserver that envtest starts uses them."""
 
-import argparse
 import ipaddress
+import itertools
 from collections.abc import Sequence
 from pathlib import Path
+from types import SimpleNamespace
 
 SERVICE_CIDR = "10.0.0.0/24"
 _OWN_PLUGIN = "NetworkPoliciesUnenforced"
+_SINGLE_FLAGS = ("--authentication-config", "--authorization-config", "--bind-address", "--service-account-key-file")
+_LIST_FLAGS = ("--authorization-mode", "--enable-admission-plugins", "--disable-admission-plugins")
 
 
 def with_upstream_defaults(arguments: Sequence[str]) -> list[str]:
@@ -22,6 +25,7 @@ def with_upstream_defaults(arguments: Sequence[str]) -> list[str]:
     return [
         *(["--anonymous-auth=true"] if anonymous else []),
         f"--service-cluster-ip-range={SERVICE_CIDR}",
+        "--workers=1",
         *arguments,
         f"--disable-admission-plugins={','.join(filter(None, disabled))}",
         f"--enable-admission-plugins={given.enable_admission_plugins}",
@@ -41,18 +45,16 @@ def is_from_envtest(arguments: Sequence[str]) -> bool:
     return b"-----BEGIN CERTIFICATE-----" in key and b"KEY-----" not in key
 
 
-def _peek(arguments: Sequence[str]) -> argparse.Namespace:
-    parser = argparse.ArgumentParser("kube-apiserver", add_help=False, allow_abbrev=False)
-    for name in ("authentication-config", "authorization-config", "bind-address", "service-account-key-file"):
-        parser.add_argument(f"--{name}", default="")
-    lists = ("authorization-mode", "enable-admission-plugins", "disable-admission-plugins")
-    for name in lists:
-        parser.add_argument(f"--{name}", action="append", default=[])
-    given = parser.parse_known_args(arguments)[0]
-    for name in lists:  # upstream joins the values of a repeated flag, and envtest relies on it
-        attribute = name.replace("-", "_")
-        setattr(given, attribute, ",".join(getattr(given, attribute)))
-    return given
+def _peek(arguments: Sequence[str]) -> SimpleNamespace:
+    """Return the few flags that decide the defaults. The apiserver's parser validates them later."""
+    values: dict[str, list[str]] = {name: [] for name in (*_SINGLE_FLAGS, *_LIST_FLAGS)}
+    for word, following in itertools.zip_longest(arguments, arguments[1:], fillvalue=""):
+        name, equals, value = word.partition("=")
+        if name in values:
+            values[name].append(value if equals else following)
+    # Upstream joins the values of a repeated list flag, and envtest relies on it.
+    joined = {name: ",".join(found if name in _LIST_FLAGS else found[-1:]) for name, found in values.items()}
+    return SimpleNamespace(**{name[2:].replace("-", "_"): value for name, value in joined.items()})
 
 
 def _configures_anonymous(path: str) -> bool:

@@ -7,6 +7,8 @@ from one address does not lock out the others.
 
 from typing import Protocol
 
+from cluster.apiserver.limits import share
+
 CONNECTION_LIMIT = 2048
 HEAD_BYTES_LIMIT = 16 << 20
 """The maximum total size of the incomplete request heads on these connections."""
@@ -24,7 +26,7 @@ class UnauthenticatedConnections:
         self._bytes = 0
 
     def add(self, connection: Closable, source: str) -> None:
-        if len(self._sources) >= CONNECTION_LIMIT:
+        if len(self._sources) >= share.of(CONNECTION_LIMIT):
             most: dict[Closable, int] = max(self._by_source.values(), key=len)
             self._close(next(iter(most)))
         self._sources[connection] = source
@@ -38,7 +40,7 @@ class UnauthenticatedConnections:
         sizes = self._by_source[source]
         self._bytes += size - sizes[connection]
         sizes[connection] = size
-        while self._bytes > HEAD_BYTES_LIMIT:
+        while self._bytes > max(share.of(HEAD_BYTES_LIMIT), HEAD_BYTES_LIMIT // 8):
             largest = max(self._by_source.values(), key=lambda heads: sum(heads.values()))
             self._close(max(largest, key=largest.__getitem__))
 

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Iterator
 from typing import Protocol
 
+from cluster.apiserver.limits import share
 from cluster.apiserver.limits.tenants import tenant_of
 from cluster.apiserver.requests import UserInfo
 from cluster.machinery.status_errors import TooManyRequests
@@ -36,20 +37,22 @@ class WatchBudget:
         self._unsent: dict[Buffered, int] = {}
         """The last reported size of each buffer. The client may have read some of it since."""
         self._total = 0
+        self._limit = max(share.of(UNSENT_LIMIT), UNSENT_LIMIT // 4)
+        """A worker process has at least enough for one client to fall behind during a burst."""
 
     def report(self, connection: Buffered, unsent: int) -> None:
         """Record the size of a buffer. Above the limit, disconnect the clients that are furthest behind."""
         self._total += unsent - self._unsent.get(connection, 0)
         self._unsent[connection] = unsent
-        if self._total <= UNSENT_LIMIT:
+        if self._total <= self._limit:
             return
         self._unsent = {one: one.get_write_buffer_size() for one in self._unsent if not one.is_closing()}
         self._total = sum(self._unsent.values())
-        if self._total <= UNSENT_LIMIT:
+        if self._total <= self._limit:
             return
         log.warning("closing the slowest watches of %s: %d bytes of events are unread", self._tenant, self._total)
         for slowest in sorted(self._unsent, key=self._unsent.__getitem__, reverse=True):
-            if self._total <= UNSENT_LIMIT * 3 // 4:
+            if self._total <= self._limit * 3 // 4:
                 break
             self.forget(slowest)
             slowest.abort()
@@ -68,7 +71,8 @@ class WatchBudgets:
         tenant = tenant_of(user)
         budget = self._budgets.setdefault(tenant, WatchBudget(tenant))
         # The garbage collector and the quota controller watch every kind.
-        if budget.watches >= WATCH_LIMIT and "system:masters" not in user.groups and user.name != _CONTROLLER_MANAGER:
+        exempt = "system:masters" in user.groups or user.name == _CONTROLLER_MANAGER
+        if budget.watches >= share.of(WATCH_LIMIT) and not exempt:
             raise TooManyRequests(f"too many open watches for {tenant}: limit is {WATCH_LIMIT}", retry_after=10)
         budget.watches += 1
         try:

@@ -3,7 +3,7 @@
 import hashlib
 import json
 import platform
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 from typing import TYPE_CHECKING, Any
@@ -75,6 +75,14 @@ class NonResourceHandler:
         self._metrics = metrics
         self._token_pages = token_pages
         """/.well-known/openid-configuration and its key set."""
+        self.metrics_pages: Mapping[str, Callable[[], Awaitable[str]]] = {
+            "/metrics": self._render_metrics,
+            "/metrics/slis": health.indicators,
+        }
+        """The functions that render each page of metrics. A worker process replaces them with sums."""
+
+    async def _render_metrics(self) -> str:
+        return self._metrics.render()
 
     async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse:
         path = found.path.rstrip("/") or "/"
@@ -91,10 +99,9 @@ class NonResourceHandler:
             return responses.body(json.dumps(VERSION, indent=2).encode())
         if path in self._token_pages:
             return _token_page(request, path, self._token_pages[path])
-        if path == "/metrics/slis":
-            return responses.body((await self._health.indicators()).encode(), content_type=prometheus_text.CONTENT_TYPE)
-        if path == "/metrics":
-            return responses.body(self._metrics.render().encode(), content_type=prometheus_text.CONTENT_TYPE)
+        if path in self.metrics_pages:
+            text = await self.metrics_pages[path]()
+            return responses.body(text.encode(), content_type=prometheus_text.CONTENT_TYPE)
         response = await self._health.serve(path, request.rel_url.raw_query_string)
         if response is not None:
             return response

@@ -1,0 +1,90 @@
+"""Combines the workers' metrics into one page. Counters include exited workers, so they never decrease."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+
+from cluster import prometheus_text
+
+_COMBINE: dict[str, Callable[[Iterable[float]], float]] = {
+    "aggregator_unavailable_apiservice": max,
+    "kubernetes_healthcheck": min,
+    "process_start_time_seconds": min,
+    "workqueue_longest_running_processor_seconds": max,
+}
+"""The gauges that are not sums."""
+_CUMULATIVE = ("counter", "histogram")
+
+Samples = dict[str, float]
+"""Values by series, that is, by name and labels."""
+
+
+@dataclass(slots=True)
+class _Family:
+    comments: dict[str, str] = field(default_factory=dict)
+    """The HELP and TYPE lines."""
+    cumulative: bool = False
+    exited: Samples = field(default_factory=dict)
+    """The sum of the last values of exited workers."""
+
+
+class MetricsSum:
+    def __init__(self) -> None:
+        self._families: dict[str, _Family] = {}
+        self._workers: dict[int, dict[str, Samples]] = {}
+        """The last samples of each running worker, by family."""
+
+    def add(self, worker: int) -> None:
+        self._workers[worker] = {}
+
+    def record(self, worker: int, page: str) -> None:
+        """Store a worker's page. A page that arrives after the worker was removed is ignored."""
+        known = self._workers.get(worker)
+        if known is None:
+            return
+        fresh = self._parse(page)
+        for name, family in self._families.items():
+            if not family.cumulative:
+                known[name] = fresh.get(name, {})
+                continue
+            samples = known.setdefault(name, {})
+            for series, value in fresh.get(name, {}).items():
+                samples[series] = max(value, samples.get(series, value))  # pages can arrive out of order
+
+    def remove(self, worker: int) -> None:
+        for name, samples in self._workers.pop(worker).items():
+            family = self._families[name]
+            if family.cumulative:
+                for series, value in samples.items():
+                    family.exited[series] = family.exited.get(series, 0.0) + value
+
+    def lines(self) -> list[str]:
+        lines: list[str] = []
+        for name, family in self._families.items():
+            values: dict[str, list[float]] = {}
+            for samples in (family.exited, *(known.get(name, {}) for known in self._workers.values())):
+                for series, value in samples.items():
+                    values.setdefault(series, []).append(value)
+            combine = _COMBINE.get(name, sum)
+            if name.endswith("_info"):
+                # Such a series names an active configuration. Key rotation must not see it before every worker has it.
+                values = {series: found for series, found in values.items() if len(found) == len(self._workers)}
+                combine = max
+            lines += family.comments.values()
+            lines += [prometheus_text.sample(series, {}, combine(found)) for series, found in values.items()]
+        return lines
+
+    def _parse(self, page: str) -> dict[str, Samples]:
+        found: dict[str, Samples] = {}
+        samples: Samples = {}
+        for line in page.split("\n"):
+            if line.startswith("#"):
+                _, keyword, name, text = line.split(" ", 3)
+                family = self._families.setdefault(name, _Family())
+                family.comments[keyword] = line
+                if keyword == "TYPE":
+                    family.cumulative = text in _CUMULATIVE
+                samples = found.setdefault(name, {})
+            elif line:
+                series, _, value = line.rpartition(" ")
+                samples[series] = float(value)
+        return found
