@@ -107,7 +107,10 @@ class Verbs:
             data = await self.lister.body(kind, route.namespace, options, matches, view, call.include)
         else:
             entries, meta = await self.lister.entries(kind, route.namespace, options, matches)
-            large = len(entries) > _LARGE_LIST or sum(len(entry.item) for entry in entries) > responses.LARGE
+            large = len(entries) > _LARGE_LIST or (
+                sum(len(entry.item) for entry in entries) > responses.LARGE
+                and not representations.is_prepared(kind, entries, view, call.include)
+            )
             data = await workers.run_if(large, call.user, representations.many, kind, entries, meta, view, call.include)
         return self.with_warnings(call, responses.body(data))
 

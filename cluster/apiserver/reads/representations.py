@@ -5,15 +5,15 @@ Full objects are spliced from cached bytes; the other two forms are built from d
 """
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 import orjson
 
 from cluster.api import printers
-from cluster.apiserver.negotiation import OBJECT, PARTIAL, View
-from cluster.apiserver.reads.table_rows import encoded_cells
+from cluster.apiserver.negotiation import OBJECT, PARTIAL, TABLE, View
+from cluster.apiserver.reads.table_rows import encoded_cells, encoded_metadata, is_printed
 from cluster.apiserver.registry.kinds import Kind
 from cluster.machinery.objects import Object
 from cluster.store.encoding import Entry
@@ -41,8 +41,8 @@ _TEMPLATE_GENERATION = b"deprecated.daemonset.template.generation"
 
 
 def _metadata(entry: Entry) -> bytes:
-    found = entry.metadata_bytes
-    if _TEMPLATE_GENERATION not in found:
+    found = encoded_metadata(entry)
+    if entry.kind != "DaemonSet" or _TEMPLATE_GENERATION not in found:
         return found
     metadata = orjson.loads(found)
     annotations = metadata.get("annotations") or {}
@@ -59,24 +59,31 @@ def _partial(entry: Entry, version: str) -> bytes:
     )
 
 
-def _row(kind: Kind, entry: Entry, view: View, include: str, now: float) -> bytes:
-    cells = encoded_cells(kind, entry, now)
-    if include == "Object":
-        shown = kind.encode(entry)
-    elif include == "None":
-        return b'{"cells":%s,"object":null}' % cells
-    else:
-        shown = _partial(entry, view.version)
-    return b'{"cells":%s,"object":%s}' % (cells, shown)
+def _rows(kind: Kind, entries: Iterable[Entry], view: View, include: str) -> list[bytes]:
+    """Return the encoded rows in parts, so that the large ones are copied only once."""
+    now = time.time()
+    shown: Callable[[Entry], bytes] = _metadata
+    before = (
+        b',"object":{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/%s","metadata":' % view.version.encode()
+    )
+    after = b"}}"
+    if include in ("Object", "None"):
+        before, shown, after = b',"object":', kind.encode if include == "Object" else lambda _: b"null", b"}"
+    parts: list[bytes] = []
+    for entry in entries:
+        parts += (b',{"cells":', encoded_cells(kind, entry, now), before, shown(entry), after)
+    if parts:
+        parts[0] = parts[0].removeprefix(b",")
+    return parts
 
 
 def _table(meta: bytes, view: View, columns: list[dict[str, Any]] | None, rows: list[bytes] | None) -> bytes:
-    return b'{"kind":"Table","apiVersion":"meta.k8s.io/%s","metadata":%s,"columnDefinitions":%s,"rows":%s}' % (
+    head = b'{"kind":"Table","apiVersion":"meta.k8s.io/%s","metadata":%s,"columnDefinitions":%s,"rows":' % (
         view.version.encode(),
         meta,
         orjson.dumps(columns),
-        b"null" if rows is None else b"[%s]" % b",".join(rows),
     )
+    return head + b"null}" if rows is None else b"".join([head, b"[", *rows, b"]}"])
 
 
 def one(kind: Kind, entry: Entry, view: View, include: str = "", *, headers: bool = True) -> bytes:
@@ -87,7 +94,7 @@ def one(kind: Kind, entry: Entry, view: View, include: str = "", *, headers: boo
         return _partial(entry, view.version)
     meta = b'{"resourceVersion":"%d"}' % entry.revision
     columns = printers.columns(kind.resource) if headers else None
-    return _table(meta, view, columns, [_row(kind, entry, view, include, time.time())])
+    return _table(meta, view, columns, _rows(kind, [entry], view, include))
 
 
 def join(kind: Kind, entries: Iterable[Entry]) -> bytes:
@@ -111,12 +118,18 @@ def many(kind: Kind, entries: Iterable[Entry], meta: ListMeta, view: View, inclu
             meta.encode(),
             b"[%s]" % b",".join(items) if items else b"null",
         )
-    now = time.time()
     if order := printers.order(kind.resource):
         entries = sorted(entries, key=lambda entry: order(kind.decode(entry)))
-    rows = [_row(kind, entry, view, include, now) for entry in entries]
+    rows = _rows(kind, entries, view, include)
     shown = rows if rows or printers.has_rows(kind.resource) else None
     return _table(meta.encode(), view, printers.columns(kind.resource), shown)
+
+
+def is_prepared(kind: Kind, entries: Sequence[Entry], view: View, include: str) -> bool:
+    """Return whether `many` only has to join cached Table rows."""
+    if view.shape != TABLE or include == "Object" or printers.order(kind.resource):
+        return False
+    return all(is_printed(kind, entry) for entry in entries)
 
 
 def bookmark(kind: Kind, revision: int, view: View, *, initial_end: bool = False) -> bytes:

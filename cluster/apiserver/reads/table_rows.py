@@ -12,6 +12,7 @@ from cluster.apiserver.registry.kinds import Kind
 from cluster.store.encoding import Entry
 
 _MARK = ages.MARK.encode()
+_METADATA_START = len(b'{"metadata":')
 
 
 class _PrintedRow(NamedTuple):
@@ -20,6 +21,12 @@ class _PrintedRow(NamedTuple):
     template: bytes
     """The encoded cells, with `%b` for each age."""
     times: tuple[float, ...]
+    metadata_end: int
+    """The offset in `Entry.item` at which the metadata ends. Finding it takes as long as the rest of a row."""
+
+
+def is_printed(kind: Kind, entry: Entry) -> bool:
+    return isinstance(entry.row, _PrintedRow) and entry.row.resource is kind.resource
 
 
 def encoded_cells(kind: Kind, entry: Entry, now: float) -> bytes:
@@ -28,8 +35,15 @@ def encoded_cells(kind: Kind, entry: Entry, now: float) -> bytes:
     if not isinstance(row, _PrintedRow) or row.resource is not kind.resource:
         parts = orjson.dumps(printers.cells(kind.resource, kind.printed(entry), ages.LATER)).split(_MARK)
         template = b"%b".join(part.replace(b"%", b"%%") for part in parts[::2])
-        row = entry.row = _PrintedRow(kind.resource, template, tuple(map(float, parts[1::2])))
+        metadata_end = _METADATA_START + len(entry.metadata_bytes)
+        row = entry.row = _PrintedRow(kind.resource, template, tuple(map(float, parts[1::2])), metadata_end)
     return row.template % tuple([_age(int(now - time)) for time in row.times])
+
+
+def encoded_metadata(entry: Entry) -> bytes:
+    """Return `entry.metadata_bytes`, without parsing the object if it has been printed."""
+    row = entry.row
+    return entry.item[_METADATA_START : row.metadata_end] if isinstance(row, _PrintedRow) else entry.metadata_bytes
 
 
 @functools.lru_cache(maxsize=4096)
