@@ -45,6 +45,8 @@ class Call:
     """The fields that were explicitly empty in the submitted or patched object."""
     large: bool = False
     """Whether the body is so large that worker threads process it."""
+    submitted_metadata: Object | None = None
+    """The metadata in the body, if it has been decoded, so that the audit record need not decode it again."""
 
     async def body(self) -> bytes:
         """Read the request body and set `large`."""

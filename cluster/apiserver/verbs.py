@@ -138,6 +138,8 @@ class Verbs:
     def _decode(call: Call, data: bytes, options: Object, resource: Resource) -> Object:
         decoded = decode_body(data, call.request.headers.get("Content-Type", ""), resource.kind)
         obj = decoded.obj
+        if isinstance(metadata := obj.get("metadata"), dict):
+            call.submitted_metadata = dict(metadata)
         unknown = rules.normalize(resource, obj, call.given_empty)
         errors = [*decoded.duplicates, *unknown]
         if decoded.duplicates and unknown and data[:1] == b"{" and not isinstance(resource, CustomResource):

@@ -73,6 +73,8 @@ class Trail:
             "userAgent": agent if len(agent) <= _MAX_USER_AGENT else agent[:_MAX_USER_AGENT] + "...TRUNCATED",
         }
         self.request_is_read = False
+        self.submitted_metadata: Object | None = None
+        """The metadata in the request body, if the server has already decoded it."""
         self._reference: Object | None = None
         if attributes.is_resource:
             given = {
@@ -122,16 +124,16 @@ class Trail:
         """Record the object reference and, if the level requires it, the request body."""
         if self._reference is None or not body:
             return
-        if self._request.method == "PATCH" and self.decided.level < Level.REQUEST:
-            return
-        obj = _decoded(body, self._request.headers.get("Content-Type", ""))
-        metadata = obj.get("metadata") if isinstance(obj, dict) else None
-        if isinstance(metadata, dict) and self._request.method != "PATCH":
-            fields = {"namespace": "namespace", "name": "name", "uid": "uid", "resourceVersion": "resourceVersion"}
-            for field, key in fields.items():
-                if isinstance(metadata.get(key), str) and metadata[key]:
-                    self._reference.setdefault(field, metadata[key])
-        if self.decided.level >= Level.REQUEST and obj is not None:
+        needs_body, is_patch = self.decided.level >= Level.REQUEST, self._request.method == "PATCH"
+        obj, metadata = None, self.submitted_metadata
+        if needs_body or (metadata is None and not is_patch):
+            obj = _decoded(body, self._request.headers.get("Content-Type", ""))
+            metadata = obj.get("metadata") if isinstance(obj, dict) else None
+        if isinstance(metadata, dict) and not is_patch:
+            for field in ("namespace", "name", "uid", "resourceVersion"):
+                if isinstance(metadata.get(field), str) and metadata[field]:
+                    self._reference.setdefault(field, metadata[field])
+        if needs_body and obj is not None:
             self._objects["requestObject"] = self._without_omitted_fields(obj)
 
     def responded(self, status: int) -> None:

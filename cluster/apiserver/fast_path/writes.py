@@ -181,7 +181,7 @@ class FastWrites:
                 await recorder.received(trail)
                 trail.decide(decision)
                 await trail.read_large_request(write.body, write.user)
-            response = await self._execute(write, slot, {} if trail is None else trail.annotations)
+            response = await self._execute(write, slot, trail)
         except asyncio.CancelledError:
             if not deadlines.expired(task):
                 if trail is not None and recorder is not None:
@@ -207,13 +207,15 @@ class FastWrites:
                 await done
         respond(response)
 
-    async def _execute(self, write: WriteRequest, slot: Slot, annotations: dict[str, str]) -> web.Response:
+    async def _execute(self, write: WriteRequest, slot: Slot, trail: "Trail | None") -> web.Response:
         request_route = write.cached_route.route
         if write.name:
             subresource = f"/{request_route.subresource}" if request_route.subresource else ""
             path = request_route.path[: -len(_PLACEHOLDER + subresource)] + write.name + subresource
             request_route = replace(request_route, path=path, name=write.name)
-        call = Call(write, request_route, write.user, write.cached_route.kind, audit_annotations=annotations)
+        call = Call(write, request_route, write.user, write.cached_route.kind)
+        if trail is not None:
+            call.audit_annotations = trail.annotations
         try:
             if request_route.subresource:
                 written = await self._write_subresource(self._verbs, call)
@@ -227,6 +229,9 @@ class FastWrites:
                 raise
             response = responses.error(error)
             responses.add_warnings(response, call.warnings)
+        finally:
+            if trail is not None:
+                trail.submitted_metadata = call.submitted_metadata
         if slot.flow is not None:
             response.headers.update(slot.flow.headers)
         return response
