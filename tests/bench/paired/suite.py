@@ -19,13 +19,15 @@ from tests.bench.figures import Figures
 from tests.bench.paired import client, servers
 from tests.bench.paired.workloads import AUDITED_ROWS, ROWS, Load, Workloads
 
-ROUNDS = 3
+ROUNDS = 5
 
 
 class Result(NamedTuple):
     per_second: float
     cpu_microseconds: float
     """CPU time of the API server for each request or event, without etcd's."""
+    client_share: float
+    """The fraction of the time in which the client was busy. Near 1, the client limits the throughput."""
 
 
 async def run(server: servers.Server, load: Load) -> Result:
@@ -33,13 +35,14 @@ async def run(server: servers.Server, load: Load) -> Result:
     watchers = [(context, client.Watcher(watch, events)) for context, watch, events in load.watchers]
     await client.connect(server.port, [*senders, *watchers])
     try:
-        async with asyncio.timeout(600):
+        async with asyncio.timeout(120):
             await asyncio.gather(*(one.opened for _, one in watchers))
-            cpu, began = server.cpu_seconds(), time.perf_counter()
+            cpu, own, began = server.cpu_seconds(), time.process_time(), time.perf_counter()
             for _, one in senders:
                 one.send_next()
             await asyncio.gather(*(one.done for _, one in (*senders, *watchers)))
-            return Result(load.size / (time.perf_counter() - began), 1e6 * (server.cpu_seconds() - cpu) / load.size)
+            seconds, own = time.perf_counter() - began, time.process_time() - own
+            return Result(load.size / seconds, 1e6 * (server.cpu_seconds() - cpu) / load.size, own / seconds)
     finally:
         for _, one in (*senders, *watchers):
             one.transport.abort()
@@ -67,20 +70,25 @@ def compare(figures: Figures, commands: dict[str, list[str]], only: Collection[s
 
 
 def _report(figures: Figures, name: str, results: dict[str, list[Result]]) -> None:
-    best = [Result(max(one[0] for one in runs), min(one[1] for one in runs)) for runs in results.values()]
+    best = [max(runs)._replace(cpu_microseconds=min(one[1] for one in runs)) for runs in results.values()]
     for key, one in zip(results, best, strict=True):
         figures.add(f"{name}: {key}", one.per_second, "/s")
         figures.add(f"{name}: {key}, CPU", one.cpu_microseconds, "us")
+        figures.add(f"{name}: {key}, client busy", 100 * one.client_share, "%")
     if len(best) == 2:
         figures.add(f"{name}: throughput ratio", best[0].per_second / best[1].per_second, "x")
         figures.add(f"{name}: CPU ratio", best[1].cpu_microseconds / best[0].cpu_microseconds, "x")
 
 
-def measure(figures: Figures) -> None:
+def _commands(*python_flags: str) -> dict[str, list[str]]:
     upstream = servers.upstream()
     if upstream is None:
         sys.stderr.write(f"kube-apiserver is not on the PATH and {servers.UPSTREAM} is not set: no ratios\n")
-    compare(figures, {"Hanse": servers.hanse()} | ({"upstream": upstream} if upstream else {}))
+    return {"Hanse": servers.hanse(*python_flags)} | ({"upstream": upstream} if upstream else {})
+
+
+def measure(figures: Figures) -> None:
+    compare(figures, _commands())
 
 
 if __name__ == "__main__":
@@ -90,4 +98,4 @@ if __name__ == "__main__":
     parser.add_argument("--profile", metavar="FILE", help="write cProfile data for Hanse's API server")
     given = parser.parse_args()
     flags = ("-m", "cProfile", "-o", given.profile) if given.profile else ()
-    compare(Figures(sys.stdout), {"Hanse": servers.hanse(*flags)}, given.rows, given.rounds)
+    compare(Figures(sys.stdout), _commands(*flags), given.rows, given.rounds)

@@ -141,15 +141,15 @@ class Workloads:
 
 
 ROWS: dict[str, tuple[Callable[[Workloads, int], Load], int]] = {
-    "GET": (Workloads.get, 8000),
-    "LIST of 500": (Workloads.list_objects, 160),
+    "GET": (Workloads.get, 12_000),
+    "LIST of 500": (Workloads.list_objects, 320),
     "table of 500 Pods": (Workloads.table, 96),
     "patch a Pod's status": (Workloads.patch_status, 800),
     "create a ConfigMap": (Workloads.create_config_map, 1600),
     "create a Pod": (Workloads.create_pod, 800),
     "apply a Deployment": (Workloads.apply, 480),
     "create a custom resource with CEL rules": (Workloads.create_custom, 1200),
-    "watch, 200 watchers": (Workloads.fan_out, 40_000),
+    "watch, 200 watchers": (Workloads.fan_out, 80_000),
 }
 """Each load, with a size that takes about a second of CPU."""
 AUDITED_ROWS = {"production mix": (Workloads.production, 2400)}
