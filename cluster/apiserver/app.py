@@ -34,6 +34,7 @@ from cluster.apiserver.flags.options import Options
 from cluster.apiserver.flow_control.controller import FlowControl
 from cluster.apiserver.in_flight import InFlight
 from cluster.apiserver.limits import share
+from cluster.apiserver.metrics_api.serving import MetricsApi
 from cluster.apiserver.monitoring.connection import Prometheus
 from cluster.apiserver.monitoring.control_plane import ControlPlaneMetrics
 from cluster.apiserver.monitoring.custom_metrics import CustomMetricsApi
@@ -61,6 +62,8 @@ from cluster.apiserver.subresources.kubelet_proxy import KubeletProxy
 from cluster.apiserver.unstored_resources import ReviewServer
 from cluster.apiserver.verbs import Verbs
 from cluster.apiserver.webhooks.service_resolver import ServiceResolver
+from cluster.apiserver.worker_processes import event_limit, resource_usage
+from cluster.apiserver.worker_processes.policy_writes import WorkerStore
 from cluster.apiserver.worker_processes.worker import Assignment, Worker
 from cluster.machinery.decode import BODY_LIMIT
 from cluster.process import systemd
@@ -111,7 +114,11 @@ class Apiserver:
         self.encryption = EncryptionAtRest(options)
         encryption = self.encryption.encryption
         self.cache = Cacher(self.backend, encryption=encryption)
-        self.store = ObjectStore(self.backend, encryption, self.cache.own_writes)
+        self.store = (
+            ObjectStore(self.backend, encryption, self.cache.own_writes)
+            if worker is None
+            else WorkerStore(self.backend, encryption, self.cache, worker)
+        )
         self.registry = Registry(self.store, self.cache, Writer(self.store), event_ttl=int(options.event_ttl))
         allocator = None if profile.only_stores else _allocator(options, self.store, self.registry)
         self.registry.add_built_in(_strategies(profile, allocator))
@@ -123,8 +130,11 @@ class Apiserver:
         extensions = profile.extensions(self.registry)
         self.hooks = Webhooks(PluginContext(extensions, self.registry, authorizer), self._webhook_client, self.registry)
         kinds = ServedKinds(self.registry)
+        enabled, more_plugins = set(options.enable_admission_plugins), profile.plugins
+        if worker is not None and event_limit.NAME in enabled - set(options.disable_admission_plugins):
+            enabled, more_plugins = enabled - {event_limit.NAME}, (*more_plugins, event_limit.plugin_for(worker))
         admission = build_admission(
-            options.enable_admission_plugins,
+            enabled,
             {*options.disable_admission_plugins, *profile.plugins_off},
             self.registry,
             self.registry,
@@ -134,7 +144,7 @@ class Apiserver:
                 ValidatingAdmissionPolicy(plugin_context, kinds),
                 *self.hooks.plugins,
             ],
-            more=profile.plugins,
+            more=more_plugins,
             configurations=admission_configuration.load(options.access.admission_config),
             protected_namespaces=profile.namespaces,
         )
@@ -156,6 +166,8 @@ class Apiserver:
         self.kubelets = KubeletProxy(options, self.registry)
         self.prometheus = Prometheus(options.prometheus_url, options) if options.prometheus_url else None
         self.views = profile.views(self.registry, authorizer, self.kubelets, self.verbs) if profile.views else None
+        if worker is not None and isinstance(self.views, MetricsApi):
+            resource_usage.share(self.views, worker)
         self.audit = _recorder(options)
         seats = share.of(options.max_requests_inflight + options.max_mutating_requests_inflight)
         flow_control = FlowControl(self.registry, seats) if options.enable_priority_and_fairness else None
@@ -240,6 +252,7 @@ class Apiserver:
         )
         if self.worker is not None:
             pages.metrics_pages = {path: self.worker.summed(path, own) for path, own in pages.metrics_pages.items()}
+            pages.catch_up = self.cache.catch_up
         return RequestHandler(
             registry=self.registry,
             verbs=self.verbs,

@@ -27,6 +27,7 @@ from tests.bench import (
     traffic,
     ways_in,
     web_page,
+    workers,
 )
 from tests.bench.figures import Figures
 from tests.bench.paired import suite as paired
@@ -47,6 +48,7 @@ SUITES = {
     "web-page": web_page.measure,
     "limits": limits.measure,
     "paired": paired.measure,
+    "workers": workers.measure,
     "many-crds": many_crds.measure,
     "logs": logs.measure,
     "monitoring": monitoring.measure,

@@ -191,6 +191,7 @@ def apiserver(etcd_url: str, profile: Path | None = None, module: str = "cluster
             sys.executable, *profiled, "-m", module, f"--etcd-servers={etcd_url}",
             f"--secure-port={port}", "--bind-address=127.0.0.1", f"--cert-dir={directory}",
             f"--token-auth-file={tokens}", "--authorization-mode=Node,RBAC", "--endpoint-reconciler-type=none",
+            "--workers=1",
         ]  # fmt: skip
         began = time.monotonic()
         with (directory / "log").open("wb") as log, _process(argv, log) as process:

@@ -40,7 +40,7 @@ class Nemesis:
             await self._servers.wait_ready(server)
 
     async def _disturb(self, server: Server, worker: psutil.Process) -> None:
-        """Kill or pause a worker. The supervisor replaces it, also if the pause is long."""
+        """Kill or pause a worker. The supervisor replaces a killed one and avoids a paused one."""
         seconds = self._random.choice([0.0, self._random.uniform(0.2, 4.0)])
         self._told.append(f"{f'paused for {seconds:.1f} s' if seconds else 'killed'} a worker of {server.name}")
         with contextlib.suppress(psutil.NoSuchProcess):

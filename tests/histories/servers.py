@@ -8,7 +8,7 @@ import signal
 import ssl
 import sys
 import tempfile
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -80,7 +80,9 @@ class Servers:
 
 
 @contextlib.asynccontextmanager
-async def running(apiservers: int, bug: str = "", workers: int = 1) -> AsyncIterator[Servers]:
+async def running(
+    apiservers: int, bug: str = "", workers: int = 1, flags: Sequence[str] = ()
+) -> AsyncIterator[Servers]:
     """`bug` is planted in every apiserver; see `planted`."""
     shm = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
     directory = Path(tempfile.mkdtemp(prefix="history-", dir=shm))
@@ -90,6 +92,7 @@ async def running(apiservers: int, bug: str = "", workers: int = 1) -> AsyncIter
     try:
         await servers.etcd.start()
         for server in servers.apiservers:
+            server.argv += flags
             await server.start()
         for server in servers.apiservers:
             await servers.wait_ready(server)
@@ -121,6 +124,6 @@ def _apiserver(servers: Servers, at: int, port: int, bug: str, workers: int) -> 
         sys.executable, "-m", *module, f"--etcd-servers={servers.etcd.url}", f"--secure-port={port}",
         "--bind-address=127.0.0.1", f"--cert-dir={own}", f"--token-auth-file={tokens}",
         "--authorization-mode=Node,RBAC", "--endpoint-reconciler-type=none", "--etcd-compaction-interval=0s",
-        f"--workers={workers}", "--worker-stall-timeout=3s",
+        f"--workers={workers}",
     ]  # fmt: skip
     return Server(name, f"https://127.0.0.1:{port}", argv, servers.directory / f"{name}.log")

@@ -12,8 +12,9 @@ TRIES = 3
 
 
 @pytest.mark.timeout(5400)
-async def test_long_history_has_no_violation() -> None:
-    history, findings = await run(Settings(operations=OPERATIONS))
+@pytest.mark.parametrize(("apiservers", "workers"), [(3, 1), (2, 3)])
+async def test_long_history_has_no_violation(apiservers: int, workers: int) -> None:
+    history, findings = await run(Settings(operations=OPERATIONS, apiservers=apiservers, workers=workers))
     assert not findings
     assert len(history.operations) >= OPERATIONS - 16
 

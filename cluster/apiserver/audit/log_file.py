@@ -1,21 +1,25 @@
 """
 The audit log file: one JSON line per event, rotated by size, with backups pruned by age and count.
 
-All I/O is blocking and runs in a thread; queue.py ensures that only one write runs at a time.
+All I/O is blocking and runs in a thread; queue.py ensures that only one write runs at a time. Worker processes
+append to the same file, and the one that finds it full rotates it.
 Source: kube-apiserver's --audit-log-* flags; backups are named as lumberjack names them.
 """
 
 import asyncio
 import contextlib
 import datetime as dt
+import fcntl
 import gzip
 import logging
 import os
 import shutil
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+
+from cluster.apiserver.limits import share
 
 log = logging.getLogger(__name__)
 
@@ -56,33 +60,63 @@ class LogFile:
     def _write(self, events: Sequence[bytes]) -> None:
         data = b"\n".join(events) + b"\n"
         if self._settings.path == "-":
-            sys.stdout.buffer.write(data)
-            sys.stdout.buffer.flush()
+            _write_to_standard_output(data)
             return
         # The file is opened for each batch, so it is recreated after being moved or deleted.
-        if not self._append(data, self._limit):
-            self._rotate()
+        if self._append(data, self._limit):
+            return
+        with self._turn_to_rotate() as mine:
+            # Another worker may have rotated the file since, or may be rotating it now.
+            if mine:
+                if self._append(data, self._limit):
+                    return
+                self._rotate()
             self._append(data)
 
     def _append(self, data: bytes, limit: int = 0) -> bool:
         """Append the data. Return False without writing if a non-empty file would exceed `limit`."""
-        descriptor = self._open()
+        descriptor = self._open_current()
         try:
             size = os.fstat(descriptor).st_size
             if limit and size and size + len(data) > limit:
                 return False
-            try:
-                _write_all(descriptor, data)
-            except OSError:
-                with contextlib.suppress(OSError):  # pipes and devices cannot be truncated
-                    os.ftruncate(descriptor, size)  # remove the partial line
-                raise
+            _write_all(descriptor, data)
         finally:
             os.close(descriptor)
         return True
 
     def _open(self) -> int:
         return os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
+
+    def _open_current(self) -> int:
+        """Open the file. A worker holds a shared lock on it, which delays its compression after a rotation."""
+        if share.processes() == 1:
+            return self._open()
+        while True:
+            descriptor = self._open()
+            with contextlib.ExitStack() as rotated, contextlib.suppress(FileNotFoundError):
+                rotated.callback(os.close, descriptor)
+                fcntl.flock(descriptor, fcntl.LOCK_SH)
+                if os.path.samestat(os.fstat(descriptor), self._path.stat()):
+                    rotated.pop_all()
+                    return descriptor
+
+    @contextlib.contextmanager
+    def _turn_to_rotate(self) -> Iterator[bool]:
+        """Yield whether this process may rotate the file. It never waits, because another worker can be stalled."""
+        if share.processes() == 1:
+            yield True
+            return
+        directory = os.open(self._path.parent, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            try:
+                fcntl.flock(directory, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                mine = True
+            except BlockingIOError:
+                mine = False
+            yield mine
+        finally:
+            os.close(directory)
 
     def _rotate(self) -> None:
         now = dt.datetime.now(dt.UTC)
@@ -112,15 +146,39 @@ class LogFile:
             return None
 
 
+def _write_to_standard_output(data: bytes) -> None:
+    shared = share.processes() > 1
+    if shared:
+        fcntl.lockf(sys.stdout, fcntl.LOCK_EX)  # a large write to a pipe is not atomic
+    try:
+        sys.stdout.buffer.write(data)
+        sys.stdout.buffer.flush()
+    finally:
+        if shared:
+            fcntl.lockf(sys.stdout, fcntl.LOCK_UN)
+
+
 def _write_all(descriptor: int, data: bytes) -> None:
-    view = memoryview(data)
-    while view:
-        view = view[os.write(descriptor, view) :]
+    """Append the data. Unless the disk is full this takes one write, so the lines of workers do not mix."""
+    written = 0
+    try:
+        while written < len(data):
+            written += os.write(descriptor, memoryview(data)[written:])
+    except OSError:
+        with contextlib.suppress(OSError):  # pipes and devices cannot be truncated
+            end = os.lseek(descriptor, 0, os.SEEK_CUR)
+            if written and end == os.fstat(descriptor).st_size:
+                os.ftruncate(descriptor, end - written)  # remove the partial line
+        raise
 
 
 def _compress(part: Path) -> None:
     packed = part.with_name(part.name + ".gz")
     descriptor = os.open(packed, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with part.open("rb") as source, os.fdopen(descriptor, "wb") as target, gzip.GzipFile("", "wb", 6, target) as zipped:
+        if share.processes() > 1:
+            # Wait for the writes that began before the rotation. Later ones notice it and use the new file.
+            fcntl.flock(source, fcntl.LOCK_EX)
+            fcntl.flock(source, fcntl.LOCK_UN)
         shutil.copyfileobj(source, zipped)
     part.unlink()

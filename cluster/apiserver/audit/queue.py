@@ -15,6 +15,7 @@ from dataclasses import dataclass
 
 import orjson
 
+from cluster.apiserver.limits import share
 from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
@@ -54,7 +55,7 @@ class AuditQueue:
         self._waiting: deque[tuple[bytes, asyncio.Future[bool] | None]] = deque()
         self._filled = asyncio.Event()
         self._full = asyncio.Event()
-        self._tokens, self._refilled = float(settings.throttle_burst), time.monotonic()
+        self._tokens, self._refilled = float(share.of(settings.throttle_burst)), time.monotonic()
         self._last_logged = 0.0
         self.delivered = 0
         self.lost = 0
@@ -102,10 +103,10 @@ class AuditQueue:
 
     async def _until_allowed(self) -> None:
         """Wait for the rate limiter, a token bucket with one token per batch."""
-        rate = self._settings.throttle_qps
+        rate = self._settings.throttle_qps / share.processes()
         while rate:
             now = time.monotonic()
-            self._tokens = min(self._settings.throttle_burst, self._tokens + (now - self._refilled) * rate)
+            self._tokens = min(share.of(self._settings.throttle_burst), self._tokens + (now - self._refilled) * rate)
             self._refilled = now
             if self._tokens >= 1:
                 self._tokens -= 1

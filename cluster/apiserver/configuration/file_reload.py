@@ -8,6 +8,7 @@ contents stay in use and every poll retries, because a certificate and its key a
 import asyncio
 import logging
 import os
+import time
 from collections.abc import Callable, Iterable
 
 log = logging.getLogger(__name__)
@@ -51,7 +52,8 @@ class FileChanges:
     async def run(self) -> None:
         """Poll until cancelled."""
         while self._groups:
-            await asyncio.sleep(INTERVAL)
+            # All worker processes share this clock, so they switch to a new certificate at the same moment.
+            await asyncio.sleep(INTERVAL - time.monotonic() % INTERVAL)
             self.poll()
 
 

@@ -6,6 +6,7 @@ Source of the rules for which samples are used: kubernetes-sigs/metrics-server, 
 
 import math
 import re
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -113,6 +114,13 @@ class NodePoints:
         self.node: Usage | None = None
         self.pods: Mapping[PodName, Mapping[str, Usage]] = {}
         """The Pods that have usage for every container."""
+        self.changed = time.monotonic()
+
+    def usage_only(self) -> "NodePoints":
+        """Return a copy without the points."""
+        copy = NodePoints()
+        copy.node, copy.pods = self.node, self.pods
+        return copy
 
     def add(self, scrape: Scrape, fresh_for: float) -> None:
         """
@@ -139,7 +147,9 @@ class NodePoints:
                 pods[name] = found
         self.pods = pods
         self._last = scrape
+        self.changed = time.monotonic()
 
     def clear_usage(self) -> None:
         """Clear the node's usage until it is scraped successfully again."""
         self.node, self.pods = None, {}
+        self.changed = time.monotonic()

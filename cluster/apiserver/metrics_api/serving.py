@@ -2,7 +2,7 @@
 
 import datetime as dt
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, Protocol
 
 from aiohttp import web
 
@@ -10,7 +10,7 @@ from cluster.api import resources
 from cluster.apiserver import responses
 from cluster.apiserver.call import Call
 from cluster.apiserver.metrics_api import kinds
-from cluster.apiserver.metrics_api.points import Usage
+from cluster.apiserver.metrics_api.points import NodePoints, Usage
 from cluster.apiserver.metrics_api.scraper import Kubelets, Scraper
 from cluster.apiserver.negotiation import PARTIAL, TABLE
 from cluster.apiserver.reads import selection
@@ -24,6 +24,16 @@ from cluster.store.encoding import Entry
 _VERBS = frozenset({"get", "list"})
 
 
+class Source(Protocol):
+    """Provides the resource usage by node; see `Scraper`."""
+
+    points: dict[str, NodePoints]
+
+    async def run(self) -> None: ...
+
+    async def fresh(self) -> None: ...
+
+
 class MetricsApi:
     """Implements `cluster.apiserver.profile.Views`."""
 
@@ -31,10 +41,10 @@ class MetricsApi:
 
     def __init__(self, registry: Registry, kubelets: Kubelets) -> None:
         self._registry = registry
-        self._scraper = Scraper(kubelets, lambda: registry.list(resources.NODES))
+        self.source: Source = Scraper(kubelets, lambda: registry.list(resources.NODES))
 
     async def run(self) -> None:
-        await self._scraper.run()
+        await self.source.run()
 
     async def close(self) -> None:
         """Do nothing: `run` is the only background activity."""
@@ -48,7 +58,7 @@ class MetricsApi:
         measured = resources.PODS if of_pods else resources.NODES
         query = route.query
         matches = selection.build(measured, query.get("labelSelector", ""), query.get("fieldSelector", ""), route.name)
-        await self._scraper.fresh()
+        await self.source.fresh()
         entries = self._pods(route.namespace) if of_pods else self._nodes()
         now = format_time(dt.datetime.now(dt.UTC))
         head = {"kind": resource.kind, "apiVersion": resource.api_version}
@@ -67,14 +77,14 @@ class MetricsApi:
 
     def _nodes(self) -> Iterable[tuple[Entry, Object]]:
         cache = self._registry.kind(resources.NODES).cache
-        for name, points in sorted(self._scraper.points.items()):
+        for name, points in sorted(self.source.points.items()):
             if points.node is not None and (entry := cache.get("", name)) is not None:
                 yield entry, {**_timestamp_and_window(points.node), "usage": _amounts(points.node)}
 
     def _pods(self, namespace: str) -> Iterable[tuple[Entry, Object]]:
         cache = self._registry.kind(resources.PODS).cache
         found: dict[tuple[str, str], list[tuple[str, Mapping[str, Usage]]]] = {}
-        for node, points in self._scraper.points.items():
+        for node, points in self.source.points.items():
             for pod, containers in points.pods.items():
                 if not namespace or pod[0] == namespace:
                     found.setdefault(pod, []).append((node, containers))

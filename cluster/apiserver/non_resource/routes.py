@@ -1,5 +1,7 @@
 """Serves the non-resource URLs: version, health, metrics, discovery, OpenAPI and service account issuer discovery."""
 
+import asyncio
+import contextlib
 import hashlib
 import json
 import platform
@@ -24,12 +26,15 @@ from cluster.apiserver.profile import Pages
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.router import Route
 from cluster.machinery.status_errors import method_not_allowed
+from cluster.store.backend import StoreError
+from cluster.store.cacher import TooNewError
 
 if TYPE_CHECKING:
     from cluster.apiserver.aggregation.merged import MergedDiscovery, MergedOpenApi
     from cluster.apiserver.discovery.api_groups import Document
     from cluster.apiserver.discovery.swagger import Swagger
 
+_CATCH_UP_SECONDS = 1.0
 _VERSION_2 = "OpenAPI v2"
 _MAJOR, _MINOR = settings.KUBERNETES_MINOR.split(".")
 
@@ -80,6 +85,8 @@ class NonResourceHandler:
             "/metrics/slis": health.indicators,
         }
         """The functions that render each page of metrics. A worker process replaces them with sums."""
+        self.catch_up: Callable[[], Awaitable[object]] | None = None
+        """Set in a worker process, whose clients may have seen a new CRD through another worker."""
 
     async def _render_metrics(self) -> str:
         return self._metrics.render()
@@ -105,6 +112,10 @@ class NonResourceHandler:
         response = await self._health.serve(path, request.rel_url.raw_query_string)
         if response is not None:
             return response
+        if self.catch_up is not None and path.startswith(("/apis", "/openapi")):
+            with contextlib.suppress(StoreError, TooNewError, TimeoutError):  # discovery also works without etcd
+                async with asyncio.timeout(_CATCH_UP_SECONDS):
+                    await self.catch_up()
         if path.startswith("/openapi"):
             return await self._openapi(request, path)
         if path == "/" or path.startswith("/api"):

@@ -8,8 +8,6 @@ from cluster import prometheus_text
 _COMBINE: dict[str, Callable[[Iterable[float]], float]] = {
     "aggregator_unavailable_apiservice": max,
     "kubernetes_healthcheck": min,
-    "process_start_time_seconds": min,
-    "workqueue_longest_running_processor_seconds": max,
 }
 """The gauges that are not sums."""
 _CUMULATIVE = ("counter", "histogram")

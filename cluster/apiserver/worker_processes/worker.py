@@ -89,9 +89,10 @@ class Worker:
         server.connection_lost = connection_lost  # type: ignore[method-assign]
 
         async def shake_hands(connection: socket.socket) -> None:
+            handler = server()
             try:
-                _, handler = await self._loop.connect_accepted_socket(
-                    server, connection, ssl=context, ssl_handshake_timeout=handshake_seconds
+                await self._loop.connect_accepted_socket(
+                    lambda: handler, connection, ssl=context, ssl_handshake_timeout=handshake_seconds
                 )
             except OSError as error:
                 log.debug("TLS handshake failed: %s", error)

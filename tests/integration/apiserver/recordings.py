@@ -1,11 +1,12 @@
 """Replay recorded HTTP requests against an apiserver, and compare its responses with the recorded ones."""
 
 import http.client
+import itertools
 import json
 import re
 import ssl
 from collections.abc import Iterator, Sequence
-from contextlib import closing
+from contextlib import ExitStack
 from typing import Any
 
 from tests.waiting import TIMEOUT
@@ -29,12 +30,19 @@ _DISTRIBUTION_CA = "openshift-service-ca.crt"
 """The distribution of the recorded server adds this ConfigMap to the token volume of each Pod."""
 
 
-def replay(recording: Sequence[Exchange], port: int, ca_file: str, token: str) -> dict[str, list[str]]:
-    """Send the requests in order. Return the differences of each response that differs, by request ID."""
+def replay(
+    recording: Sequence[Exchange], port: int, ca_file: str, token: str, connections: int = 1
+) -> dict[str, list[str]]:
+    """Send the requests in order, using the connections in turn. Return the differences by request ID."""
     context = ssl.create_default_context(cafile=ca_file)
     mismatches = {}
-    with closing(http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=TIMEOUT)) as connection:
-        for exchange in recording:
+    with ExitStack() as stack:
+        opened = [
+            http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=TIMEOUT) for _ in range(connections)
+        ]
+        for connection in opened:
+            stack.callback(connection.close)
+        for exchange, connection in zip(recording, itertools.cycle(opened)):
             actual = _send(connection, exchange, token)
             expected = {"status": exchange["status"], "answer": exchange["answer"]}
             if found := list(_differences(_normalize(expected), _normalize(actual), "")):

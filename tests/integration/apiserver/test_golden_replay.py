@@ -10,8 +10,10 @@ import aiohttp
 
 from cluster.apiserver.app import Apiserver
 from cluster.pki.service_account_key import make_service_account_key
+from tests.histories.servers import running
 from tests.integration.apiserver.recordings import replay
 from tests.integration.conftest import BOTH_STORES, TOKEN, server_options
+from tests.long_runs import long_run
 from tests.waiting import TIMEOUT
 
 RECORDING = Path(__file__).parents[2] / "scenarios/apiserver/answers_over_http.json.xz"
@@ -23,35 +25,46 @@ resourceVersions, a role that is not among upstream's defaults, and two API grou
 here. Two more depend on timing.
 """
 
-pytestmark = BOTH_STORES
 
-
-async def test_answers_agree_with_a_real_apiserver(store_url: str, tmp_path: Path) -> None:
+def recorded_flags(directory: Path) -> list[str]:
     key, public = make_service_account_key()
-    (tmp_path / "sa.key").write_bytes(key)
-    (tmp_path / "sa.pub").write_bytes(public)
-    recording = json.loads(lzma.decompress(RECORDING.read_bytes()))
-    options = server_options(
-        store_url,
-        tmp_path,
+    (directory / "sa.key").write_bytes(key)
+    (directory / "sa.pub").write_bytes(public)
+    return [
         "--etcd-prefix=/golden",
         "--endpoint-reconciler-type=lease",
         "--enable-admission-plugins=NodeRestriction",
         "--service-cluster-ip-range=10.96.0.0/16",
         "--anonymous-auth=true",  # as it was on the recorded server
-        f"--service-account-key-file={tmp_path / 'sa.pub'}",
-        f"--service-account-signing-key-file={tmp_path / 'sa.key'}",
+        f"--service-account-key-file={directory / 'sa.pub'}",
+        f"--service-account-signing-key-file={directory / 'sa.key'}",
         "--service-account-issuer=https://kubernetes.default.svc",
-    )
-    server = Apiserver(options)
+    ]
 
-    async with server.run():
-        url = f"https://127.0.0.1:{server.port}"
-        await wait_for_flow_schema_conditions(url, server.serving[0])
-        mismatches = await asyncio.to_thread(replay, recording, server.port, server.serving[0], TOKEN)
 
+async def check_answers(port: int, ca_file: str, connections: int = 1, *, watches: bool = True) -> None:
+    recording = json.loads(lzma.decompress(RECORDING.read_bytes()))
+    await wait_for_flow_schema_conditions(f"https://127.0.0.1:{port}", ca_file)
+    sent = [one for one in recording if watches or "watch=" not in one["path"]]
+    mismatches = await asyncio.to_thread(replay, sent, port, ca_file, TOKEN, connections)
     assert len(recording) == REQUESTS
     assert len(mismatches) <= MAX_MISMATCHES, "\n".join(f"{name}: {found[:4]}" for name, found in mismatches.items())
+
+
+@BOTH_STORES
+async def test_answers_agree_with_a_real_apiserver(store_url: str, tmp_path: Path) -> None:
+    server = Apiserver(server_options(store_url, tmp_path, *recorded_flags(tmp_path)))
+    async with server.run():
+        await check_answers(server.port, server.serving[0])
+
+
+@pytest.mark.parametrize("watches", [False, pytest.param(True, marks=long_run)])
+async def test_answers_agree_when_requests_alternate_between_workers(tmp_path: Path, watches: bool) -> None:
+    """The recorded watches wait for their timeouts, which takes most of the time."""
+    async with running(1, workers=2, flags=recorded_flags(tmp_path)) as servers:
+        server = servers.apiservers[0]
+        ca_file = servers.directory / server.name / "apiserver.crt"
+        await check_answers(int(server.url.rpartition(":")[2]), str(ca_file), connections=2, watches=watches)
 
 
 async def wait_for_flow_schema_conditions(url: str, ca_file: str) -> None:

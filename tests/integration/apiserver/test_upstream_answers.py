@@ -2,19 +2,24 @@
 Compares responses to valid and invalid objects, field by field, with those of a real kube-apiserver 1.36.2.
 
 The recorded requests and responses are in tests/scenarios/apiserver; answers.md counts them by kind. The requests are
-replayed without HTTP against one in-process server.
+replayed without HTTP against one in-process server, and in `make soak` also over HTTP against two workers.
 """
 
+import itertools
 import json
 import lzma
 import re
-from collections.abc import Mapping
+import tempfile
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+import aiohttp
 import pytest
+from yarl import URL
 
 from cluster.apiserver import responses
 from cluster.apiserver.app import Apiserver
@@ -26,10 +31,13 @@ from cluster.apiserver.subresources.dispatch import same_object
 from cluster.apiserver.unstored_resources import ReviewServer
 from cluster.machinery.status_errors import ApiError
 from cluster.store.embedded import store
-from tests.integration.conftest import server_options
+from tests.histories.servers import HEADERS, running
+from tests.integration.conftest import TOKEN, server_options
+from tests.long_runs import long_run
 from tests.waiting import until
 
 WITHOUT_ACCOUNTS = ("--disable-admission-plugins=ServiceAccount",)
+SERVICE_RANGE = "--service-cluster-ip-range=10.96.0.0/16"
 SCENARIOS = Path(__file__).parents[2] / "scenarios/apiserver"
 ADMIN = UserInfo("admin", ("system:masters", "system:authenticated"), uid="48be5d4e-7c3a-4b0c-a0c4-3b4a3a9f3d8e")
 CHANGING = {
@@ -79,19 +87,18 @@ def normalized(value: Any, key: str = "") -> Any:
     return value
 
 
-def names_are_decided(server: Apiserver) -> bool:
-    return all((one.get("status") or {}).get("conditions") for one in server.registry.list(DEFINITIONS))
+def request_of(row: dict[str, Any]) -> RecordedRequest:
+    body = row.get("body")
+    text = body if isinstance(body, str) else json.dumps(body, separators=(",", ":"), ensure_ascii=False)
+    headers = {"Content-Type": "application/json", "User-Agent": "", **row.get("headers", {})}
+    return RecordedRequest(b"" if body is None else text.encode(), headers)
 
 
 async def replay(server: Apiserver, row: dict[str, Any]) -> tuple[int, Any, list[str]]:
     path, _, query = row["path"].partition("?")
     found = route(row["method"], path, query)
     kind = server.registry.find(found.group, found.version, found.resource)
-    body = row.get("body")
-    text = body if isinstance(body, str) else json.dumps(body, separators=(",", ":"), ensure_ascii=False)
-    data = b"" if body is None else text.encode()
-    headers = {"Content-Type": "application/json", "User-Agent": "", **row.get("headers", {})}
-    requested, warnings = RecordedRequest(data, headers), list[str]()
+    requested, warnings = request_of(row), list[str]()
     try:
         if kind is None:
             reviews = ReviewServer(server.security.reviews, server.backend)
@@ -107,7 +114,7 @@ async def replay(server: Apiserver, row: dict[str, Any]) -> tuple[int, Any, list
     return response.status, json.loads(response.body), warnings  # type: ignore[union-attr]
 
 
-@pytest.mark.parametrize(
+RECORDINGS = pytest.mark.parametrize(
     ("answers", "flags"),
     [
         pytest.param("answers.json.xz", (), id="fields of workloads"),
@@ -115,27 +122,22 @@ async def replay(server: Apiserver, row: dict[str, Any]) -> tuple[int, Any, list
         pytest.param("answers_to_charts.json.xz", WITHOUT_ACCOUNTS, id="as charts and operators write"),
     ],
 )
-async def test_every_field_is_validated_and_defaulted_as_upstream(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, answers: str, flags: tuple[str, ...]
-) -> None:
-    monkeypatch.setattr(store, "REQUEST_TIMEOUT", 600.0)  # a slow disk on a busy machine must not fail the test
+Send = Callable[[dict[str, Any]], Awaitable[tuple[int, Any, list[str]]]]
+
+
+async def check_answers(answers: str, empty_server: Callable[[], AbstractAsyncContextManager[Send]]) -> None:
     rows = json.loads(lzma.decompress((SCENARIOS / answers).read_bytes()))
     requested, wrong = 0, []
     while rows:
         # Each part was recorded on an empty server.
         end = rows.index(None)
         part, rows = rows[:end], rows[end + 1 :]
-        folder = tmp_path / str(len(rows))
-        folder.mkdir()
-        server = Apiserver(
-            server_options(f"embedded://{folder}/store.db", folder, "--service-cluster-ip-range=10.96.0.0/16", *flags)
-        )
-        async with server.run():
+        async with empty_server() as send:
             for row in part:
-                status, response, warnings = await replay(server, row)
+                status, response, warnings = await send(row)
                 requested += 1
                 if status == 201 and response.get("kind") == DEFINITIONS.kind:
-                    await until(partial(names_are_decided, server))  # as they were when the next answer was recorded
+                    await until(partial(names_are_decided, send))  # as they were when the next answer was recorded
                 # Some requests only set up later ones, and their responses depend on background work.
                 if status != row["status"] or ("answer" in row and normalized(response) != normalized(row["answer"])):
                     wrong.append((row["method"], row["path"], row.get("body"), row.get("answer"), normalized(response)))
@@ -143,3 +145,54 @@ async def test_every_field_is_validated_and_defaulted_as_upstream(
                     assert sorted({*warnings}) == row["warnings"], row
     assert requested > 200
     assert not wrong, f"{len(wrong)} of {requested}, the first: {json.dumps(wrong[0])[:6000]}"
+
+
+async def names_are_decided(send: Send) -> bool:
+    _, found, _ = await send({"method": "GET", "path": "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"})
+    return all((one.get("status") or {}).get("conditions") for one in found["items"])
+
+
+@RECORDINGS
+async def test_every_field_is_validated_and_defaulted_as_upstream(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, answers: str, flags: tuple[str, ...]
+) -> None:
+    monkeypatch.setattr(store, "REQUEST_TIMEOUT", 600.0)  # a slow disk on a busy machine must not fail the test
+
+    @asynccontextmanager
+    async def empty_server() -> AsyncIterator[Send]:
+        folder = Path(tempfile.mkdtemp(dir=tmp_path))
+        server = Apiserver(server_options(f"embedded://{folder}/store.db", folder, SERVICE_RANGE, *flags))
+        async with server.run():
+            yield partial(replay, server)
+
+    await check_answers(answers, empty_server)
+
+
+@long_run
+@RECORDINGS
+async def test_answers_are_the_same_when_requests_alternate_between_workers(
+    tmp_path: Path, answers: str, flags: tuple[str, ...]
+) -> None:
+    tokens = tmp_path / "tokens.csv"
+    tokens.write_text(f'{TOKEN},admin,{ADMIN.uid},"system:masters"\n')
+
+    @asynccontextmanager
+    async def empty_server() -> AsyncIterator[Send]:
+        async with (
+            running(1, workers=2, flags=[SERVICE_RANGE, f"--token-auth-file={tokens}", *flags]) as servers,
+            aiohttp.ClientSession(headers=HEADERS) as first,
+            aiohttp.ClientSession(headers=HEADERS) as second,
+        ):
+            server, sessions = servers.apiservers[0], itertools.cycle((first, second))
+
+            async def send(row: dict[str, Any]) -> tuple[int, Any, list[str]]:
+                sent, url = request_of(row), URL(server.url + row["path"], encoded=True)
+                async with next(sessions).request(
+                    row["method"], url, data=sent.data, headers=sent.headers, ssl=servers.context(server)
+                ) as response:
+                    quoted = (one.removeprefix("299 - ") for one in response.headers.getall("Warning", ()))
+                    return response.status, await response.json(), [json.loads(one) for one in quoted]
+
+            yield send
+
+    await check_answers(answers, empty_server)
