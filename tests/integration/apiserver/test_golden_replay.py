@@ -7,6 +7,7 @@ import ssl
 from pathlib import Path
 
 import aiohttp
+import pytest
 
 from cluster.apiserver.app import Apiserver
 from cluster.pki.service_account_key import make_service_account_key
