@@ -8,12 +8,14 @@ The roles read these variables:
   service_account_issuer, etcd_heartbeat_ms, etcd_election_ms, etcd_quota_bytes, etcd_snapshots_kept, logs_to (the
   receiver's URL, or ""). For a federation also dns_zone (or ""), zone_served (provider, servers, zone_id, private,
   secondaries) and name_servers (the addresses of its own name servers).
-- hanse_cluster.monitoring (empty if disabled): url of Prometheus; masters, etcd, ingress and log_shippers (lists of
-  {name, address}; only nodes, whose kubelets expose their metrics); retention_days, retention_gigabytes,
+- hanse_cluster.monitoring (empty if disabled): url of Prometheus, retention_days, retention_gigabytes,
   memory_megabytes, alertmanagers (a list), remote_write (list of {url, username, password}, the last two optional).
 - hanse_host: name, address, roles, labels, taints, interface, snapshot_times (systemd OnCalendar= values), monitors
   (whether it runs Prometheus), measured (whether Prometheus scrapes its host metrics), ships_logs, node_ips (dual-stack
   only; both addresses, comma-separated), etcd_release (the release that its etcd member runs).
+- hanse_host.targets (only the host that runs Prometheus): masters, etcd, ingress and log_shippers (lists of {name,
+  address}; only nodes, whose kubelets expose their metrics). Ansible evaluates shared variables again for each host, so
+  lists that grow with the cluster do not belong in hanse_cluster.
 - hanse_settings: the files and flags that result from the operator's settings; see `inventory.settings.export`.
 - hanse_release: digest of the release under /opt/hanse/releases.
 - hanse_renewed: certificates that hosts renew themselves, as paths under /etc/kubernetes/pki without .crt or .key.
@@ -65,8 +67,15 @@ class ExportContext:
     """Private key path in the inventory -> path to pass to OpenSSH, if it differs."""
 
 
-def ansible_inventory(spec: ClusterSpec, context: ExportContext) -> dict[str, Any]:
-    """Return Ansible's JSON inventory. Host variables are under `all`; the role groups list only host names."""
+def ansible_inventory(
+    spec: ClusterSpec, context: ExportContext, hosts: Sequence[HostSpec] | None = None
+) -> dict[str, Any]:
+    """
+    Return Ansible's JSON inventory for `hosts`, by default all of the cluster.
+
+    Host variables are under `all`; the role groups list only host names.
+    """
+    hosts = spec.hosts if hosts is None else hosts
     shared = {
         "hanse_cluster": cluster_variables(spec),
         "hanse_release": context.release,
@@ -75,12 +84,12 @@ def ansible_inventory(spec: ClusterSpec, context: ExportContext) -> dict[str, An
     }
     return {
         "all": {
-            "hosts": {host.name: _host_variables(spec, host, context) for host in spec.hosts},
+            "hosts": {host.name: _host_variables(spec, host, context) for host in hosts},
             "vars": shared,
             "children": {
-                role.value: {"hosts": {host.name: {} for host in hosts}}
+                role.value: {"hosts": {host.name: {} for host in hosts if host.has(role)}}
                 for role in Role
-                if (hosts := spec.with_role(role))
+                if spec.with_role(role)
             },
         }
     }
@@ -132,18 +141,22 @@ def _monitoring(spec: ClusterSpec) -> dict[str, Any]:
     host = next((host for host in spec.hosts if host.monitors), None)
     if spec.monitoring is None or host is None:
         return {}
+    return {
+        "url": f"https://{url_host(host.address)}:{PROMETHEUS_PORT}",
+        **asdict(spec.monitoring),
+        "remote_write": [_receiver(url) for url in spec.monitoring.remote_write],
+    }
 
+
+def _targets(spec: ClusterSpec) -> dict[str, list[dict[str, str]]]:
     def named(hosts: Sequence[HostSpec]) -> list[dict[str, str]]:
         return [{"name": one.name, "address": url_host(one.address)} for one in hosts]
 
     return {
-        "url": f"https://{url_host(host.address)}:{PROMETHEUS_PORT}",
         "masters": named(spec.with_role(Role.CONTROL_PLANE)),
         "etcd": named([one for one in spec.with_role(Role.ETCD) if one.has(Role.NODE)]),
         "ingress": named([one for one in spec.with_role(Role.INGRESS) if one.has(Role.NODE)]),
         "log_shippers": named([one for one in spec.hosts if one.ships_logs and one.has(Role.NODE)]),
-        **asdict(spec.monitoring),
-        "remote_write": [_receiver(url) for url in spec.monitoring.remote_write],
     }
 
 
@@ -157,7 +170,7 @@ def _receiver(url: str) -> dict[str, str]:
 
 
 def _snapshot_times(spec: ClusterSpec, host: HostSpec) -> list[str]:
-    members = spec.with_role(Role.ETCD)
+    members = spec.with_role(Role.ETCD) if host.has(Role.ETCD) else ()
     return calendar(spec.etcd.snapshot_interval, len(members), members.index(host)) if host in members else []
 
 
@@ -220,6 +233,8 @@ def _host_variables(spec: ClusterSpec, host: HostSpec, context: ExportContext) -
         variables["hanse_log_files"] = dict(context.log_files) if host.ships_logs else {}
     if host.has(Role.CONTROL_PLANE):
         variables["hanse_addons"] = dict(context.addons)
+    if host.monitors:
+        variables["hanse_host"]["targets"] = _targets(spec)
     if host.name in context.provider_ids:
         variables["hanse_host"]["provider_id"] = context.provider_ids[host.name]
     if host.has(Role.ETCD):

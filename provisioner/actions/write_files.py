@@ -22,7 +22,7 @@ def are_written(run: Run, hosts: Sequence[HostSpec]) -> bool:
     """Return whether the facts show that all hosts have the desired files."""
     recorded = read_recorded(run.home)
     for release, some in _group_by_release(run, hosts):
-        inputs = wanted_inputs(with_etcd_as_it_runs(run), release)
+        inputs = wanted_inputs(with_etcd_as_it_runs(run), release, some)
         if any(recorded.get(host.name) != (inputs[host.name], run.facts_of(host).files_hash) for host in some):
             return False
     return True

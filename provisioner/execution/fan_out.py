@@ -105,8 +105,10 @@ async def retry_on_connection_loss(do: Callable[[], Awaitable[None]], done: Call
 class Batcher:
     """Batch work that costs the same for many hosts as for one. Hosts submitted during a batch form the next batch."""
 
-    def __init__(self, do: Callable[[Sequence[HostSpec]], Awaitable[object]]) -> None:
+    def __init__(self, do: Callable[[Sequence[HostSpec]], Awaitable[object]], *, delay: float = 0.0) -> None:
+        """`delay` is the number of seconds that the first host of a batch waits for others."""
         self._do = do
+        self._delay = delay
         self._waiting: list[HostSpec] = []
         self._next: asyncio.Task[None] | None = None
         self._turn = asyncio.Lock()
@@ -124,6 +126,8 @@ class Batcher:
                     raise failure from None
 
     async def _run_batch(self) -> None:
+        if self._delay:
+            await asyncio.sleep(self._delay)
         async with self._turn:
             hosts, self._waiting, self._next = self._waiting, [], None
             await self._do(hosts)

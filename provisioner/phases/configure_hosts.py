@@ -24,6 +24,7 @@ from inventory.model import HostSpec
 from provisioner.ansible_runs import PLAYBOOKS, Ansible, HostResult, raise_failed, start_ansible
 from provisioner.bundle import runtime
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
+from provisioner.execution.fan_out import Batcher
 from provisioner.facts.collect_facts import inputs_in
 from provisioner.facts.host_facts import HostFacts
 from provisioner.facts.role_variables import role_variables
@@ -32,13 +33,16 @@ from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import host_files
 from provisioner.phases.operator_files import LOGS, kept_operator_files
 from provisioner.phases.revoke_certificates import ensure_revocations
-from provisioner.phases.settings.variables import host_settings, settings_digest
+from provisioner.phases.settings.variables import lacks_runtime, settings_digests, settings_of_hosts
 from provisioner.plan import FileChanges
 from provisioner.run import Run
 from provisioner.state import ClusterHome
 from provisioner.state_files import known_format, write_stored
 
 PLAYBOOK = "site.yml"
+_INSTALL_DELAY = 0.25
+"""Seconds to wait for more hosts before Ansible starts, which takes much longer than that."""
+_CHECK_DELAY = 0.02  # seconds
 
 
 def export_inventory(
@@ -61,9 +65,7 @@ def export_inventory(
         pki={host.name: host_files(host, pki) for host in hosts},
         interfaces=interfaces,
         interpreters={host.name: _interpreter(run.facts_of(host), release) for host in hosts},
-        uses_host_libraries=any(
-            not facts.releases[release].has_runtime for facts in run.facts.values() if release in facts.releases
-        ),
+        uses_host_libraries=lacks_runtime(run, release),
         etcd_releases=run.etcd_releases,
         renewed=[entry.path for entry in CERTIFICATES if entry.renewal is not Renewal.OPERATOR],
         provider_ids=run.provider.provider_ids,
@@ -71,15 +73,12 @@ def export_inventory(
         addons={path: name(file) for path, file in addon_files(run.spec, run.home.files).items()},
         keys={host.ssh.key: name(Path(host.ssh.key).expanduser()) for host in hosts if host.ssh.key},
     )
-    inventory = ansible_inventory(run.spec, context)
-    names = {host.name for host in hosts}
-    all_group = inventory["all"]
-    all_group["hosts"] = {name: known for name, known in all_group["hosts"].items() if name in names}
+    inventory = ansible_inventory(run.spec, context, hosts)
+    own_settings = settings_of_hosts(run, hosts, release, name)
     for host in hosts:
-        all_group["hosts"][host.name]["hanse_host"] |= role_variables(run.facts_of(host), release)
-        all_group["hosts"][host.name]["hanse_settings"] = host_settings(run, host, release, name)
-    for group in all_group["children"].values():
-        group["hosts"] = {name: known for name, known in group["hosts"].items() if name in names}
+        variables = inventory["all"]["hosts"][host.name]
+        variables["hanse_host"] |= role_variables(run.facts_of(host), release)
+        variables["hanse_settings"] = own_settings[host.name]
     return inventory
 
 
@@ -90,16 +89,18 @@ def _interpreter(facts: HostFacts, release: str) -> str:
     return facts.python_path
 
 
-def wanted_inputs(run: Run, release: str) -> dict[str, str]:
-    """Return, by host name, a hash of the inputs of its files: variables, certificates and roles."""
+def wanted_inputs(run: Run, release: str, hosts: Sequence[HostSpec] | None = None) -> dict[str, str]:
+    """Return, for `hosts` or for all, a hash of the inputs of the host's files: variables, certificates and roles."""
+    hosts = run.spec.hosts if hosts is None else hosts
     roles = _roles_digest()
     found = {}
-    inventory = export_inventory(run, run.spec.hosts, release)["all"]
+    inventory = export_inventory(run, hosts, release)["all"]
     shared = json.dumps(inventory["vars"], sort_keys=True)
-    for host in run.spec.hosts:
+    own_settings = settings_digests(run, hosts, release)
+    for host in hosts:
         digest = hashlib.sha256(f"{roles}\n{shared}\n".encode())
         digest.update(json.dumps(inventory["hosts"][host.name]["hanse_host"], sort_keys=True).encode())
-        digest.update(settings_digest(run, host, release).encode())
+        digest.update(own_settings[host.name].encode())
         for path, source in sorted(host_files(host, run.home.pki).items()):
             digest.update(path.encode())
             if Path(source).exists():
@@ -158,7 +159,7 @@ async def configure_hosts(
                 run.progress.line(f"change {path}", name)
         installed = [host for host in hosts if not results[host.name].failed]
         await gather_facts(run, installed)
-        inputs = wanted_inputs(run, release)
+        inputs = wanted_inputs(run, release, installed)
         recorded = read_recorded(run.home)
         recorded |= {host.name: (inputs[host.name], run.facts_of(host).files_hash) for host in installed}
         write_stored(_record(run.home), INSTALLED_FILES, {"hosts": recorded})
@@ -227,8 +228,38 @@ def _roles_digest() -> str:
     return digest.hexdigest()
 
 
-def has_files(run: Run, host: HostSpec, digest: str) -> bool:
-    """Return whether the host has the unmodified files for this release. Requires the facts of all hosts."""
-    files_hash = run.facts_of(host).files_hash
-    wanted = wanted_inputs(run, digest)[host.name]
-    return bool(files_hash) and read_recorded(run.home).get(host.name) == (wanted, files_hash)
+def hosts_with_files(run: Run, hosts: Sequence[HostSpec], release: str) -> set[str]:
+    """Return the names of the hosts that have the unmodified files for this release, according to their facts."""
+    installed = [host for host in hosts if run.facts_of(host).files_hash]
+    wanted, recorded = wanted_inputs(run, release, installed), read_recorded(run.home)
+    return {
+        host.name for host in installed if recorded.get(host.name) == (wanted[host.name], run.facts_of(host).files_hash)
+    }
+
+
+class BatchedFiles:
+    """
+    Install and check files for plans that have steps for each host.
+
+    Hosts that reach a step together share one Ansible run, and one read and write of the record of all hosts.
+    """
+
+    def __init__(self, run: Callable[[], Run], release: str) -> None:
+        """`run` is called for each batch, and returns the run that the files are generated from."""
+        self._run = run
+        self._release = release
+        self._installs = Batcher(lambda hosts: configure_hosts(run(), release, hosts), delay=_INSTALL_DELAY)
+        self._checks = Batcher(self._check, delay=_CHECK_DELAY)
+        self._complete: dict[str, bool] = {}
+
+    async def install(self, host: HostSpec) -> None:
+        await self._installs.take(host)
+
+    async def are_installed(self, host: HostSpec) -> bool:
+        """Requires the host's current facts."""
+        await self._checks.take(host)
+        return self._complete[host.name]
+
+    async def _check(self, hosts: Sequence[HostSpec]) -> None:
+        complete = hosts_with_files(self._run(), hosts, self._release)
+        self._complete |= {host.name: host.name in complete for host in hosts}

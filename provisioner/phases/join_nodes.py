@@ -112,10 +112,10 @@ async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec) -> None:
 
     async def pending_reasons() -> str:
         try:
-            nodes = await client.list(resources.NODES)
+            nodes = await _read_nodes(client, spec)
         except ApiError as error:
             return f"API error: {error}"
-        return "; ".join(f"{name}: {reason}" for name, reason in not_ready(spec, nodes["items"]).items())
+        return "; ".join(f"{name}: {reason}" for name, reason in not_ready(spec, nodes).items())
 
     if why := await still_pending(pending_reasons, READY_TIMEOUT):
         raise ProvisionError(
@@ -123,6 +123,16 @@ async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec) -> None:
             why=why,
             next_step="Read `journalctl -u kubelet -u kube-proxy` on these hosts, then run again.",
         )
+
+
+async def _read_nodes(client: ApiClient, spec: ClusterSpec) -> list[Object]:
+    """Return at least the Nodes of the spec's hosts. The steps of a single host do not list the whole cluster."""
+    if len(spec.hosts) != 1:
+        return list((await client.list(resources.NODES))["items"])
+    try:
+        return [await client.get(resources.NODES, spec.hosts[0].name)]
+    except NotFound:
+        return []
 
 
 def not_ready(spec: ClusterSpec, nodes: Sequence[Object], *, strict: bool = False) -> dict[str, str]:
@@ -168,7 +178,7 @@ async def missing_labels(client: ApiClient, spec: ClusterSpec) -> list[str]:
         if vouching.LABEL in labels:
             found.append(f"label Node {name} with its verified address")
     hosts = {host.name: host for host in spec.with_role(Role.NODE)}
-    for node in (await client.list(resources.NODES))["items"]:
+    for node in await _read_nodes(client, spec):
         if host := hosts.get(node["metadata"]["name"]):
             found += node_change(node, host).descriptions
     return found
@@ -176,8 +186,8 @@ async def missing_labels(client: ApiClient, spec: ClusterSpec) -> list[str]:
 
 async def _missing(client: ApiClient, spec: ClusterSpec) -> dict[str, dict[str, str]]:
     """Return Node name -> its missing labels."""
-    nodes = await client.list(resources.NODES)
-    have = {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes["items"]}
+    nodes = await _read_nodes(client, spec)
+    have = {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
     found = {}
     for host in spec.with_role(Role.NODE):
         wanted = {vouching.LABEL: vouching.address_label(*host.addresses)}

@@ -1,14 +1,16 @@
 """
-Send a release to the hosts that lack it. The archive is unpacked while it arrives, verified, and then renamed.
+Send a release to the hosts that lack it, and unpack it in /opt/hanse/releases/DIGEST. Ansible sets the link `current`.
 
-A host stores it in /opt/hanse/releases/DIGEST, and Ansible sets the link `current`. An interrupted transfer leaves a
-`.partial` directory, which the next one replaces.
+A host that runs another release gets only the files that differ, and hosts pass what they get on to each other. If
+either fails, the host gets the whole archive from the operator's machine.
 """
 
 import asyncio
+import contextlib
 import os
+import secrets
 import shutil
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from cluster import settings
@@ -16,41 +18,28 @@ from inventory.model import HostSpec
 from provisioner.bundle import runtime
 from provisioner.bundle.architectures import Architecture, architecture_of, local_architecture
 from provisioner.bundle.archive import unpack_archive
-from provisioner.bundle.bytecode import COMPILE_ARGUMENTS, UNCOMPILED
 from provisioner.bundle.model import Bundle
-from provisioner.errors import HostUnfitError, ProvisionError
+from provisioner.errors import HostUnfitError
 from provisioner.execution.fan_out import for_each, retry_on_connection_loss
+from provisioner.phases.distribution.host_commands import (
+    STORED_PREFIX,
+    NoSpaceError,
+    TransferFailedError,
+    call_script,
+    unpack,
+)
+from provisioner.phases.distribution.host_script import hash_files
+from provisioner.phases.distribution.payload import Payload, write_delta
+from provisioner.phases.distribution.relay import Relay
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.releases import with_architectures
 from provisioner.run import Run
-from provisioner.transports.base import Transport, file_chunks
-from provisioner.transports.host_python import temporary_runtime
 
 _OLD_RELEASE_CHECK = ("/usr/bin/python3", "-c", "import sys; sys.exit(sys.version_info[:2] != (3, 11))")
 """Releases without a runtime were compiled for the host's Python 3.11."""
 
-_RECEIVE = f"""
-set -eu
-release=$1 sha256=$2 zstd=$3
-mkdir -p {settings.RELEASES}/{settings.RUNTIMES_IN_RELEASES}; cd {settings.RELEASES}
-[ -h {settings.RUNTIMES} ] || ln -s {settings.RELEASES.name}/{settings.RUNTIMES_IN_RELEASES} {settings.RUNTIMES}
-tree=$release.partial
-rm -rf "$tree"; mkdir "$tree"
-{{ tee /dev/fd/3 | sha256sum > "$tree/.sha256"; }} 3>&1 | "$zstd" -dcq | tar -xf - -C "$tree"
-read -r sum _ < "$tree/.sha256"; rm "$tree/.sha256"
-if [ "$sum" != "$sha256" ]; then echo "sha256 is $sum, expected $sha256" >&2; rm -rf "$tree"; exit 9; fi
-if [ -d "$tree/{runtime.DIRECTORY}" ]; then
-    if [ -e "$tree/{UNCOMPILED}" ]; then
-        "$PWD/$tree/{runtime.DIRECTORY}/portable/python3" {" ".join(COMPILE_ARGUMENTS)} -s "$tree" "$tree" >&2
-    fi
-    read -r key < "$tree/{runtime.DIRECTORY}/{runtime.KEY_FILE}"
-    shared={settings.RUNTIMES_IN_RELEASES}/$key
-    if [ ! -d "$shared" ]; then
-        rm -rf "$shared.partial"; cp -al "$tree/{runtime.DIRECTORY}" "$shared.partial"; mv "$shared.partial" "$shared"
-    fi
-fi
-if [ -d "$release" ]; then rm -rf "$tree"; else mv "$tree" "$release"; fi
-"""
+MIN_RELAY_HOSTS = 3
+"""Fewer hosts unpack the release while it is uploaded, which is faster than storing it first."""
 
 
 def architectures_of(run: Run, hosts: Iterable[HostSpec]) -> set[Architecture]:
@@ -68,7 +57,7 @@ async def share_bundle(run: Run, bundle: Bundle) -> None:
 
 
 def _unpack(archive: Path, release: Path) -> None:
-    """The local equivalent of the script `_RECEIVE`."""
+    """The local equivalent of the script `host_commands.UNPACK`."""
     partial = _fresh_partial(release)
     # If tar outlived this process, it would write into a directory that the next run deletes.
     unpack_archive(archive, partial, ["setpriv", "--pdeathsig", "KILL"])
@@ -95,25 +84,116 @@ async def bundle_for(run: Run, bundle: Bundle, architectures: set[Architecture])
 
 async def push_bundle(run: Run, bundle: Bundle, hosts: Sequence[HostSpec]) -> None:
     """Send the release to these hosts concurrently, and update their facts."""
-    await share_bundle(run, bundle)
-
-    async def has_release(host: HostSpec) -> bool:
-        return (await run.transport(host).run(["test", "-d", f"{settings.RELEASES}/{bundle.digest}"])).exit_code == 0
-
     await gather_facts(run, [host for host in hosts if host.name not in run.facts])
-    present = await for_each(hosts, has_release)
-    lacking = [host for host in hosts if not present[host.name]]
-    complete = await bundle_for(run, bundle, architectures_of(run, lacking))
+    async with ReleaseSender(run, bundle, hosts) as sender:
+        await sender.prepare(hosts)
+        await for_each(hosts, sender.send)
 
-    async def send(host: HostSpec) -> None:
-        architecture = _host_architecture(run, host)
-        await retry_on_connection_loss(lambda: _send(run, host, complete, architecture), lambda: has_release(host))
-        size = complete.archive(architecture).stat().st_size
-        run.progress.line(f"received release {bundle.digest} ({size / 1e6:.0f} MB)", host.name)
 
-    await for_each(lacking, send)
-    await gather_facts(run, [host for host in hosts if bundle.digest not in run.facts_of(host).releases])
-    await for_each(hosts, lambda host: _require_python(run, host, bundle.digest))
+class ReleaseSender:
+    """Sends one release to hosts, which may become ready at different times. Temporary files last for the block."""
+
+    def __init__(self, run: Run, bundle: Bundle, hosts: Sequence[HostSpec]) -> None:
+        """`hosts` are all hosts that `send` may be called for."""
+        self._run = run
+        self._bundle = bundle
+        lacking = [host for host in hosts if bundle.digest not in run.facts_of(host).releases]
+        self._uses_relays = len(lacking) >= MIN_RELAY_HOSTS
+        self._stored = f"{STORED_PREFIX}{secrets.token_hex(4)}"
+        self._preparing = asyncio.Lock()
+        self._deltas: dict[tuple[Payload, str], Payload | None] = {}
+        self._relays: dict[Payload, Relay] = {}
+        self._cleanup = contextlib.AsyncExitStack()
+
+    async def __aenter__(self) -> "ReleaseSender":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._cleanup.aclose()
+
+    async def prepare(self, hosts: Sequence[HostSpec]) -> None:
+        """Get the archives that these hosts need. Raise ProvisionError if one is not available."""
+        lacking = [host for host in hosts if self._bundle.digest not in self._run.facts_of(host).releases]
+        async with self._preparing:
+            await share_bundle(self._run, self._bundle)
+            if self._run.provider.shared_releases is None:
+                self._bundle = await bundle_for(self._run, self._bundle, architectures_of(self._run, lacking))
+
+    async def send(self, host: HostSpec) -> None:
+        """Unpack the release on a host whose facts are known, unless it has it, and update its facts."""
+        run, digest = self._run, self._bundle.digest
+        await self.prepare([host])
+
+        async def has_release() -> bool:
+            return (await run.transport(host).run(["test", "-d", f"{settings.RELEASES}/{digest}"])).exit_code == 0
+
+        if not await has_release():
+            await retry_on_connection_loss(lambda: self._send(host), has_release)
+        if digest not in run.facts_of(host).releases:
+            await gather_facts(run, [host])
+        await _require_python(run, host, digest)
+
+    async def _send(self, host: HostSpec) -> None:
+        architecture = _host_architecture(self._run, host)
+        async with self._preparing:
+            self._bundle = await bundle_for(self._run, self._bundle, {architecture})
+        whole = Payload(self._bundle.archive(architecture), self._bundle.checksums[architecture])
+        try:
+            payload = await self._delta_for(host, whole) or whole
+            sender = await self._relay(payload).fetch(host) if self._uses_relays else None
+        except TransferFailedError as error:
+            await self._start_over(host, whole, error)
+            return
+        try:
+            await self._unpack(host, payload, sender)
+        except TransferFailedError as error:
+            if payload is whole and sender is None:
+                raise
+            await self._start_over(host, whole, error)
+
+    async def _start_over(self, host: HostSpec, whole: Payload, error: TransferFailedError) -> None:
+        self._run.progress.line(f"{error.what} ({error.why}); uploading the whole release instead", host.name)
+        if isinstance(error, NoSpaceError):
+            await self._run.transport(host).run(["rm", "-f", self._stored])
+        await self._unpack(host, whole, None)
+
+    async def _unpack(self, host: HostSpec, payload: Payload, sender: str | None) -> None:
+        """`sender` is the result of `Relay.fetch`."""
+        run, digest = self._run, self._bundle.digest
+        runtimes = run.access.runtime_archive
+        await unpack(run.transport(host), digest, payload, runtimes, stored=self._stored, upload=sender is None)
+        changes = f", the changes since {payload.base}" if payload.base else ""
+        origin = f" from {sender}" if sender else ""
+        run.progress.line(f"received release {digest} ({payload.size / 1e6:.1f} MB{changes}){origin}", host.name)
+
+    async def _delta_for(self, host: HostSpec, whole: Payload) -> Payload | None:
+        """Return the delta archive for the host's release. The first host's files stand for those of the others."""
+        facts = self._run.facts_of(host)
+        if (base := facts.release) not in facts.releases:
+            return None
+        async with self._preparing:
+            if (whole, base) not in self._deltas:
+                transport = self._run.transport(host)
+                installed = await call_script(transport, hash_files, release=f"{settings.RELEASES}/{base}")
+                scratch = self._cleanup.enter_context(self._scratch())
+                self._deltas[whole, base] = await asyncio.to_thread(write_delta, whole, base, installed, scratch)
+        return self._deltas[whole, base]
+
+    @contextlib.contextmanager
+    def _scratch(self) -> Iterator[Path]:
+        """Yield a path among the cluster's archives, where `keep_release` deletes what a killed run left."""
+        path = self._run.home.path / "bundle" / f"delta-{len(self._deltas)}"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        try:
+            yield path
+        finally:
+            path.unlink(missing_ok=True)
+
+    def _relay(self, payload: Payload) -> Relay:
+        if payload not in self._relays:
+            self._relays[payload] = Relay(self._run, payload, self._stored)
+            self._cleanup.push_async_callback(self._relays[payload].close)
+        return self._relays[payload]
 
 
 def _host_architecture(run: Run, host: HostSpec) -> Architecture:
@@ -136,26 +216,4 @@ async def _require_python(run: Run, host: HostSpec, digest: str) -> None:
             why="it does not include Python, and needs Debian 12 with python3 installed",
             next_step=f"Run `{run.home.command('upgrade')}` first. Newer releases run on any systemd host.",
             host=host.name,
-        )
-
-
-async def _send(run: Run, host: HostSpec, bundle: Bundle, architecture: Architecture) -> None:
-    transport = run.transport(host)
-    if (await transport.run(["zstd", "--version"])).exit_code == 0:
-        await _stream(transport, bundle, architecture, "zstd")
-        return
-    async with temporary_runtime(transport, run.access.runtime_archive) as programs:
-        await _stream(transport, bundle, architecture, f"{programs}/zstd")
-
-
-async def _stream(transport: Transport, bundle: Bundle, architecture: Architecture, zstd: str) -> None:
-    argv = ["sh", "-c", _RECEIVE, "sh", bundle.digest, bundle.checksums[architecture], zstd]
-    result = await transport.stream_in(argv, file_chunks(bundle.archive(architecture)))
-    if result.exit_code != 0:
-        error = HostUnfitError if "No space left" in result.stderr else ProvisionError
-        raise error(
-            "cannot unpack the release",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step=f"Check the free space in {settings.INSTALL_ROOT}, then run the command again.",
-            host=transport.host,
         )

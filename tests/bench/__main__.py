@@ -31,6 +31,7 @@ from tests.bench import (
 )
 from tests.bench.figures import Figures
 from tests.bench.paired import suite as paired
+from tests.bench.simulated_hosts import suite as provisioning_at_size
 
 SUITES = {
     "federation": federation.measure,
@@ -39,6 +40,7 @@ SUITES = {
     "apiserver": apiserver.measure,
     "hand-written": hand_written.measure,
     "provisioning": provisioning.measure,
+    "provisioning-at-size": provisioning_at_size.measure,
     "placement": placement.measure,
     "scheduling": scheduling.measure,
     "claims": claims.measure,

@@ -45,6 +45,12 @@ class StubHost:
         self.address = address_of(number)
         self._number = number
         self._locked = asyncio.Lock()
+        self.received = 0
+        """The bytes of all commands and their input."""
+
+    async def run_session(self, command: str, given: bytes) -> tuple[int, str]:
+        """Return the exit code and output of a command that does not go through the helper."""
+        return 127, ""
 
     async def answer(self, request: Mapping[str, Any]) -> dict[str, Any]:
         if request["op"] == "run":
@@ -112,6 +118,7 @@ async def _serve_helper(host: StubHost, process: "asyncssh.SSHServerProcess[byte
     with contextlib.suppress(asyncio.IncompleteReadError):
         while True:
             length = struct.unpack(">I", await process.stdin.readexactly(4))[0]
+            host.received += 4 + length
             request = json.loads(await process.stdin.readexactly(length))
             if request["op"] == "cancel":
                 running[request["id"]].cancel()
@@ -121,10 +128,10 @@ async def _serve_helper(host: StubHost, process: "asyncssh.SSHServerProcess[byte
         task.cancel()
 
 
-async def serve(count: int, folder: pathlib.Path, port: int) -> None:
+async def serve(stubs: Sequence[StubHost], folder: pathlib.Path, port: int) -> None:
     ensure_key(folder / "host")
     (folder / "authorized").write_text(ensure_key(folder / "client") + "\n")
-    hosts = {one.address: one for one in (StubHost(number) for number in range(count))}
+    hosts = {one.address: one for one in stubs}
 
     async def handle(process: "asyncssh.SSHServerProcess[bytes]") -> None:
         host = hosts[process.get_extra_info("sockname")[0]]
@@ -133,7 +140,11 @@ async def serve(count: int, folder: pathlib.Path, port: int) -> None:
             await _serve_helper(host, process, int(words[3].rpartition("read(")[2].rstrip(")")))
             process.exit(0)
         else:
-            process.exit(127)
+            command, given = process.command or "", await process.stdin.read()
+            host.received += len(command) + len(given)
+            code, out = await host.run_session(command, given)
+            process.stdout.write(out.encode())
+            process.exit(code)
 
     for address in hosts:
         await asyncssh.listen(
@@ -155,7 +166,7 @@ def main() -> None:
     parser.add_argument("folder", type=pathlib.Path)
     parser.add_argument("port", type=int)
     given = parser.parse_args()
-    asyncio.run(serve(given.count, given.folder, given.port))
+    asyncio.run(serve([StubHost(number) for number in range(given.count)], given.folder, given.port))
 
 
 if __name__ == "__main__":

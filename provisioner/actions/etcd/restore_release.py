@@ -10,7 +10,7 @@ from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import units_of
-from provisioner.phases.configure_hosts import configure_hosts, has_files
+from provisioner.phases.configure_hosts import configure_hosts, hosts_with_files
 from provisioner.phases.gather_facts import find_releases, gather_facts, releases_on_all_hosts
 from provisioner.phases.join_nodes import start_node_services, start_runtime
 from provisioner.phases.push_bundle import push_bundle
@@ -77,7 +77,8 @@ class Releasing:
 
     async def _files_installed(self) -> bool:
         await gather_facts(self._run, self._run.spec.hosts)
-        return all(has_files(self._run, host, self._bundle.digest) for host in self._run.spec.hosts)
+        hosts = self._run.spec.hosts
+        return len(hosts_with_files(self._run, hosts, self._bundle.digest)) == len(hosts)
 
     async def _restart(self) -> None:
         await gather_facts(self._run, self._run.spec.hosts)

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import datetime as dt
-import functools
 from collections.abc import Awaitable, Callable, Sequence
 
 from cluster.api import resources
@@ -16,13 +15,13 @@ from provisioner.actions.nodes.plan import plan_addition
 from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, execute_plan
-from provisioner.execution.fan_out import Batcher, raise_together
+from provisioner.execution.fan_out import raise_together
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import RUNTIME_UNITS, units_of
 from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.operations.node_taints import taint_steps
-from provisioner.phases.configure_hosts import configure_hosts, expecting_files, read_recorded, wanted_inputs
+from provisioner.phases.configure_hosts import BatchedFiles, expecting_files
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates
@@ -35,7 +34,7 @@ from provisioner.phases.join_nodes import (
     start_runtime,
     wait_nodes_ready,
 )
-from provisioner.phases.push_bundle import push_bundle
+from provisioner.phases.push_bundle import ReleaseSender, push_bundle
 from provisioner.phases.ship_logs import start_log_shippers
 from provisioner.phases.validate_hosts import validate_hosts
 from provisioner.preflight.results import errors_of, warnings_of
@@ -64,11 +63,12 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
         bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
         run.home.write_record(record)
         steps = taint_steps(client, plan)
-        together = Batcher(functools.partial(configure_hosts, run, bundle.digest))
+        files, sender = BatchedFiles(lambda: run, bundle.digest), ReleaseSender(run, bundle, new)
         for host in new:
-            steps |= Joining(run, bundle, host, client, locks, install=together.take).steps()
+            steps |= Joining(run, bundle, host, client, locks, files=files, sender=sender).steps()
         with run.progress.phase("Add nodes"), ledger.running(f"add {', '.join(host.name for host in new)}"):
-            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
+            async with sender:
+                await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
     return plan
 
 
@@ -84,19 +84,20 @@ class Joining:
         locks: contextlib.AsyncExitStack,
         install_run: Run | None = None,
         *,
-        install: Callable[[HostSpec], Awaitable[None]] | None = None,
+        files: BatchedFiles | None = None,
+        sender: ReleaseSender | None = None,
     ) -> None:
         """
         Args:
             bundle: The release to install.
             install_run: The run whose spec the host's first files are generated from, if it differs from `run`.
-            install: Installs the host's files, when that is batched for several hosts.
+            files, sender: Shared by hosts that join together.
         """
         self._run = run
         self._bundle = bundle
-        self._install_run = install_run or run
         self._host = host
-        self._install = install
+        self._files = files or BatchedFiles(lambda: install_run or run, bundle.digest)
+        self._sender = sender
         self._only = run.narrowed([host])
         self._client = client
         self._locks = locks
@@ -169,23 +170,21 @@ class Joining:
         return self._host.name in ready
 
     async def _push(self) -> None:
-        await push_bundle(self._only, self._bundle, [self._host])
+        if self._sender:
+            await self._sender.send(self._host)
+        else:
+            await push_bundle(self._only, self._bundle, [self._host])
 
     async def _has_release(self) -> bool:
         await self._facts()
         return self._bundle.digest in self._run.facts_of(self._host).releases
 
     async def _install_files(self) -> None:
-        if self._install:
-            await self._install(self._host)
-        else:
-            await configure_hosts(self._install_run, self._bundle.digest, [self._host])
+        await self._files.install(self._host)
 
     async def _has_files(self) -> bool:
         await self._facts()
-        wanted = wanted_inputs(self._install_run, self._bundle.digest)[self._host.name]
-        now = self._run.facts_of(self._host).files_hash
-        return bool(now) and read_recorded(self._run.home).get(self._host.name) == (wanted, now)
+        return await self._files.are_installed(self._host)
 
     async def _runs(self, units: Sequence[str]) -> bool:
         await self._facts()

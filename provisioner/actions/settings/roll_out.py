@@ -25,7 +25,7 @@ from provisioner.phases.connect import locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.health_gate import wait_api, wait_serving
 from provisioner.phases.operator_files import keep_operator_files
-from provisioner.phases.settings.variables import settings_digest
+from provisioner.phases.settings.variables import settings_digests
 from provisioner.phases.start_etcd import restart_member
 from provisioner.run import Run
 
@@ -83,7 +83,7 @@ def with_settings_of(wanted: ClusterSpec, previous: ClusterSpec) -> ClusterSpec:
 
 
 def _settings(run: Run, host: HostSpec) -> tuple[object, ...]:
-    digest = settings_digest(run, host, run.facts_of(host).release)
+    digest = settings_digests(run, [host], run.facts_of(host).release)[host.name]
     return digest, host.labels, set(host.taints) - {CONTROL_PLANE_TAINT}, host.has(Role.ETCD) and run.spec.etcd
 
 

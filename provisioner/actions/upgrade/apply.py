@@ -33,10 +33,11 @@ from provisioner.execution.execute import execute_plan
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.operations.etcd_members import cluster_version
-from provisioner.phases.configure_hosts import has_files
+from provisioner.phases.configure_hosts import hosts_with_files
 from provisioner.phases.connect import locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.join_nodes import require_bird
+from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.start_monitoring import require_prometheus
 from provisioner.releases import begin_upgrade, end_upgrade, keep_release, read_release_state, unpacked_bundle
 from provisioner.run import Run
@@ -101,7 +102,8 @@ async def upgrade(run: Run, bundle: Bundle, options: UpgradeOptions) -> ActionPl
         begin_upgrade(run.home, bundle, back=options.back)
         with run.progress.phase("Upgrade"), ledger.running(f"upgrade to {bundle.digest}"):
             try:
-                await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
+                async with ReleaseSender(run, bundle, run.spec.hosts) as sender:
+                    await execute_plan(plan, work.steps(sender), ledger, on_entry=log_actions(run))
             except ProvisionError as failure:
                 await _roll_back_and_raise(run, bundle.digest, client, before, ledger, failure, etcd_apart=apart)
         if not any(action.id == "pause" for action in plan):
@@ -134,9 +136,9 @@ def needs_upgrade(run: Run, bundle: Bundle) -> bool:
     kept = read_release_state(run.home)
     if kept is None or kept.going_to or kept.current.digest != bundle.digest:
         return True
+    complete = hosts_with_files(run, run.spec.hosts, bundle.digest)
     return not all(
-        is_upgraded(host, run.facts_of(host), bundle.digest, has_files(run, host, bundle.digest))
-        for host in run.spec.hosts
+        is_upgraded(host, run.facts_of(host), bundle.digest, host.name in complete) for host in run.spec.hosts
     )
 
 

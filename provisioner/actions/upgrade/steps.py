@@ -1,6 +1,5 @@
 """Execute and verify each action of an upgrade. `plan` decides their order."""
 
-import asyncio
 import dataclasses
 from collections.abc import Awaitable, Callable
 
@@ -12,11 +11,11 @@ from provisioner.actions.write_files import with_etcd_as_it_runs
 from provisioner.bundle.model import Bundle
 from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import ETCD_UNIT, LOG_SHIPPER_UNIT, HostFacts, units_of
-from provisioner.phases.configure_hosts import configure_hosts, has_files
+from provisioner.phases.configure_hosts import BatchedFiles, configure_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.health_gate import wait_api, wait_serving
 from provisioner.phases.join_nodes import start_node_services, start_runtime
-from provisioner.phases.push_bundle import push_bundle, share_bundle
+from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import restart_member
 from provisioner.phases.start_monitoring import start_monitoring
@@ -45,23 +44,22 @@ class UpgradeSteps:
 
     def __init__(self, run: Run, bundle: Bundle, client: ApiClient, *, etcd_apart: bool, pause_after: str = "") -> None:
         self._run = run
-        self._bundle = bundle
         self._digest = bundle.digest
         self._client = client
         self._etcd_apart = etcd_apart
         self._pause_after = pause_after
-        self._sharing = asyncio.Lock()
+        self._files = BatchedFiles(self._install_run, bundle.digest)
         self._snapshot = False
         self._passed: set[str] = set()
 
-    def steps(self) -> dict[str, Step]:
+    def steps(self, sender: ReleaseSender) -> dict[str, Step]:
         found = {
             "snapshot": Step(self._take_snapshot, self._has_snapshot),
             "pause": Step(self._pause, self._is_paused),
         }
         for host in self._run.spec.hosts:
             table: dict[str, tuple[Callable[[HostSpec], Awaitable[None]], Callable[[HostSpec], Awaitable[bool]]]] = {
-                "release": (self._push, self._has_release),
+                "release": (sender.send, self._has_release),
                 "upgrade": (self._upgrade_with_hook, self._is_upgraded),
                 "gate": (self._gate_with_hook, self._has_passed),
                 "etcd": (self.move_etcd, self._has_moved),
@@ -75,11 +73,6 @@ class UpgradeSteps:
 
     async def _has_snapshot(self) -> bool:
         return self._snapshot
-
-    async def _push(self, host: HostSpec) -> None:
-        async with self._sharing:  # local machines share one copy
-            await share_bundle(self._run, self._bundle)
-        await push_bundle(self._run, self._bundle, [host])
 
     async def _has_release(self, host: HostSpec) -> bool:
         await gather_facts(self._run, [host])
@@ -95,10 +88,9 @@ class UpgradeSteps:
 
     async def upgrade(self, host: HostSpec) -> None:
         """Install the files for the release, then restart the changed services, etcd first."""
-        run = self._install_run()
-        only = run.narrowed([host])
-        await configure_hosts(run, self._digest, [host])
-        await _restart_etcd(run, host)
+        only = self._run.narrowed([host])
+        await self._files.install(host)
+        await _restart_etcd(self._run, host)
         if host.serves_api:
             await start_control_plane(only)
         if host.has(Role.FEDERATION):
@@ -111,7 +103,7 @@ class UpgradeSteps:
 
     async def _is_upgraded(self, host: HostSpec) -> bool:
         await gather_facts(self._run, [host])
-        complete = has_files(self._install_run(), host, self._digest)
+        complete = await self._files.are_installed(host)
         return is_upgraded(host, self._run.facts_of(host), self._digest, complete)
 
     def _install_run(self) -> Run:

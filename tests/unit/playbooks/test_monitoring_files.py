@@ -88,8 +88,8 @@ def test_alerts_and_samples_are_sent_to_the_configured_endpoints() -> None:
 
 
 def test_masters_are_listed_in_a_service_discovery_file() -> None:
-    shared, _ = variables(monitored=True)
-    text = rendered("monitoring", "targets.json.j2", hosts=shared["hanse_cluster"]["monitoring"]["masters"])
+    _, hosts = variables(monitored=True)
+    text = rendered("monitoring", "targets.json.j2", hosts=hosts["prod-1"]["targets"]["masters"])
     assert json.loads(text) == [{"targets": ["10.89.4.11"], "labels": {"instance": "prod-1"}}]
 
 

@@ -30,13 +30,13 @@
         content: "{{ lookup('ansible.builtin.template', 'web.yml.j2') }}"
       # Prometheus reloads these files when hosts are added or removed.
       - path: /etc/kubernetes/monitoring/masters.json
-        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_cluster.monitoring.masters}) }}"
+        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.masters}) }}"
       - path: /etc/kubernetes/monitoring/etcd.json
-        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_cluster.monitoring.etcd}) }}"
+        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.etcd}) }}"
       - path: /etc/kubernetes/monitoring/ingress.json
-        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_cluster.monitoring.ingress}) }}"
+        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.ingress}) }}"
       - path: /etc/kubernetes/monitoring/log_shippers.json
-        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_cluster.monitoring.log_shippers}) }}"
+        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.log_shippers}) }}"
     monitoring_units:
       - name: hanse-prometheus.service
         content: "{{ lookup('ansible.builtin.template', 'hanse-prometheus.service.j2') }}"
