@@ -54,17 +54,17 @@ class Relay:
         Return the name of the host that sent it, or an empty string for the operator's machine. Return None without a
         copy if the hosts cannot reach each other.
         """
-        while self._sources and not self._idle and not self._has_ended:
+        while self._sources and not self._idle and not self._has_ended():
             self._waiting.append(turn := asyncio.get_running_loop().create_future())
             await turn
-        if self._has_ended:
+        if self._has_ended():
             return None
         if host.name not in self._cleaners or self._cleaners[host.name].done():
             self._cleaners[host.name] = asyncio.create_task(self._delete_afterwards(host))
         try:
             if self._idle and (sender := await self._from_host(host)):
                 self._sources += 1
-            elif self._has_ended:
+            elif self._has_ended():
                 return None
             else:
                 sender = ""
@@ -80,13 +80,12 @@ class Relay:
             task.cancel()
         await asyncio.gather(*cleaners.values(), return_exceptions=True)
 
-    @property
     def _has_ended(self) -> bool:
         return self._excess_failures > _TOLERATED_FAILURES
 
     def _wake(self) -> None:
         """Wake only as many hosts as can proceed."""
-        count = len(self._waiting) if self._has_ended else len(self._idle) if self._sources else 1
+        count = len(self._waiting) if self._has_ended() else len(self._idle) if self._sources else 1
         while count and self._waiting:
             if not (turn := self._waiting.popleft()).done():
                 turn.set_result(None)
@@ -106,12 +105,12 @@ class Relay:
         try:
             await self._transfer(sender, host)
         except (TransferFailedError, HostUnreachableError) as error:
-            had_ended = self._has_ended
+            had_ended = self._has_ended()
             self._excess_failures += 1
             self._run.progress.line(
                 f"cannot get the release from {sender.name} ({error.why}); uploading it from this machine", host.name
             )
-            if self._has_ended and not had_ended:
+            if self._has_ended() and not had_ended:
                 self._run.progress.line(
                     "the hosts cannot pass the release on, so it is uploaded to each of them; "
                     f"allow TCP port {PORT} between the hosts to avoid this"

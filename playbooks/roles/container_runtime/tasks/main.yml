@@ -9,10 +9,10 @@
     files: "{{ container_runtime_files + hanse_settings.container_runtime.files }}"
     units:
       - name: containerd.service
-        content: "{{ lookup('ansible.builtin.template', 'containerd.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'containerd.service.j2') }}"
         inputs: "{{ ['/etc/containerd/config.toml'] + hanse_settings.inputs.containerd }}"
       - name: hanse-images.service
-        content: "{{ lookup('ansible.builtin.template', 'hanse-images.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'hanse-images.service.j2') }}"
   vars:
     container_runtime_directories:
       - {path: /etc/containerd}
@@ -20,13 +20,13 @@
       - {path: /etc/cni/net.d}
     container_runtime_files:
       - path: /etc/containerd/config.toml
-        content: "{{ lookup('ansible.builtin.template', 'config.toml.j2') }}"
+        content: "{{ lookup('hanse_template', 'config.toml.j2') }}"
         source: "{{ hanse_settings.containerd.logins }}"
         mode: "{{ '0600' if hanse_settings.containerd.logins else '0644' }}"
       - path: /etc/crictl.yaml
-        content: "{{ lookup('ansible.builtin.template', 'crictl.yaml.j2') }}"
+        content: "{{ lookup('hanse_template', 'crictl.yaml.j2') }}"
         optional: true
       - path: /usr/local/bin/ctr
-        content: "{{ lookup('ansible.builtin.template', 'ctr.j2') }}"
+        content: "{{ lookup('hanse_template', 'ctr.j2') }}"
         mode: "0755"
         optional: true

@@ -14,30 +14,30 @@
     files: "{{ control_plane_files + hanse_settings.control_plane.files }}"
     units:
       - name: kube-apiserver.service
-        content: "{{ lookup('ansible.builtin.template', 'kube-apiserver.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'kube-apiserver.service.j2') }}"
         inputs: "{{ hanse_settings.inputs.apiserver }}"
       - name: kube-controller-manager.service
-        content: "{{ lookup('ansible.builtin.template', 'kube-controller-manager.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'kube-controller-manager.service.j2') }}"
         inputs: [/etc/kubernetes/controller-manager.conf]
       - name: kube-scheduler.service
-        content: "{{ lookup('ansible.builtin.template', 'kube-scheduler.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'kube-scheduler.service.j2') }}"
         inputs: "{{ ['/etc/kubernetes/scheduler.conf'] + hanse_settings.inputs.scheduler }}"
       - name: renew-certificates.service
-        content: "{{ lookup('ansible.builtin.template', 'renew-certificates.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'renew-certificates.service.j2') }}"
       - name: renew-certificates.timer
-        content: "{{ lookup('ansible.builtin.template', 'renew-certificates.timer.j2') }}"
+        content: "{{ lookup('hanse_template', 'renew-certificates.timer.j2') }}"
   vars:
     control_plane_directories:
       - {path: /etc/kubernetes/addons}
       - {path: /etc/kubernetes/addons/hanse}
     control_plane_files:
       - path: /etc/kubernetes/etcd-servers.env
-        content: "{{ lookup('ansible.builtin.template', 'etcd-servers.env.j2') }}"
+        content: "{{ lookup('hanse_template', 'etcd-servers.env.j2') }}"
       - path: /etc/kubernetes/controller-manager.conf
         content: >-
-          {{ lookup('ansible.builtin.template', 'kubeconfig.j2',
+          {{ lookup('hanse_template', 'kubeconfig.j2',
           template_vars={'certificate': 'controller-manager', 'servers': [control_plane_api_server]}) }}
       - path: /etc/kubernetes/scheduler.conf
         content: >-
-          {{ lookup('ansible.builtin.template', 'kubeconfig.j2',
+          {{ lookup('hanse_template', 'kubeconfig.j2',
           template_vars={'certificate': 'scheduler', 'servers': [control_plane_api_server]}) }}

@@ -12,13 +12,13 @@
       - {path: /etc/systemd/system/etcd.service.wants}
     files:
       - path: /etc/kubernetes/etcd.env
-        content: "{{ lookup('ansible.builtin.template', 'etcd.env.j2') }}"
+        content: "{{ lookup('hanse_template', 'etcd.env.j2') }}"
     units:
       - name: etcd.service
-        content: "{{ lookup('ansible.builtin.template', 'etcd.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'etcd.service.j2') }}"
       - name: etcd-snapshot.service
-        content: "{{ lookup('ansible.builtin.template', 'etcd-snapshot.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'etcd-snapshot.service.j2') }}"
         wanted_by: ""
       - name: etcd-snapshot.timer
-        content: "{{ lookup('ansible.builtin.template', 'etcd-snapshot.timer.j2') }}"
+        content: "{{ lookup('hanse_template', 'etcd-snapshot.timer.j2') }}"
         wanted_by: etcd.service

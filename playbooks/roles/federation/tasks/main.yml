@@ -11,20 +11,20 @@
       - {path: "{{ federation_audit_log | dirname }}", mode: "0700", owner: hanse-federation}
     files:
       - path: /etc/kubernetes/authentication.yaml
-        content: "{{ lookup('ansible.builtin.template', 'authentication.yaml.j2') }}"
+        content: "{{ lookup('hanse_template', 'authentication.yaml.j2') }}"
       - path: /etc/kubernetes/audit-policy.yaml
-        content: "{{ lookup('ansible.builtin.template', 'audit-policy.yaml.j2') }}"
+        content: "{{ lookup('hanse_template', 'audit-policy.yaml.j2') }}"
       - path: /etc/kubernetes/federation-controller-manager.conf
         content: >-
-          {{ lookup('ansible.builtin.template', 'kubeconfig.j2',
+          {{ lookup('hanse_template', 'kubeconfig.j2',
           template_vars={'certificate': 'federation-controller-manager', 'servers': [federation_api_server]}) }}
       - path: /etc/kubernetes/federation-dns.conf
         content: >-
-          {{ lookup('ansible.builtin.template', 'kubeconfig.j2',
+          {{ lookup('hanse_template', 'kubeconfig.j2',
           template_vars={'certificate': 'federation-dns', 'servers': federation_api_servers}) }}
       - path: /etc/kubernetes/api-address.conf
         content: >-
-          {{ lookup('ansible.builtin.template', 'kubeconfig.j2',
+          {{ lookup('hanse_template', 'kubeconfig.j2',
           template_vars={'certificate': 'api-address', 'servers': [federation_api_server]}) }}
     units: >-
       {{ federation_units
@@ -33,20 +33,20 @@
   vars:
     federation_units:
       - name: federation-apiserver.service
-        content: "{{ lookup('ansible.builtin.template', 'federation-apiserver.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'federation-apiserver.service.j2') }}"
         inputs: [/etc/kubernetes/audit-policy.yaml, /etc/kubernetes/authentication.yaml]
       - name: federation-controller-manager.service
-        content: "{{ lookup('ansible.builtin.template', 'federation-controller-manager.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'federation-controller-manager.service.j2') }}"
         inputs: [/etc/kubernetes/federation-controller-manager.conf]
     federation_name_server_units:
       - name: federation-dns.service
-        content: "{{ lookup('ansible.builtin.template', 'federation-dns.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'federation-dns.service.j2') }}"
         inputs: [/etc/kubernetes/federation-dns.conf]
       - name: renew-certificates.service
-        content: "{{ lookup('ansible.builtin.template', 'renew-certificates.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'renew-certificates.service.j2') }}"
       - name: renew-certificates.timer
-        content: "{{ lookup('ansible.builtin.template', 'renew-certificates.timer.j2') }}"
+        content: "{{ lookup('hanse_template', 'renew-certificates.timer.j2') }}"
     federation_address_units:
       - name: api-address.service
-        content: "{{ lookup('ansible.builtin.template', 'api-address.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'api-address.service.j2') }}"
         inputs: [/etc/kubernetes/api-address.conf]

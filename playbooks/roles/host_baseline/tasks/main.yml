@@ -14,7 +14,7 @@
       - {path: /etc/kubernetes/pki}
     files:
       - path: /etc/sysctl.d/90-hanse.conf
-        content: "{{ lookup('ansible.builtin.template', 'sysctl.conf.j2') }}"
+        content: "{{ lookup('hanse_template', 'sysctl.conf.j2') }}"
       - path: /etc/modules-load.d/hanse.conf
         content: "{{ (host_baseline_modules if host_baseline_runs_pods else []) | join('\n') }}\n"
     modules: "{{ host_baseline_modules if host_baseline_runs_pods else [] }}"

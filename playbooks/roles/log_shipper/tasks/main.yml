@@ -14,4 +14,4 @@
   vars:
     log_shipper_units:
       - name: log-shipper.service
-        content: "{{ lookup('ansible.builtin.template', 'log-shipper.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'log-shipper.service.j2') }}"

@@ -18,7 +18,7 @@
       - {path: "{{ monitoring_data_dir }}", mode: "0750", owner: hanse-prometheus}
     monitoring_files:
       - path: /etc/kubernetes/monitoring/prometheus.yml
-        content: "{{ lookup('ansible.builtin.template', 'prometheus.yml.j2') }}"
+        content: "{{ lookup('hanse_template', 'prometheus.yml.j2') }}"
         # URLs of other databases may hold passwords.
         owner: hanse-prometheus
         mode: "0600"
@@ -27,19 +27,19 @@
       - path: /etc/kubernetes/monitoring/records.yml
         content: "{{ lookup('ansible.builtin.file', 'records.yml') }}\n"
       - path: /etc/kubernetes/monitoring/web.yml
-        content: "{{ lookup('ansible.builtin.template', 'web.yml.j2') }}"
+        content: "{{ lookup('hanse_template', 'web.yml.j2') }}"
       # Prometheus reloads these files when hosts are added or removed.
       - path: /etc/kubernetes/monitoring/masters.json
-        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.masters}) }}"
+        content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.masters}) }}"
       - path: /etc/kubernetes/monitoring/etcd.json
-        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.etcd}) }}"
+        content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.etcd}) }}"
       - path: /etc/kubernetes/monitoring/ingress.json
-        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.ingress}) }}"
+        content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.ingress}) }}"
       - path: /etc/kubernetes/monitoring/log_shippers.json
-        content: "{{ lookup('ansible.builtin.template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.log_shippers}) }}"
+        content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.log_shippers}) }}"
     monitoring_units:
       - name: hanse-prometheus.service
-        content: "{{ lookup('ansible.builtin.template', 'hanse-prometheus.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'hanse-prometheus.service.j2') }}"
         inputs:
           - /etc/kubernetes/monitoring/prometheus.yml
           - /etc/kubernetes/monitoring/web.yml
@@ -47,4 +47,4 @@
           - /etc/kubernetes/monitoring/records.yml
     monitoring_node_units:
       - name: hanse-node-exporter.service
-        content: "{{ lookup('ansible.builtin.template', 'hanse-node-exporter.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'hanse-node-exporter.service.j2') }}"

@@ -27,50 +27,50 @@
       - {path: /etc/systemd/system/kubepods-.slice.d}
     node_slice_files:
       - path: /etc/systemd/system/kubepods.slice.d/10-hanse.conf
-        content: "{{ lookup('ansible.builtin.template', 'kubepods-slice.conf.j2') }}"
+        content: "{{ lookup('hanse_template', 'kubepods-slice.conf.j2') }}"
       - path: /etc/systemd/system/kubepods-.slice.d/10-hanse.conf
-        content: "{{ lookup('ansible.builtin.template', 'kubepods-slice.conf.j2') }}"
+        content: "{{ lookup('hanse_template', 'kubepods-slice.conf.j2') }}"
     node_network_manager_files:
       - path: /etc/NetworkManager/conf.d/90-hanse.conf
-        content: "{{ lookup('ansible.builtin.template', 'network-manager.conf.j2') }}"
+        content: "{{ lookup('hanse_template', 'network-manager.conf.j2') }}"
     node_files:
       - path: /etc/kubernetes/kubelet.conf
         content: >-
-          {{ lookup('ansible.builtin.template', 'kubeconfig.j2',
+          {{ lookup('hanse_template', 'kubeconfig.j2',
           template_vars={'certificate': 'kubelet-client', 'servers': node_api_servers}) }}
       - path: /etc/kubernetes/kube-proxy.conf
         content: >-
-          {{ lookup('ansible.builtin.template', 'kubeconfig.j2',
+          {{ lookup('hanse_template', 'kubeconfig.j2',
           template_vars={'certificate': 'kube-proxy', 'servers': node_api_servers}) }}
       - path: /etc/kubernetes/cluster-dns.conf
         content: >-
-          {{ lookup('ansible.builtin.template', 'kubeconfig.j2',
+          {{ lookup('hanse_template', 'kubeconfig.j2',
           template_vars={'certificate': 'cluster-dns', 'servers': node_api_servers}) }}
       - path: /var/lib/kubelet/config.yaml
-        content: "{{ lookup('ansible.builtin.template', 'kubelet-config.yaml.j2') }}"
+        content: "{{ lookup('hanse_template', 'kubelet-config.yaml.j2') }}"
     node_units:
       - name: kubelet.service
-        content: "{{ lookup('ansible.builtin.template', 'kubelet.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'kubelet.service.j2') }}"
         inputs: "{{ ['/var/lib/kubelet/config.yaml'] + hanse_settings.inputs.kubelet }}"
       - name: cluster-dns.service
-        content: "{{ lookup('ansible.builtin.template', 'cluster-dns.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'cluster-dns.service.j2') }}"
     node_proxy_units:
       - name: kube-proxy.service
-        content: "{{ lookup('ansible.builtin.template', 'kube-proxy.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'kube-proxy.service.j2') }}"
     node_ingress_files:
       - path: /etc/kubernetes/cluster-ingress.conf
         content: >-
-          {{ lookup('ansible.builtin.template', 'kubeconfig.j2',
+          {{ lookup('hanse_template', 'kubeconfig.j2',
           template_vars={'certificate': 'cluster-ingress', 'servers': node_api_servers}) }}
     node_ingress_units:
       - name: cluster-ingress.service
-        content: "{{ lookup('ansible.builtin.template', 'cluster-ingress.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'cluster-ingress.service.j2') }}"
       - name: ingress-haproxy.service
-        content: "{{ lookup('ansible.builtin.template', 'ingress-haproxy.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'ingress-haproxy.service.j2') }}"
     node_bgp_files:
       - path: /etc/kubernetes/bird.conf
-        content: "{{ lookup('ansible.builtin.template', 'bird.conf.j2') }}"
+        content: "{{ lookup('hanse_template', 'bird.conf.j2') }}"
     node_bgp_units:
       - name: hanse-bird.service
-        content: "{{ lookup('ansible.builtin.template', 'hanse-bird.service.j2') }}"
+        content: "{{ lookup('hanse_template', 'hanse-bird.service.j2') }}"
         inputs: [/etc/kubernetes/bird.conf]
