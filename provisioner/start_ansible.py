@@ -25,6 +25,8 @@ _FIRST_TASK = (
     "ansible.plugins.connection.ssh",
     "ansible.plugins.shell.sh",
     "ansible.plugins.lookup.template",
+    *(f"ansible.plugins.filter.{name}" for name in ("core", "encryption", "mathstuff", "urls", "urlsplit")),
+    *(f"ansible.plugins.test.{name}" for name in ("core", "files", "mathstuff", "uri")),
     "ansible.executor.module_common",
 )
 """Modules that Ansible would otherwise import at its first task, or again in each forked worker."""
@@ -59,7 +61,10 @@ def main() -> None:
 
     for name in _FIRST_TASK:
         importlib.import_module(name)
-    gc.freeze()  # keeps the garbage collector of forked workers from touching, and so copying, these objects
+    importlib.import_module("jinja2").Environment(trim_blocks=True).parse("")  # compiles the lexer's patterns
+    # Keep the garbage collector of a forked worker from touching, and so copying, the inventory and all other objects.
+    gc.freeze()
+    os.register_at_fork(after_in_child=gc.freeze)
     inventory = Path(sys.argv[sys.argv.index("-i") + 1])
     # The parent may have exited before `end_with_parent` was called. Then its terminal has hung up.
     while os.isatty(sys.stdin.fileno()):
