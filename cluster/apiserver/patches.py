@@ -16,7 +16,7 @@ from cluster.machinery.decode import decode_json, decode_yaml, go_kind, media_ty
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.go_printing import format_go_value
 from cluster.machinery.json_document import in_reading_order
-from cluster.machinery.objects import Object, copy_object
+from cluster.machinery.objects import Object, copy_for_update, copy_object
 from cluster.machinery.patches import patched_text
 from cluster.machinery.status_errors import (
     AlreadyExists,
@@ -69,8 +69,10 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
         # Each copy can double the object.
         context.large = any(isinstance(step, dict) and step.get("op") == "copy" for step in document)
 
+    shared = call.kind.strategy.unread_by_status if subresource == "status" and _is_beside_spec(document) else ()
+
     def apply(old: Object) -> Object:
-        result = patched(media, call, copy_object(old), document)
+        result = patched(media, call, copy_for_update(old, shared), document)
 
         def invalid_patch(why: str) -> ApiError:
             unpruned = patched(media, call, copy_object(old), document)  # includes the fields that `normalize` removed
@@ -93,15 +95,19 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
         return await workers.run_if(context.large, call.user, apply, old)
 
     entry = await writer.update(
-        call.kind, call.route.namespace, call.route.name, make, context, subresource=subresource
+        call.kind, call.route.namespace, call.route.name, make, context, subresource=subresource, copy=False
     )
     return entry, 200
+
+
+def _is_beside_spec(document: Any) -> bool:
+    return isinstance(document, dict) and document.keys() <= _BESIDE_SPEC
 
 
 def _normalize(call: Call, result: Object, document: Any) -> list[str]:
     """Normalize a patched object. The spec of a built-in kind is skipped if the patch does not mention it."""
     spec = result.get("spec")
-    is_untouched = spec and not call.kind.custom and isinstance(document, dict) and document.keys() <= _BESIDE_SPEC
+    is_untouched = spec and not call.kind.custom and _is_beside_spec(document)
     if is_untouched:
         result["spec"] = {}
     errors: list[str] = rules.normalize(call.kind.resource, result, call.given_empty)
@@ -146,7 +152,7 @@ def patched(media: str, call: Call, old: Object, document: Any) -> Object:
     elif media == MERGE:
         result = merge_patch.apply(old, document)
     else:
-        result = strategic_merge.apply(call.kind.resource, old, document)
+        result = strategic_merge.apply_in_place(call.kind.resource.shape, old, document)
     if not isinstance(result, dict):
         raise BadRequest(f"the result of the patch is of type {go_kind(result)}, not an object")
     return result
@@ -195,7 +201,9 @@ async def _apply(
 
     while True:
         try:
-            entry = await writer.update(kind, route.namespace, route.name, make, context, subresource=subresource)
+            entry = await writer.update(
+                kind, route.namespace, route.name, make, context, subresource=subresource, copy=False
+            )
             return entry, 200
         except NotFound:
             if subresource:

@@ -191,7 +191,7 @@ class Verbs:
         while True:
             try:
                 entry = await self.writer.update(
-                    call.kind, route.namespace, route.name, make, context, subresource=subresource
+                    call.kind, route.namespace, route.name, make, context, subresource=subresource, copy=False
                 )
                 return self.respond(call, entry)
             except NotFound:

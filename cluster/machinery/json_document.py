@@ -1,6 +1,7 @@
 """Parse JSON, adding the depth limit and duplicate key detection that orjson lacks."""
 
 import json
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, islice
@@ -19,8 +20,7 @@ COLLECTION_LIMIT = 250_000
 _DUPLICATE_LIMIT = 100
 """The maximum number of duplicate keys that are reported, as upstream."""
 
-# Escapes that make counting `":` unreliable.
-_ODD_ESCAPES = (b"\\u0022", b"\\u003a", b"\\u003A")
+_ESCAPED_COLON = re.compile(rb"\\u003[aA]")
 
 
 def load(data: bytes) -> tuple[Any, list[str]]:
@@ -113,11 +113,10 @@ def _duplicate_fields(data: bytes, value: Any) -> list[str]:
     """
     Return an error for each key that occurs twice in one object.
 
-    orjson silently keeps the last value. Its output has one `":` per remaining key, so an equal count in the input
-    proves that there were no duplicates. Only otherwise is the body parsed again with the slower parser that sees all
-    pairs.
+    orjson silently keeps the last value, so a duplicate key removes at least one colon from its output. Only an escaped
+    colon can add one. The body is parsed again, with the slower parser that sees all pairs, only in these two cases.
     """
-    if data.count(b'":') == orjson.dumps(value).count(b'":') and not _has_unusual_syntax(data):
+    if data.count(b":") == orjson.dumps(value).count(b":") and not (b"\\" in data and _ESCAPED_COLON.search(data)):
         return []
     repeated: dict[int, list[str]] = {}
     kept = []
@@ -132,13 +131,6 @@ def _duplicate_fields(data: bytes, value: Any) -> list[str]:
 
     tree = json.loads(data, object_pairs_hook=build)
     return list(islice(_duplicate_paths(tree, "", repeated), _DUPLICATE_LIMIT)) if repeated else []
-
-
-def _has_unusual_syntax(data: bytes) -> bool:
-    """Return whether counting `":` may be unreliable. This is rare and forces the slow, exact check."""
-    if b" :" in data or b"\n:" in data or b"\t:" in data or b"\r:" in data:
-        return True
-    return b"\\u00" in data and any(odd in data for odd in _ODD_ESCAPES)
 
 
 def _duplicate_paths(value: Any, path: str, repeated: dict[int, list[str]]) -> Iterator[str]:

@@ -4,7 +4,7 @@ The in-memory form of API objects: their JSON, as plain dicts and lists.
 Objects in an informer's cache or the store's cache are shared. Copy them with `copy_object` before modifying them.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Any, NamedTuple
 
 import orjson
@@ -31,6 +31,23 @@ def key_of(obj: Object) -> Key:
 def copy_object(obj: Object) -> Object:
     """Return a deep copy. A JSON round trip is seven times faster than copy.deepcopy."""
     copied: Object = orjson.loads(orjson.dumps(obj))
+    return copied
+
+
+def copy_for_update(obj: Object, shared: Collection[str] = ()) -> Object:
+    """
+    Return a deep copy of a stored object, except for the top-level fields in `shared` and the managed field sets.
+
+    The field sets are often half of the object, and are replaced but never modified.
+    """
+    entries = obj["metadata"].get("managedFields")
+    parts = {**obj, **{name: None for name in shared if name in obj}}
+    if entries:
+        parts["metadata"] = {**obj["metadata"], "managedFields": None}
+    copied = copy_object(parts)
+    copied.update({name: obj[name] for name in shared if name in obj})
+    if entries:
+        copied["metadata"]["managedFields"] = [dict(entry) for entry in entries]
     return copied
 
 

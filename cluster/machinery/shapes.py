@@ -25,6 +25,7 @@ _NAMED_FORMATS = {
     "double": "number",
 }
 _SCALARS = {"string": "string", "boolean": "boolean", "integer": "integer", "number": "number"}
+_PLAIN_TYPES: Mapping[str, type] = {"string": str, "boolean": bool, "integer": int}
 
 
 class Field(NamedTuple):
@@ -82,7 +83,9 @@ class Shape:
         "kind",
         "lenient",
         "list_type",
+        "plain_type",
         "preserves",
+        "repeats",
     )
 
     def __init__(self, schema: Mapping[str, Any], resolve: Resolve) -> None:
@@ -93,6 +96,8 @@ class Shape:
         self._always: tuple[tuple[str, Field], ...] | None = None
         self._zero: Object | None = None
         self.kind = _kind(schema)
+        self.plain_type = _PLAIN_TYPES.get(self.kind)
+        """For a string, boolean or integer: its Python type."""
         self.go: str = schema.get("x-go", "")
         """`v1.PodSpec`, `int32`."""
         self.list_type: str = schema.get("x-kubernetes-list-type", "atomic") if self.kind == "list" else ""
@@ -107,6 +112,8 @@ class Shape:
         """Whether unknown fields are preserved."""
         self.lenient = bool(schema.get("x-lenient"))
         """Whether type errors are left to validation, as for custom resources."""
+        self.repeats = self.go == "v1.PodSpec" and not self.lenient
+        """Whether many requests contain the same value of this type, so that results are worth remembering."""
 
     @property
     def fields(self) -> dict[str, Field]:

@@ -11,10 +11,13 @@ import functools
 from collections.abc import Callable
 from typing import Any
 
+import orjson
+
 from cluster.machinery import quantity, timestamps
 from cluster.machinery.given_empty import GivenEmpty
 from cluster.machinery.go_structs import embedding, string_type
 from cluster.machinery.json_document import go_kind
+from cluster.machinery.memo import Memo, content_key
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import ALWAYS, NONNULL, NONZERO, Field, Shape, zero_value
 from cluster.machinery.status_errors import shortened
@@ -28,6 +31,8 @@ _LONG_FORM = 1e21
 """The magnitude from which Go uses exponent notation."""
 _ERROR_LIMIT = 100
 """The maximum number of strict decoding errors per object, as upstream."""
+_canonical_specs: Memo[bytes] = Memo()
+"""The canonical form of Pod specs that had no errors. It is empty if the spec was already canonical."""
 
 Place = tuple["Place", "str | int", "str | Shape"] | None
 """
@@ -164,13 +169,14 @@ def _object(shape: Shape, obj: Object, place: Place, errors: _StrictErrors) -> N
                     errors.append(f'unknown field "{shortened(_path((place, name, shape)))}"')
             elif shape.lenient and type(value) in _NUMBERED:
                 obj[name] = _plain_numbers(value)
-        elif type(value) is str and value and field.shape.kind == "string":
-            continue  # the most frequent case
         elif value is None:
             if not shape.lenient:
                 dropped.append(name)
         else:
-            kept = _value(shape, field.shape, value, (place, name, shape), errors)
+            below = field.shape
+            if value and type(value) is below.plain_type and (type(value) is not int or 0 < value < 2**31):
+                continue  # the most frequent case
+            kept = _value(shape, below, value, (place, name, shape), errors)
             if kept is not value:
                 obj[name] = kept
             if not kept and field.presence != NONNULL and kept != "0" and name != "managedFields":
@@ -186,6 +192,21 @@ def _object(shape: Shape, obj: Object, place: Place, errors: _StrictErrors) -> N
     for name, field in shape.always:
         if name not in obj:
             _add_zero(obj, name, field)
+
+
+def _pod_spec(shape: Shape, spec: Object, place: Place, errors: _StrictErrors) -> Object:
+    """Return the canonical form of a Pod spec, which is usually known from an earlier Pod of the same template."""
+    key = content_key(spec)
+    known = _canonical_specs.get(key)
+    if known is not None:
+        return orjson.loads(known) if known else spec
+    reported = len(errors), len(errors.empty)
+    _object(shape, spec, place, errors)
+    if key and reported == (len(errors), len(errors.empty)) and len(errors) < _ERROR_LIMIT:
+        canonical = orjson.dumps(spec)
+        if len(canonical) < 2 * len(key):  # the memo counts only the size of keys
+            _canonical_specs.put(key, b"" if canonical == key else bytes(memoryview(canonical)))
+    return spec
 
 
 def _add_zero(obj: Object, name: str, field: Field) -> None:
@@ -207,7 +228,7 @@ def _add_zero(obj: Object, name: str, field: Field) -> None:
 
 
 def _value(owner: Shape, shape: Shape, value: Any, location: Place, errors: _StrictErrors) -> Any:
-    """The canonical value; the same object unless a scalar is written differently. `owner` is the innermost struct."""
+    """Return the canonical value, which is usually the same object. `owner` is the innermost struct."""
     kind = shape.kind
     if kind == "string":
         if type(value) is str or shape.lenient:
@@ -215,6 +236,8 @@ def _value(owner: Shape, shape: Shape, value: Any, location: Place, errors: _Str
         raise _mismatch(owner, shape, value, location)
     if kind == "object":
         if type(value) is dict:
+            if shape.repeats:
+                return _pod_spec(shape, value, location, errors)
             _object(shape, value, location, errors)
         elif not shape.lenient:
             raise _mismatch(owner, shape, value, location)
@@ -272,7 +295,11 @@ def _list(owner: Shape, shape: Shape, items: list[Any], location: Place, errors:
                     raise _mismatch(owner, element, item, location)
                 items[index] = ""
         return
+    of_structs = element.kind == "object"
     for index, item in enumerate(items):
+        if of_structs and type(item) is dict:
+            _object(element, item, (location, index, "index"), errors)
+            continue
         if item is None:
             items[index] = _zero_element(element)
             continue
@@ -288,6 +315,8 @@ def _map(owner: Shape, shape: Shape, entries: Object, location: Place, errors: _
             entries[key] = "0" if value is None else _quantity(value, quantity.resource_amount)
         return
     for key, value in entries.items():
+        if type(value) is str and element.plain_type is str:
+            continue
         if value is None:
             entries[key] = _zero_element(element)
             continue

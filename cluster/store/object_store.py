@@ -6,6 +6,7 @@ Used by the registry. See `keys` and `encoding` for the stored form, and `cacher
 
 import asyncio
 import time
+import zlib
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
@@ -266,5 +267,8 @@ class ObjectStore:
 
 
 def _objects_equal(wanted: bytes, current: bytes) -> bool:
-    """Return whether two encoded objects are equal, ignoring key order. Comparing lengths avoids most decoding."""
-    return len(wanted) == len(current) and (wanted == current or orjson.loads(wanted) == orjson.loads(current))
+    """Return whether two encoded objects are equal, ignoring key order."""
+    # Reordering keys changes neither the length nor the sum of the bytes, which is the low half of Adler-32.
+    if len(wanted) != len(current) or zlib.adler32(wanted) & 0xFFFF != zlib.adler32(current) & 0xFFFF:
+        return False
+    return wanted == current or bool(orjson.loads(wanted) == orjson.loads(current))

@@ -24,11 +24,12 @@ def default_pod(pod: Object) -> None:
     default_pod_spec(spec)
     if spec["terminationGracePeriodSeconds"] < 0:
         spec["terminationGracePeriodSeconds"] = 1
-    _sync_pod_ips(child(pod, "status"))
+    default_pod_status(pod)
 
 
-def _sync_pod_ips(status: Object) -> None:
+def default_pod_status(pod: Object) -> None:
     """Keep podIP and podIPs consistent. If they differ, podIP wins, because an older client just wrote it."""
+    status = child(pod, "status")
     address, addresses = status.get("podIP"), status.get("podIPs")
     if address and (not addresses or addresses[0].get("ip") != address):
         status["podIPs"] = [{"ip": address}]

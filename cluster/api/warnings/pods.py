@@ -2,10 +2,12 @@
 
 from collections.abc import Iterable, Iterator
 
+from cluster.api.pod_spec_key import pod_spec_key
 from cluster.api.warnings import node_labels
 from cluster.api.warnings.addresses import of_address
 from cluster.api.warnings.mounted_paths import overlapping
 from cluster.machinery.field_errors import quoted
+from cluster.machinery.memo import Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity
 
@@ -35,12 +37,26 @@ _REQUIRED, _PREFERRED = (
     "requiredDuringSchedulingIgnoredDuringExecution",
     "preferredDuringSchedulingIgnoredDuringExecution",
 )
+_specs_without_warnings: Memo[bool] = Memo()
 
 
 def of_pods(path: str, metadata: Object, spec: Object) -> list[str]:
     """Return the warnings for a Pod or template. `path` is the template's path with a trailing dot, or empty."""
+    annotations, key = metadata.get("annotations") or {}, pod_spec_key(spec)
+    if _specs_without_warnings.get(key):
+        return _of_annotations(path, annotations) + _of_profiles(path, annotations, spec) if annotations else []
+    found = _of_pod(path, annotations, spec)
+    if not found:
+        _specs_without_warnings.put(key, True)
+    return found
+
+
+def _of_annotations(path: str, annotations: Object) -> list[str]:
+    return [f"{path}metadata.annotations[{key}]: {text}" for key, text in _ANNOTATIONS.items() if key in annotations]
+
+
+def _of_pod(path: str, annotations: Object, spec: Object) -> list[str]:
     found: list[str] = []
-    annotations = metadata.get("annotations") or {}
     selected = ((key, node_labels.renamed(key)) for key in sorted(spec.get("nodeSelector") or ()))
     found += [f"{path}spec.nodeSelector[{key}]: {text}" for key, text in selected if text]
     affinity = spec.get("affinity")
@@ -53,9 +69,7 @@ def of_pods(path: str, metadata: Object, spec: Object) -> list[str]:
         if constraint.get("labelSelector") is None:
             found.append(f"{where}.labelSelector: {_NO_SELECTOR}")
     if annotations:
-        found += [
-            f"{path}metadata.annotations[{key}]: {text}" for key, text in _ANNOTATIONS.items() if key in annotations
-        ]
+        found += _of_annotations(path, annotations)
     found += _of_volumes(f"{path}spec.volumes", spec.get("volumes") or ())
     found += _repeated(f"{path}spec.hostAliases", spec.get("hostAliases") or (), "ip")
     secrets = spec.get("imagePullSecrets") or ()

@@ -26,7 +26,7 @@ from cluster.apiserver.registry.strategy import Undo
 from cluster.apiserver.requests import LOOPBACK, Admission, AdmissionRequest, UserInfo
 from cluster.machinery.field_errors import FieldError
 from cluster.machinery.given_empty import GivenEmpty, is_still_unset, restore_empty_values
-from cluster.machinery.objects import Object, copy_object
+from cluster.machinery.objects import Object, copy_for_update, copy_object
 from cluster.machinery.status_errors import (
     ApiError,
     BadRequest,
@@ -137,10 +137,10 @@ def is_large(kind: Kind, data: bytes) -> bool:
     return workers.is_large(data)
 
 
-def _apply_defaults(kind: Kind, new: Object, old: Object | None, context: WriteContext) -> None:
+def _apply_defaults(kind: Kind, new: Object, old: Object | None, context: WriteContext, subresource: str) -> None:
     if context.large and not kind.custom:
         list_lengths.check(kind.resource.shape, new, old)
-    rules.apply_defaults(kind.resource, new)
+    kind.strategy.apply_defaults(new, subresource)
     drop_repeated_owners(new["metadata"], context.warnings)
 
 
@@ -182,7 +182,7 @@ class Writer:
         resource, strategy = kind.resource, kind.strategy
         metadata = obj.setdefault("metadata", {})
         check_namespace(kind, namespace, metadata)
-        await workers.run_if(context.large, context.user, _apply_defaults, kind, obj, None, context)
+        await workers.run_if(context.large, context.user, _apply_defaults, kind, obj, None, context, "")
         strategy.reset_for_create(obj)
         strategy.set_requester(obj, context.user)
         version = metadata.get("resourceVersion") if context.check_creation is None else None
@@ -313,9 +313,13 @@ class Writer:
         *,
         subresource: str = "",
         validate: bool = True,
+        copy: bool = True,
     ) -> Entry:
         """
         Update an object and return the stored entry. `make` receives a copy of the current object.
+
+        Without `copy`, it receives the current object itself, which it must not modify. Its result may
+        share only the parts that the write does not modify either.
 
         Raises NotFound, Conflict or Invalid.
         """
@@ -336,7 +340,8 @@ class Writer:
             await release()
             context.large = context.large or is_large(kind, entry.item)
             old = kind.decode(await kind.converted_entry(entry) if kind.converts else entry)
-            new, undo = await self._changed(kind, namespace, name, old, make, context, subresource, validate=validate)
+            new = await make(copy_for_update(old) if copy else old)
+            undo = await self._prepare_update(kind, namespace, name, old, new, context, subresource, validate=validate)
             metadata = new["metadata"]
             if metadata.get("deletionTimestamp") and not metadata.get("finalizers"):
                 held = kind.strategy.is_held
@@ -376,21 +381,20 @@ class Writer:
                     await kind.strategy.after_delete(ending.obj)
                     return unstored(ending.obj, revision)
 
-    async def _changed(
+    async def _prepare_update(
         self,
         kind: Kind,
         namespace: str,
         name: str,
         old: Object,
-        make: Make,
+        new: Object,
         context: WriteContext,
         subresource: str,
         *,
         validate: bool,
-    ) -> tuple[Object, Undo | None]:
-        """Return the object that replaces `old`, and a callback that releases its allocations."""
+    ) -> Undo | None:
+        """Default, admit and validate `new` in place. Return a callback that releases its allocations."""
         resource, strategy = kind.resource, kind.strategy
-        new = await make(copy_object(old))
         metadata, before = new.setdefault("metadata", {}), old["metadata"]
         check_namespace(kind, namespace, metadata)
         # As upstream, resourceVersion 0 means no precondition.
@@ -402,7 +406,7 @@ class Writer:
             causes = [("FieldValueInvalid", why, "metadata.resourceVersion")]
             raise invalid(resource.group, resource.plural, name, causes)
         keep_metadata(metadata, before)
-        await workers.run_if(context.large, context.user, _apply_defaults, kind, new, old, context)
+        await workers.run_if(context.large, context.user, _apply_defaults, kind, new, old, context, subresource)
         strategy.reset_for_update(new, old, subresource)
         metadata = new["metadata"]
         if context.track_fields:
@@ -447,7 +451,7 @@ class Writer:
             if undo is not None:
                 await undo()
             raise
-        return new, undo
+        return undo
 
     async def delete(
         self, kind: Kind, namespace: str, name: str, options: Object, context: WriteContext

@@ -7,6 +7,7 @@ Source: k8s.io/kubernetes, pkg/registry/core/pod/strategy.go.
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
+from cluster.api.defaults.pod import default_pod_status
 from cluster.api.qos import qos_class
 from cluster.apiserver.registry.disabled_fields import drop_pod_fields
 from cluster.apiserver.registry.strategy import DeletePlan, Strategy, keep
@@ -21,6 +22,13 @@ _TERMS = ("requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSche
 class PodStrategy(Strategy):
     generation = True
     own_status = ("binding", "eviction")
+    unread_by_status = ("spec",)
+
+    def apply_defaults(self, obj: Object, subresource: str) -> None:
+        if subresource in ("status", "binding"):
+            default_pod_status(obj)  # the spec is the stored one, which has its defaults
+        else:
+            super().apply_defaults(obj, subresource)
 
     def reset_for_create(self, obj: Object) -> None:
         obj["status"] = {"phase": "Pending"}

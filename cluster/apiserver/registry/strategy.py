@@ -43,6 +43,8 @@ class Strategy:
     """Whether a status update is prevented from changing labels, annotations, finalizers and owners."""
     own_status: tuple[str, ...] = ()
     """Subresources other than `status` that write the status."""
+    unread_by_status: tuple[str, ...] = ()
+    """Top-level fields that `apply_defaults` leaves alone in a status update, so that they need not be copied."""
     returns_deleted = False
     """Whether a delete returns the object instead of a Status."""
     default_propagation = "Background"
@@ -52,6 +54,9 @@ class Strategy:
     def __init__(self, resource: Resource) -> None:
         self.resource = resource
         self.has_status = resource.subresource("status") is not None
+
+    def apply_defaults(self, obj: Object, subresource: str) -> None:
+        rules.apply_defaults(self.resource, obj)
 
     def reset_for_create(self, obj: Object) -> None:
         """Drop the fields that a client cannot set on create. Runs before managedFields is updated."""

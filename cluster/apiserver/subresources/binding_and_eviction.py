@@ -17,7 +17,7 @@ from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.verbs import Verbs
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, copy_for_update
 from cluster.machinery.status_errors import ApiError, BadRequest, Conflict, TooManyRequests, conflict, invalid
 
 BUDGETS = resources.named("poddisruptionbudgets.policy")
@@ -58,6 +58,7 @@ async def assign(writer: Writer, kind: Kind, namespace: str, name: str, binding:
     labels = metadata.get("labels") or {}
 
     async def make(pod: Object) -> Object:
+        pod = copy_for_update(pod, shared=("spec",))
         spec = pod["spec"]
         if metadata.get("uid") and metadata["uid"] != pod["metadata"]["uid"]:
             raise _binding_conflict(name, f"the binding's UID {metadata['uid']} does not match the pod's UID")
@@ -67,7 +68,7 @@ async def assign(writer: Writer, kind: Kind, namespace: str, name: str, binding:
             raise _binding_conflict(name, f'pod {name} is already assigned to node "{spec["nodeName"]}"')
         if spec.get("schedulingGates"):
             raise _binding_conflict(name, f"pod {name} has non-empty .spec.schedulingGates")
-        spec["nodeName"] = node
+        pod["spec"] = {**spec, "nodeName": node}
         for field, values in (("annotations", added), ("labels", labels)):
             if values:
                 pod["metadata"][field] = {**(pod["metadata"].get(field) or {}), **values}
@@ -76,7 +77,7 @@ async def assign(writer: Writer, kind: Kind, namespace: str, name: str, binding:
         return pod
 
     context.admit = context.track_fields = False
-    await writer.update(kind, namespace, name, make, context, subresource="binding")
+    await writer.update(kind, namespace, name, make, context, subresource="binding", copy=False)
 
 
 def _set_condition(status: Object, condition: Object) -> None:

@@ -25,7 +25,12 @@ _UNKNOWN = Field(ANY)
 def apply(resource: Shaped | Shape, doc: Object, patch: Any) -> Object:
     """The patched document; neither argument is changed. Raises BadRequest for a malformed patch."""
     shape = resource if isinstance(resource, Shape) else resource.shape
-    return _merge_map(shape, copy_object(doc), copy_object(require_map(patch)))
+    return apply_in_place(shape, copy_object(doc), patch)
+
+
+def apply_in_place(shape: Shape, doc: Object, patch: Any) -> Object:
+    """Like `apply`, but the fields of `doc` that the patch mentions may be modified."""
+    return _merge_map(shape, doc, copy_object(require_map(patch)))
 
 
 def _field(shape: Shape, name: str) -> Field:
@@ -54,6 +59,8 @@ def _merge_map(shape: Shape, original: Object, patch: Object) -> Object:
             _delete_values(original, key.removeprefix(_DELETE_VALUES), value)
         elif value is None:
             original.pop(key, None)
+        elif type(value) is not dict and type(value) is not list:
+            original[key] = value
         elif (merged := _merge_value(_field(shape, key), original.get(key), value)) is not None:
             original[key] = merged
         else:
@@ -185,6 +192,8 @@ def _failed(text: str) -> ApiError:
 
 def _hashable(value: Any) -> Hashable:
     """Return a dictionary key that is equal for equal JSON values."""
+    if type(value) is str:
+        return value
     if isinstance(value, dict):
         return frozenset((name, _hashable(child)) for name, child in value.items())
     if isinstance(value, list):

@@ -9,10 +9,13 @@ from typing import Any
 
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.go_printing import format_go_value
+from cluster.machinery.memo import Memo, content_key
 from cluster.machinery.objects import Object
 from cluster.machinery.server_side_apply import field_sets
 from cluster.machinery.shapes import Shape, Shaped
 from cluster.machinery.status_errors import ApiError
+
+_typed_specs: Memo[bool] = Memo()
 
 
 def require_typed(resource: Shaped, applied: Object) -> None:
@@ -50,12 +53,11 @@ def _check(shape: Shape, value: Any, path: str, errors: list[str]) -> None:
             if not isinstance(value, dict):
                 errors.append(f"{path}: expected map, got {_format_value(value)}")
                 return
-            for name, child in value.items():
-                if shape.kind == "object" and name not in shape.fields:
-                    if not shape.preserves:
-                        errors.append(f"{path}.{name}: field not declared in schema")
-                    continue
-                _check(shape.child(name), child, f"{path}.{name}", errors)
+            key, reported = content_key(value) if shape.repeats else None, len(errors)
+            if key is None or not _typed_specs.get(key):
+                _check_fields(shape, value, path, errors)
+                if key is not None and len(errors) == reported:
+                    _typed_specs.put(key, True)
         case "list":
             _check_list(shape, value, path, errors)
         case "string" | "time" | "micro-time" | "bytes":
@@ -73,6 +75,18 @@ def _check(shape: Shape, value: Any, path: str, errors: list[str]) -> None:
             pass
 
 
+def _check_fields(shape: Shape, value: Object, path: str, errors: list[str]) -> None:
+    fields = shape.fields if shape.kind == "object" else None
+    for name, child in value.items():
+        if fields is not None and name not in fields:
+            if not shape.preserves:
+                errors.append(f"{path}.{name}: field not declared in schema")
+            continue
+        below = shape.element if fields is None else fields[name].shape
+        if type(child) is not below.plain_type:
+            _check(below, child, f"{path}.{name}", errors)
+
+
 def _check_list(shape: Shape, value: Any, path: str, errors: list[str]) -> None:
     if not isinstance(value, list):
         got = f"&{{{format_go_value(value)}}}" if isinstance(value, dict) else _format_value(value)
@@ -80,19 +94,21 @@ def _check_list(shape: Shape, value: Any, path: str, errors: list[str]) -> None:
         return
     seen: set[str] = set()
     for index, item in enumerate(value):
-        location = f"{path}[{index}]"
+        key = f"i:{index}"
         if not shape.atomic:
             try:
                 key = field_sets.item_key(shape, item)
             except ValueError as error:
                 errors.append(f"{path}: element {index}: {error}")
                 continue
-            shown = next(field_sets.paths({key: {}}))
             if key in seen:
-                errors.append(f"{path}: duplicate entries for key {shown}")
+                errors.append(f"{path}: duplicate entries for key {field_sets.format_key(key)}")
             seen.add(key)
-            location = path + shown
-        _check(shape.element, item, location, errors)
+        below: list[str] = []
+        _check(shape.element, item, "", below)  # formatting the item's path is slow, so do it only for errors
+        if below:
+            location = path + field_sets.format_key(key)
+            errors += [location + error for error in below]
 
 
 def _format_go_value(value: Any) -> str:

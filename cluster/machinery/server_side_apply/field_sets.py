@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from cluster.machinery.field_errors import quoted
+from cluster.machinery.memo import Memo, content_key
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import ANY, Shape
 
@@ -22,6 +23,9 @@ Node = dict[str, Any] | None
 MEMBER = "."
 _LEAF: FieldSet = {}
 _MISSING: Any = object()
+_sorted_sets: Memo[bool] = Memo()
+_applied_specs: Memo[FieldSet] = Memo(128 << 10)
+_created_specs: Memo[FieldSet] = Memo(128 << 10)
 
 
 def parse(fields: Any) -> FieldSet:
@@ -36,6 +40,17 @@ def parse(fields: Any) -> FieldSet:
         elif below != {}:
             raise ValueError(f"FieldsV1 must be an object, not {type(below).__name__}")
     return fields
+
+
+def parse_sorted(fields: Any) -> FieldSet:
+    """Like `parse`, but the result is sorted. Most objects of a kind have the same few sets, which are checked once."""
+    key = content_key(fields)
+    if _sorted_sets.get(key):
+        found: FieldSet = fields
+        return found
+    if orjson.dumps(parse(fields), option=orjson.OPT_SORT_KEYS) == key:
+        _sorted_sets.put(key, True)
+    return encode(fields)
 
 
 def encode(fields: FieldSet) -> Object:
@@ -79,6 +94,8 @@ def difference(left: FieldSet, right: FieldSet) -> FieldSet:
         other = right.get(key)
         if other is None:
             found[key] = node
+            continue
+        if other == node:
             continue
         rest = _rebuilt(difference(node, other) if node else {}, member=is_member(node) and not is_member(other))
         if rest is not None:
@@ -127,13 +144,14 @@ def paths(fields: FieldSet, prefix: str = "") -> Iterator[str]:
     for key, node in sorted(fields.items()):
         if key == MEMBER:
             continue
-        shown = prefix + _format_key(key)
+        shown = prefix + format_key(key)
         if is_member(node):
             yield shown
         yield from paths(node, shown)
 
 
-def _format_key(key: str) -> str:
+def format_key(key: str) -> str:
+    """Format one path element as errors show it."""
     kind, text = key[:2], key[2:]
     if kind == "f:":
         return f".{text}"
@@ -228,6 +246,13 @@ def members(value: Any, shape: Shape) -> Iterator[tuple[str, Any]]:
 
 def field_set(shape: Shape, value: Any) -> FieldSet:
     """All paths that an applied configuration owns: its leaves, its list items, its empty maps."""
+    if not shape.repeats:
+        return _field_set(shape, value)
+    key = content_key(value)
+    return _applied_specs.get(key) or _applied_specs.put(key, _field_set(shape, value))
+
+
+def _field_set(shape: Shape, value: Any) -> FieldSet:
     found: FieldSet = {}
     for key, child in members(value, shape):
         if (type(child) is not dict and type(child) is not list) or not is_granular(
@@ -264,17 +289,22 @@ def compare(shape: Shape, old: Object, new: Object) -> Comparison:
 
 def _compare_members(shape: Shape, old: Any, new: Any, result: Comparison) -> None:
     """Add the differences between the children of two granular values (or nulls) to `result`."""
-    before = dict(members(old, shape)) if old else {}
-    after = dict(members(new, shape)) if new else {}
-    for key, value in after.items():
-        previous = before.get(key, _MISSING)
+    prefix = "f:" if type(old or new) is dict else ""
+    before, after = old or {}, new or {}
+    if not prefix:
+        before, after = items_by_key(shape, old or []), items_by_key(shape, new or [])
+    for name, value in after.items():
+        previous = before.get(name, _MISSING)
+        if previous is value or (previous == value and type(previous) is type(value)):
+            continue
+        key = prefix + name
         if previous is _MISSING:
             result.added[key] = _full_field_set(descend(shape, key), value)
-        elif previous != value or type(previous) is not type(value):
+        else:
             _compare_changed(descend(shape, key), key, previous, value, result)
-    for key, value in before.items():
-        if key not in after:
-            result.removed[key] = _full_field_set(descend(shape, key), value)
+    for name, value in before.items():
+        if name not in after:
+            result.removed[prefix + name] = _full_field_set(descend(shape, prefix + name), value)
 
 
 def _compare_changed(shape: Shape, key: str, old: Any, new: Any, result: Comparison) -> None:
@@ -285,8 +315,7 @@ def _compare_changed(shape: Shape, key: str, old: Any, new: Any, result: Compari
         if parts and type(new) is Repeated:
             result.removed[key] = parts  # items with duplicate keys are owned as a unit
         return
-    granular = [value for value in (old, new) if value is not None]
-    if not any(granular) or not all(is_granular(shape, value) for value in granular):
+    if not (old or new) or not ((old is None or is_granular(shape, old)) and (new is None or is_granular(shape, new))):
         result.modified[key] = _LEAF
         return
     below = Comparison({}, {}, {})
@@ -332,7 +361,11 @@ def created(shape: Shape, new: Object, left_out: FieldSet, prefixes: FieldSet) -
         if key in prefixes or stripped == _LEAF:
             continue
         below = shape.child(name)
-        if stripped is _MISSING:
+        if below.repeats and name in zero:
+            spec = content_key(value)
+            node = _created_specs.get(spec) or _created_specs.put(spec, _created_part(below, zero[name], value) or {})
+            node = node or None
+        elif stripped is _MISSING:
             node = _created_part(below, zero.get(name, _MISSING), value)
         else:
             before = zero.get(name) or {}
@@ -370,10 +403,10 @@ def _created_part(shape: Shape, zero: Any, value: Any) -> Node:
 
 
 def _sorted_full_field_set(shape: Shape, value: Any) -> FieldSet:
-    """`_full_field_set`, sorted and not shared."""
+    """`_full_field_set`, sorted."""
     if not value or not is_granular(shape, value):
-        return {}
-    node: FieldSet = {MEMBER: {}}
+        return _LEAF
+    node: FieldSet = {MEMBER: _LEAF}
     if type(value) is list:
         items = items_by_key(shape, value)
         for key in sorted(items):
@@ -382,7 +415,7 @@ def _sorted_full_field_set(shape: Shape, value: Any) -> FieldSet:
     for name in sorted(value):
         child = value[name]
         is_leaf = type(child) is not dict and type(child) is not list
-        node[f"f:{name}"] = {} if is_leaf else _sorted_full_field_set(shape.child(name), child)
+        node[f"f:{name}"] = _LEAF if is_leaf else _sorted_full_field_set(shape.child(name), child)
     return node
 
 

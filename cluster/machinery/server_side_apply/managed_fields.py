@@ -98,6 +98,8 @@ class Entry:
     subresource: str = ""
     time: str = ""
     fields: FieldSet = field(default_factory=dict)
+    is_sorted: bool = field(default=False, compare=False)
+    """Whether `fields` can be stored as it is."""
 
     @property
     def identity(self) -> tuple[str, str, str, str]:
@@ -105,13 +107,21 @@ class Entry:
         return self.manager, self.operation, "" if self.operation == APPLY else self.api_version, self.subresource
 
     def owns(self, fields: FieldSet) -> "Entry":
-        return replace(self, fields=fields)
+        if fields == self.fields:
+            return self
+        return Entry(self.manager, self.operation, self.api_version, self.subresource, self.time, fields)
+
+    def at(self, time: str) -> "Entry":
+        return Entry(
+            self.manager, self.operation, self.api_version, self.subresource, time, self.fields, self.is_sorted
+        )
 
     def encode(self) -> Object:
         encoded: Object = {"manager": self.manager, "operation": self.operation, "apiVersion": self.api_version}
         if self.time:
             encoded["time"] = self.time
-        encoded |= {"fieldsType": "FieldsV1", "fieldsV1": field_sets.encode(self.fields)}
+        encoded["fieldsType"] = "FieldsV1"
+        encoded["fieldsV1"] = self.fields if self.is_sorted else field_sets.encode(self.fields)
         if self.subresource:
             encoded["subresource"] = self.subresource
         return encoded
@@ -132,7 +142,7 @@ def decode_entries(raw: Any) -> list[Entry]:
         operation = entry.get("operation")
         if operation not in (APPLY, UPDATE):
             raise ValueError("operation must be `Apply` or `Update`")
-        fields = field_sets.parse(entry.get("fieldsV1") or {})
+        fields = field_sets.parse_sorted(entry.get("fieldsV1") or {})
         found.append(
             Entry(
                 entry.get("manager") or "",
@@ -141,6 +151,7 @@ def decode_entries(raw: Any) -> list[Entry]:
                 entry.get("subresource") or "",
                 entry.get("time") or "",
                 fields,
+                is_sorted=True,
             )
         )
     return found
@@ -237,16 +248,17 @@ def _updated(
     comparison = field_sets.compare(resource.shape, before, after)
     ignored = _reset_fields(resource, subresource)
     taken = field_sets.difference(field_sets.without_prefixes(comparison.taken, ignored), _STRIPPED)
-    lost = field_sets.union(taken, field_sets.without_prefixes(comparison.removed, ignored))
-    kept = [rest for entry in entries if (rest := entry.owns(field_sets.difference(entry.fields, lost))).fields]
-    if not taken:
-        return kept
+    removed = field_sets.without_prefixes(comparison.removed, ignored)
+    lost = field_sets.union(taken, removed)
     own_entry = Entry(manager, UPDATE, resource.api_version, subresource, _text(now), taken)
-    previous = next((entry for entry in kept if entry.identity == own_entry.identity), None)
+    identity = own_entry.identity
+    previous = next((entry for entry in entries if entry.identity == identity), None) if taken else None
+    others = (entry for entry in entries if entry is not previous)
+    kept = [rest for entry in others if (rest := entry.owns(field_sets.difference(entry.fields, lost))).fields]
     if previous is not None:
-        kept.remove(previous)
-        own_entry = own_entry.owns(field_sets.union(previous.fields, taken))
-    return [*kept, own_entry]
+        fields = field_sets.union(field_sets.difference(previous.fields, removed), taken)
+        own_entry = previous.owns(fields).at(own_entry.time)
+    return [*kept, own_entry] if taken else kept
 
 
 def _text(now: Moment) -> str:
@@ -264,6 +276,8 @@ def _reset_fields(resource: Managed, subresource: str) -> FieldSet:
 
 def _capped(entries: list[Entry]) -> list[Entry]:
     """Limit the Update entries to UPDATER_LIMIT by merging the oldest ones of each API version."""
+    if len(entries) <= UPDATER_LIMIT:
+        return entries
     updaters = sorted((e for e in entries if e.operation == UPDATE), key=lambda e: (e.time, orjson.dumps(e.identity)))
     excess = len(updaters) - UPDATER_LIMIT
     buckets: dict[str, list[Entry]] = {}
@@ -379,7 +393,9 @@ def _apply(
     lost = field_sets.union(taken, field_sets.without_prefixes(comparison.removed, ignored))
     kept = [rest for entry in others if (rest := entry.owns(field_sets.difference(entry.fields, lost))).fields]
     if last is not None and merged == live:
-        own_entry = replace(own_entry, time=last.time)
+        own_entry = own_entry.at(last.time)
+    if last is not None and (last.api_version, last.fields) == (own_entry.api_version, owned):
+        own_entry = last.at(own_entry.time)  # already sorted
     return merged, [*kept, own_entry] if own_entry.fields else kept
 
 
@@ -413,10 +429,9 @@ def _require_applicable(resource: Managed, applied: Object) -> None:
 
 
 def _without_entries(obj: Object) -> Object:
-    copied = copy_object(obj)
-    if isinstance(copied.get("metadata"), dict):
-        copied["metadata"].pop("managedFields", None)
-    return copied
+    if isinstance(metadata := obj.get("metadata"), dict):
+        obj = {**obj, "metadata": {name: value for name, value in metadata.items() if name != "managedFields"}}
+    return copy_object(obj)
 
 
 def _came_from_kubectl(resource: Managed, live: Object, conflicts: Sequence[Entry]) -> bool:

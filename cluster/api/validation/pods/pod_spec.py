@@ -4,6 +4,7 @@ Validation of a pod's spec, in pods and in templates.
 Source: k8s.io/kubernetes, pkg/apis/core/validation (ValidatePodSpec), in its order.
 """
 
+from cluster.api.pod_spec_key import pod_spec_key
 from cluster.api.validation.metadata import validate_annotations, validate_labels
 from cluster.api.validation.pods.containers import PodFacts, check_claimed_resources, validate_containers
 from cluster.api.validation.pods.containers_of import every_container
@@ -20,6 +21,7 @@ from cluster.api.validation.resource_amounts import validate_pod_resources, vali
 from cluster.api.validation.rules import Errors, ip_address, listed, mapping, named, one_of, text
 from cluster.api.validation.storage.volumes import validate_volumes
 from cluster.machinery import field_errors, names
+from cluster.machinery.memo import Memo
 from cluster.machinery.objects import Object
 
 RESTART_POLICIES = ("Always", "OnFailure", "Never")
@@ -27,6 +29,8 @@ DNS_POLICIES = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
 _SERVERS_LIMIT, _SEARCH_LIMIT, _SEARCH_CHARACTERS = 3, 32, 2048
 _HOSTNAME_LIMIT = 64
 _OWN_USERS = "when `hostUsers` is false"
+_valid_in_pods: Memo[bool] = Memo()
+_valid_in_templates: Memo[bool] = Memo()
 
 
 def validate_template_metadata(path: str, template: Object) -> Errors:
@@ -54,12 +58,22 @@ def validate_template(path: str, template: Object) -> Errors:
 
 def validate_pod_spec(path: str, spec: Object, *, pod_name: str = "", in_pod: bool = False) -> Errors:
     """
-    Validate a Pod spec.
+    Validate a Pod spec. Valid specs are remembered, so the rules may depend only on the arguments.
 
     Args:
         pod_name: The Pod's name, if known. The claims of ephemeral volumes are named after it.
         in_pod: False for templates, which are validated more leniently.
     """
+    key, valid = pod_spec_key(spec), _valid_in_pods if in_pod else _valid_in_templates
+    if valid.get(key):
+        return []
+    errors = _check_pod_spec(path, spec, pod_name, in_pod=in_pod)
+    if not errors:
+        valid.put(key, True)
+    return errors
+
+
+def _check_pod_spec(path: str, spec: Object, pod_name: str, *, in_pod: bool) -> Errors:
     grace = spec.get("terminationGracePeriodSeconds")
     errors: Errors = [] if grace is not None else [field_errors.required(f"{path}.terminationGracePeriodSeconds")]
     volumes, faults = validate_volumes(listed(spec, "volumes"), f"{path}.volumes", pod_name)
