@@ -12,7 +12,7 @@ import orjson
 
 from cluster.api.resources import Resource
 from cluster.api.structural_schema import paths
-from cluster.api.structural_schema.defaulting import apply_defaults
+from cluster.api.structural_schema.defaulting import apply_defaults, drop_nulls, keywords_of
 from cluster.api.structural_schema.embedded import validate_embedded
 from cluster.api.structural_schema.lists import validate_lists
 from cluster.api.structural_schema.values import Schema, type_name, validate
@@ -55,10 +55,20 @@ class CustomResource(Resource):
     """Some part of the schema has x-kubernetes-validations."""
     terminating: bool = field(default=False, compare=False)
     """Whether the CRD is being deleted, in which case creates are rejected."""
+    _keywords: set[str] = field(init=False, default_factory=set, compare=False, repr=False)
+
+    def _uses(self, keyword: str) -> bool:
+        """Return whether the schema uses a keyword. If not, the pass over the object that handles it is skipped."""
+        if not self._keywords:
+            self._keywords.update(keywords_of(self.schema))
+        return keyword in self._keywords
 
     def complete(self, obj: Object) -> None:
         """Fill in defaults, in place."""
-        apply_defaults(self.schema, obj)
+        if self._uses("default"):
+            apply_defaults(self.schema, obj)
+        else:
+            drop_nulls(self.schema, obj)
 
     def validation_errors(self, obj: Object, old: Object | None = None, subresource: str = "") -> list[FieldError]:
         """Validate an object, except for its metadata. A status update is validated only for its status."""
@@ -67,8 +77,10 @@ class CustomResource(Resource):
         else:
             errors = validate(self.schema, obj) if old is None else validate(self.schema, obj, "", old)
             errors += self._scale_errors(obj, "specReplicasPath", "statusReplicasPath")
-            errors += validate_embedded(self.schema, obj)
-        if old is None or not validate_lists(self.schema, old):  # tolerate already stored duplicates
+            if self._uses("x-kubernetes-embedded-resource"):
+                errors += validate_embedded(self.schema, obj)
+        # Duplicates are tolerated if the stored object already has some.
+        if self._uses("x-kubernetes-list-type") and (old is None or not validate_lists(self.schema, old)):
             errors += validate_lists(self.schema, obj)
         if self.has_rules:
             if any(error.reason in _BLOCKING for error in errors):

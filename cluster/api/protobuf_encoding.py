@@ -55,9 +55,13 @@ def watch_event(event_type: bytes, data: bytes) -> bytes:
 
 def _message(message: str, obj: Object) -> bytes:
     named, inline = _encoders(message)
-    parts = [_field(number, _message(inner, obj)) for number, inner in inline]
-    parts += [named[name](value) for name, value in obj.items() if value is not None and name in named]
-    return b"".join(parts)
+    encoded = b""
+    for number, inner in inline:
+        encoded += _field(number, _message(inner, obj))
+    for name, value in obj.items():
+        if value is not None and name in named:
+            encoded += named[name](value)
+    return encoded
 
 
 @functools.cache
@@ -90,7 +94,7 @@ def _value_encoder(number: int, kind: str) -> _Encode:
 
     def encode(value: Any) -> bytes:
         data = b"" if value is None else content(value)
-        return tag + _varint(len(data)) + data
+        return tag + (_SMALL[len(data)] if len(data) < 0x80 else _varint(len(data))) + data
 
     return encode
 
@@ -118,6 +122,7 @@ def _int_or_string(value: int | str) -> bytes:
     return _integer(1, 1) + _field(3, value.encode()) if isinstance(value, str) else _integer(1, 0) + _integer(2, value)
 
 
+@functools.lru_cache(1024)
 def _time(text: str) -> bytes:
     moment = timestamps.parse_time(text)
     return _integer(1, int(moment.replace(microsecond=0).timestamp())) + _integer(2, moment.microsecond * 1000)

@@ -8,8 +8,8 @@ from typing import Any, Generic, TypeVar
 
 import orjson
 
-KEY_LIMIT = 32 << 10
-"""The size in bytes of the largest input that is remembered."""
+ENTRY_LIMIT = 32 << 10
+"""The size in bytes of the largest entry that is remembered."""
 _ENTRY_OVERHEAD = 128
 
 _Result = TypeVar("_Result")
@@ -24,8 +24,13 @@ def content_key(value: Any) -> bytes | None:
     return None if b"null" in key else key  # NaN and infinity are also encoded as null
 
 
+def trimmed(encoded: bytes) -> bytes:
+    """Return a copy to keep, because orjson's results have spare capacity."""
+    return bytes(memoryview(encoded))
+
+
 class Memo(Generic[_Result]):
-    """Results by key. It is emptied when its keys exceed `capacity` bytes. Worker threads may share it."""
+    """Results by key. It is emptied when its entries exceed `capacity` bytes. Worker threads may share it."""
 
     __slots__ = ("_capacity", "_results", "_size")
 
@@ -40,11 +45,11 @@ class Memo(Generic[_Result]):
         """Return the remembered result, which is shared and must not be modified."""
         return self._results.get(key)
 
-    def put(self, key: bytes | None, result: _Result) -> _Result:
-        """Remember the result, unless the key is None or too large, and return it."""
-        if key is not None and len(key) <= KEY_LIMIT:
+    def put(self, key: bytes | None, result: _Result, size: int = 0) -> _Result:
+        """Remember and return the result. Pass its `size` in bytes if it can be much larger than the key."""
+        if key is not None and len(key) + size <= ENTRY_LIMIT:
             if self._size >= self._capacity:
                 self._results, self._size = {}, 0
-            self._size += len(key) + _ENTRY_OVERHEAD
-            self._results[bytes(memoryview(key))] = result  # a copy, because orjson's results have spare capacity
+            self._size += len(key) + size + _ENTRY_OVERHEAD
+            self._results[trimmed(key)] = result
         return result

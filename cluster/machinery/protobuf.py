@@ -10,10 +10,14 @@ import base64
 import functools
 import struct
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from typing import Any
+
+import orjson
 
 from cluster.machinery import json_document, messages, timestamps
 from cluster.machinery.json_document import DEPTH_LIMIT
+from cluster.machinery.memo import Memo, content_key, trimmed
 from cluster.machinery.messages import MessageField
 from cluster.machinery.objects import Object
 
@@ -22,14 +26,21 @@ _VARINT, _FIXED64, _LENGTH, _FIXED32 = 0, 1, 2, 5
 _UNEXPECTED_END = "unexpected EOF"
 ITEM_LISTS = ("ExtraValue", "Verbs")
 RAW_JSON = ("runtime.RawExtension", "meta.v1.FieldsV1", "apiextensions.v1.JSON")
+_OWN_JSON_FORM = frozenset(
+    {"bytes", "double", "Quantity", "IntOrString", "meta.v1.Time", "meta.v1.MicroTime", "meta.v1.Duration", *RAW_JSON}
+)
+_UNIONS = "apiextensions.v1.JSONSchemaPropsOr"
+_POD_SPEC = "core.v1.PodSpec"
 _ABSENT: Any = object()
+_pod_specs: Memo[bytes] = Memo()
 
 
 class ProtobufError(ValueError):
     """The bytes are not a valid message of this kind."""
 
 
-class _Value(NamedTuple):
+@dataclass(slots=True)
+class _Value:
     """One field as it is on the wire: a number, or the range of its bytes."""
 
     number: int
@@ -83,23 +94,85 @@ def decode_message(message: str, data: bytes, start: int = 0, end: int | None = 
     """A message of the table as a JSON object. Raises ProtobufError."""
     if depth > DEPTH_LIMIT:
         raise ProtobufError("exceeded max depth")
-    fields = _fields_by_number(message)
+    end = len(data) if end is None else end
+    simple_fields = _simple_fields(message)
     found: Object = {}
-    for value in _values(data, start, len(data) if end is None else end):
-        field = fields.get(value.number)
-        if field is None:
-            continue  # unknown field from a newer client; upstream drops it too
-        if field.many == "list":
-            found.setdefault(field.name, []).extend(_items(field.type, data, value, depth))
-        elif field.many == "map":
-            key, item = _map_entry(field.type, data, value, depth)
-            found.setdefault(field.name, {})[key] = item
+    position = start
+    while position < end:
+        tag, start = data[position], position + 1
+        if tag >= 0x80:
+            tag, start = _varint(data, position, end)
+        simple = simple_fields.get(tag)
+        if simple is None or start == end:
+            value = _value_at(data, position, end)
+            position = value.end
+            _add_field(found, _fields_by_number(message).get(value.number), data, value, depth)
+            continue
+        name, kind, is_list, keeps_zero = simple
+        number, start = data[start], start + 1
+        if number >= 0x80:
+            number, start = _varint(data, start - 1, end)
+        decoded: Any
+        if tag & 7 == _VARINT:
+            position, decoded = start, bool(number) if kind == "bool" else number and _to_signed(number, kind)
+        elif (position := start + number) > end:
+            raise ProtobufError(_UNEXPECTED_END)
+        elif kind == "string":
+            decoded = data[start:position].decode("utf-8", "replace")
+        elif kind == _POD_SPEC:
+            decoded = _pod_spec(data[start:position], depth + 1)
         else:
-            decoded = _decode(field.type, data, value, depth)
-            if field.inline:
-                found |= decoded
-            elif decoded is not _ABSENT and (field.pointer or not _is_zero(decoded)):
-                found[field.name] = decoded
+            decoded = decode_message(kind, data, start, position, depth + 1)
+        if is_list:
+            found.setdefault(name, []).append(decoded)
+        elif decoded or keeps_zero:
+            found[name] = decoded
+    return found
+
+
+def _pod_spec(data: bytes, depth: int) -> Object:
+    """Decode a Pod spec, which is usually known from an earlier Pod of the same template."""
+    spec: Object
+    if known := _pod_specs.get(data):
+        spec = orjson.loads(known)
+    else:
+        spec = decode_message(_POD_SPEC, data, depth=depth)
+        if encoded := content_key(spec):
+            _pod_specs.put(data, trimmed(encoded), len(encoded))
+    return spec
+
+
+def _add_field(found: Object, field: MessageField | None, data: bytes, value: _Value, depth: int) -> None:
+    if field is None:
+        return  # unknown field from a newer client; upstream drops it too
+    if field.many == "list":
+        found.setdefault(field.name, []).extend(_items(field.type, data, value, depth))
+    elif field.many == "map":
+        key, item = _map_entry(field.type, data, value, depth)
+        found.setdefault(field.name, {})[key] = item
+    else:
+        decoded = _decode(field.type, data, value, depth)
+        if field.inline:
+            found |= decoded
+        elif decoded is not _ABSENT and (field.pointer or not _is_zero(decoded)):
+            found[field.name] = decoded
+
+
+@functools.cache
+def _simple_fields(message: str) -> dict[int, tuple[str, str, bool, bool]]:
+    """
+    Return the strings, integers, booleans and ordinary messages by tag. `decode_message` reads these without a call.
+
+    Each has its name, its type, whether it is a list, and whether a zero value is kept.
+    """
+    found = {}
+    for field in messages.fields_of(message):
+        kind, is_number = field.type, field.type in ("int32", "int64", "bool")
+        is_special = kind in _OWN_JSON_FORM or kind.rpartition(".")[2] in ITEM_LISTS or kind.startswith(_UNIONS)
+        if field.many != "map" and not field.inline and not is_special:
+            keeps_zero = field.pointer or not (is_number or kind == "string")
+            tag = field.number << 3 | (_VARINT if is_number else _LENGTH)
+            found[tag] = field.name, kind, bool(field.many), keeps_zero
     return found
 
 
@@ -184,7 +257,7 @@ def _decode_message_value(kind: str, data: bytes, value: _Value, depth: int) -> 
         case _:
             pass
     decoded = decode_message(kind, data, start, end, depth + 1)
-    return _union(kind, decoded) if kind.startswith("apiextensions.v1.JSONSchemaPropsOr") else decoded
+    return _union(kind, decoded) if kind.startswith(_UNIONS) else decoded
 
 
 def _union(kind: str, decoded: Object) -> Any:
@@ -258,28 +331,36 @@ def _raw(data: bytes, start: int, end: int) -> Any:
 def _values(data: bytes, position: int, end: int) -> Iterator[_Value]:
     """The fields of a message in their order on the wire. Raises ProtobufError."""
     while position < end:
-        tag, position = _varint(data, position, end)
-        number, wire_type = tag >> 3, tag & 7
-        if number == 0:
-            raise ProtobufError(f"proto: illegal tag {number} (wire type {tag})")
-        integer, start = 0, position
-        if wire_type == _VARINT:
-            integer, position = _varint(data, position, end)
-        elif wire_type == _LENGTH:
-            length, start = _varint(data, position, end)
-            position = start + length
-        elif wire_type == _FIXED64:
-            position += 8
-        elif wire_type == _FIXED32:
-            position += 4
-        else:
-            raise ProtobufError(f"proto: illegal wireType {wire_type}")
-        if position > end:
-            raise ProtobufError(_UNEXPECTED_END)
-        yield _Value(number, wire_type, integer, start, position)
+        value = _value_at(data, position, end)
+        position = value.end
+        yield value
+
+
+def _value_at(data: bytes, position: int, end: int) -> _Value:
+    tag, position = _varint(data, position, end)
+    number, wire_type = tag >> 3, tag & 7
+    if number == 0:
+        raise ProtobufError(f"proto: illegal tag {number} (wire type {tag})")
+    integer, start = 0, position
+    if wire_type == _VARINT:
+        integer, position = _varint(data, position, end)
+    elif wire_type == _LENGTH:
+        length, start = _varint(data, position, end)
+        position = start + length
+    elif wire_type == _FIXED64:
+        position += 8
+    elif wire_type == _FIXED32:
+        position += 4
+    else:
+        raise ProtobufError(f"proto: illegal wireType {wire_type}")
+    if position > end:
+        raise ProtobufError(_UNEXPECTED_END)
+    return _Value(number, wire_type, integer, start, position)
 
 
 def _varint(data: bytes, position: int, end: int) -> tuple[int, int]:
+    if position < end and data[position] < 0x80:
+        return data[position], position + 1
     result = shift = 0
     while True:
         if position >= end:
@@ -296,6 +377,8 @@ def _varint(data: bytes, position: int, end: int) -> tuple[int, int]:
 
 def _to_signed(number: int, kind: str) -> int:
     """Negative numbers are sign-extended to 64 bits, whatever their type."""
+    if number < 2**31:
+        return number
     number &= 2**64 - 1
     if number >= 2**63:
         number -= 2**64

@@ -7,7 +7,9 @@ sigs.k8s.io/json and the Go types of k8s.io/api (omitempty, pointers, custom unm
 """
 
 import binascii
+import contextlib
 import functools
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -17,7 +19,7 @@ from cluster.machinery import quantity, timestamps
 from cluster.machinery.given_empty import GivenEmpty
 from cluster.machinery.go_structs import embedding, string_type
 from cluster.machinery.json_document import go_kind
-from cluster.machinery.memo import Memo, content_key
+from cluster.machinery.memo import Memo, content_key, trimmed
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import ALWAYS, NONNULL, NONZERO, Field, Shape, zero_value
 from cluster.machinery.status_errors import shortened
@@ -27,6 +29,7 @@ _NULLABLE = frozenset({"list", "map"})
 _TERSE = frozenset({"v1.LabelSelector", "v1.LabelSelectorRequirement"})
 """Types that error messages show in serialized form, without empty fields."""
 _NUMBERED = (float, dict, list)
+_MICRO_TIME = re.compile(r"[-0-9]{10}T[:0-9]{8}\.[0-9]{6}Z")
 _LONG_FORM = 1e21
 """The magnitude from which Go uses exponent notation."""
 _ERROR_LIMIT = 100
@@ -204,8 +207,8 @@ def _pod_spec(shape: Shape, spec: Object, place: Place, errors: _StrictErrors) -
     _object(shape, spec, place, errors)
     if key and reported == (len(errors), len(errors.empty)) and len(errors) < _ERROR_LIMIT:
         canonical = orjson.dumps(spec)
-        if len(canonical) < 2 * len(key):  # the memo counts only the size of keys
-            _canonical_specs.put(key, b"" if canonical == key else bytes(memoryview(canonical)))
+        kept = b"" if canonical == key else trimmed(canonical)
+        _canonical_specs.put(key, kept, len(kept))
     return spec
 
 
@@ -402,6 +405,9 @@ def _canonical_time(text: str) -> str:
 
 @functools.lru_cache(maxsize=1024)
 def _canonical_micro_time(text: str) -> str:
+    if _MICRO_TIME.fullmatch(text):  # each heartbeat has a new one, but its second is usually known
+        with contextlib.suppress(TypeMismatchError):
+            return _canonical_time(text[:-8] + "Z")[:-1] + text[-8:]
     try:
         return timestamps.format_micro_time(timestamps.parse_micro_time(text))
     except ValueError as error:

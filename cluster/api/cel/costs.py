@@ -53,7 +53,12 @@ def _both(args: Sequence[Any]) -> int:
 
 
 def _smaller(args: Sequence[Any]) -> int:
-    return _traversal_cost(min(weight(args[0]), weight(args[1])))
+    left, right = args[0], args[1]
+    if type(left) is str and type(right) is str:
+        return math.ceil(min(len(left), len(right)) * PER_CHARACTER)
+    if type(left) is int and type(right) is int:
+        return 1
+    return _traversal_cost(min(weight(left), weight(right)))
 
 
 def _sum(args: Sequence[Any]) -> int:

@@ -50,25 +50,26 @@ TYPES = {
 class Meter:
     """Tracks the cost of one evaluation against its cost limit and deadline."""
 
-    __slots__ = ("_checkpoint", "_deadline", "limit", "used")
+    __slots__ = ("_deadline", "checkpoint", "limit", "used")
 
     def __init__(self, limit: int, deadline: float | None = None) -> None:
         """`deadline` is a `time.thread_time()` value, so time spent waiting for the CPU does not count."""
         self.used, self.limit = 0, limit
         self._deadline = deadline
-        self._checkpoint = limit if deadline is None else min(limit, CHECKPOINT)
+        self.checkpoint = limit if deadline is None else min(limit, CHECKPOINT)
+        """The cost beyond which `check` is due. The most frequent steps compare it themselves, to save a call."""
 
     def spend(self, cost: int) -> None:
         self.used += cost
-        if self.used > self._checkpoint:
-            self._check()
+        if self.used > self.checkpoint:
+            self.check()
 
-    def _check(self) -> None:
+    def check(self) -> None:
         if self.used > self.limit:
             raise CostExceededError(TOO_EXPENSIVE)
         if self._deadline is not None and time.thread_time() > self._deadline:
             raise OutOfTimeError(TOO_EXPENSIVE)
-        self._checkpoint = min(self.limit, self.used + CHECKPOINT)
+        self.checkpoint = min(self.limit, self.used + CHECKPOINT)
 
 
 class Lazy:
@@ -132,7 +133,9 @@ class Interpreter:
         fixed = TYPES.get(name)
 
         def run(frame: Frame, meter: Meter) -> Any:
-            meter.spend(1)
+            meter.used += 1
+            if meter.used > meter.checkpoint:
+                meter.check()
             try:
                 found = frame[name]
             except KeyError:
@@ -150,8 +153,10 @@ class Interpreter:
 
         def run(frame: Frame, meter: Meter) -> Any:
             value = operand(frame, meter)
-            meter.spend(1)
-            return _field(value, name)
+            meter.used += 1
+            if meter.used > meter.checkpoint:
+                meter.check()
+            return value[name] if type(value) is dict and name in value else _field(value, name)
 
         return run
 
@@ -301,7 +306,20 @@ def _call_step(run: Function, cost: costs.Cost, steps: Sequence[Step]) -> Step:
             meter.spend(cost.after(found))
         return found
 
-    return call
+    if len(steps) != 2 or cost.after is not None:
+        return call
+    left, right, price = *steps, cost.before
+
+    def binary(frame: Frame, meter: Meter) -> Any:
+        """`call` for operators, which are most of the calls."""
+        args = left(frame, meter), right(frame, meter)
+        meter.spend(price(args))
+        try:
+            return run(*args)
+        except (TypeError, AttributeError):
+            raise no_overload() from None
+
+    return binary
 
 
 def _junction(steps: Sequence[Step], *, decisive: bool) -> Step:

@@ -26,6 +26,8 @@ def escaped(name: str) -> str:
     """A field's name as an identifier: `my-field` -> `my__dash__field`."""
     if name in _RESERVED:
         return f"__{name}__"
+    if name.isalnum():
+        return name
     text = name.replace("__", "__underscores__")
     return text.replace(".", "__dot__").replace("-", "__dash__").replace("/", "__slash__")
 

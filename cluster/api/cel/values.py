@@ -134,6 +134,8 @@ def equal(left: Any, right: Any) -> bool:
 
 def compare(left: Any, right: Any) -> int:
     """Return -1, 0 or 1. Raises EvaluationError if the values cannot be ordered."""
+    if type(left) is int and type(right) is int:
+        return (left > right) - (left < right)
     if isinstance(left, bool) != isinstance(right, bool):
         raise no_overload()
     numbers = isinstance(left, (int, float)) and isinstance(right, (int, float))

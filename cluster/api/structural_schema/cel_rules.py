@@ -49,7 +49,7 @@ _OLD_SELF = re.compile(r"\boldSelf\b")
 
 def uses_old(rule: str) -> bool:
     """Return whether this is a transition rule, which applies only to updates."""
-    return _OLD_SELF.search(_STRINGS.sub("", rule)) is not None
+    return "oldSelf" in rule and _OLD_SELF.search(_STRINGS.sub("", rule)) is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,7 +240,9 @@ def _check_parts(schema: Schema, value: Any, old: Any, path: str, budget: _Budge
         for name, found in value.items():
             part = properties.get(name)
             if part is not None:
-                yield from _check(part, found, before.get(name, _ABSENT), f"{path}.{name}" if path else name, budget)
+                if KEY in part or isinstance(found, (dict, list)):
+                    below = f"{path}.{name}" if path else name
+                    yield from _check(part, found, before.get(name, _ABSENT), below, budget)
             elif isinstance(rest, dict):
                 yield from _check(rest, found, before.get(name, _ABSENT), f"{path}[{name}]", budget)
     elif isinstance(value, list) and isinstance(items := schema.get("items"), dict):
@@ -307,8 +309,8 @@ def _message(entry: Mapping[str, Any], variables: dict[str, Any], budget: _Budge
 
 def cel_value(schema: Schema, value: Any) -> Any:
     """Convert a value for CEL: escaped field names, timestamps for times, and numbers of the declared type."""
-    if value is None:
-        return None
+    if value is None or (type(value) is str and "format" not in schema):
+        return value
     if isinstance(value, dict):
         properties, rest = schema.get("properties") or {}, schema.get("additionalProperties")
         found: dict[str, Any] = {}

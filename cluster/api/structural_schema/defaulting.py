@@ -7,6 +7,7 @@ Source: k8s.io/apiextensions-apiserver, pkg/apiserver/schema/defaulting.
 from collections.abc import Mapping
 from typing import Any
 
+from cluster.machinery.memo import content_key
 from cluster.machinery.objects import copy_object
 
 Schema = Mapping[str, Any]
@@ -15,15 +16,24 @@ Schema = Mapping[str, Any]
 def apply_defaults(schema: Schema, value: Any) -> None:
     """Apply defaults in place, both to request objects and to objects stored before the schema had defaults."""
     _default(schema, value)
-    _drop_nulls(schema, value)
+    drop_nulls(schema, value)
+
+
+def drop_nulls(schema: Schema, value: Any) -> None:
+    """Remove the nulls from non-nullable fields, in place."""
+    if content_key(value) is None:  # any value that contains a null has no key
+        _drop_nulls(schema, value)
+
+
+def keywords_of(schema: Schema) -> set[str]:
+    """Return the keywords that the schema or the subschemas of its fields and items use."""
+    parts = [*(schema.get("properties") or {}).values(), schema.get("items"), schema.get("additionalProperties")]
+    return set(schema).union(*(keywords_of(part) for part in parts if isinstance(part, dict)))
 
 
 def has_defaults(schema: Schema) -> bool:
     """Return whether the schema or any subschema has a default."""
-    if "default" in schema:
-        return True
-    parts = [*(schema.get("properties") or {}).values(), schema.get("items"), schema.get("additionalProperties")]
-    return any(has_defaults(part) for part in parts if isinstance(part, dict))
+    return "default" in keywords_of(schema)
 
 
 def _is_refused_null(schema: Schema, value: Any) -> bool:

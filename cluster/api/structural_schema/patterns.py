@@ -8,6 +8,8 @@ import functools
 from collections.abc import Callable
 from typing import Any
 
+_CACHED_LENGTH = 400
+
 
 class BadPatternError(ValueError):
     """The string is not a valid RE2 regular expression."""
@@ -16,7 +18,16 @@ class BadPatternError(ValueError):
 def searcher(pattern: str) -> Callable[[str], bool]:
     """Return a predicate that is true if a string contains a match. Raises BadPatternError."""
     compiled = _compile_pattern(pattern)
-    return lambda text: compiled.search(text) is not None
+    return lambda text: (
+        _contains_match(pattern, text)
+        if len(text) + len(pattern) <= _CACHED_LENGTH
+        else compiled.search(text) is not None
+    )
+
+
+@functools.lru_cache(maxsize=1024)  # RE2's Python wrapper is slow, and objects of a kind repeat most of their values
+def _contains_match(pattern: str, text: str) -> bool:
+    return _compile_pattern(pattern).search(text) is not None
 
 
 def finder(pattern: str) -> Callable[[str], list[str]]:

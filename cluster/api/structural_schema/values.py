@@ -41,6 +41,7 @@ class _Absent:
 
 
 _ABSENT = _Absent()
+_PLAIN_KEYWORDS = frozenset({"type", "description", "default", "nullable", "format", "maxLength"})
 
 
 def validate(schema: Schema, value: Any, path: str = "", old: Any = _ABSENT) -> list[FieldError]:
@@ -56,7 +57,7 @@ def validate(schema: Schema, value: Any, path: str = "", old: Any = _ABSENT) -> 
 
 def _check(schema: Schema, value: Any, path: str, old: Any = _ABSENT) -> _Result:
     result = _Result(matches=1)
-    if old is not _ABSENT and same(value, old):
+    if _is_plain_and_valid(schema, value) or (old is not _ABSENT and same(value, old)):
         return result
     errors = result.errors
     types = _types(schema)
@@ -82,6 +83,19 @@ def _check(schema: Schema, value: Any, path: str, old: Any = _ABSENT) -> _Result
     if isinstance(value, dict):
         _check_object(schema, value, path, result, old)
     return result
+
+
+def _is_plain_and_valid(schema: Schema, value: Any) -> bool:
+    """Accept the most frequent values without the full checks: scalars with a type and at most a maximum length."""
+    if not _PLAIN_KEYWORDS.issuperset(schema):
+        return False
+    declared = schema.get("type")
+    if type(value) is str:
+        longest = schema.get("maxLength")
+        return declared == "string" and "format" not in schema and (longest is None or len(value) <= longest)
+    if type(value) is int:
+        return declared == "integer" and -(2**31) <= value < 2**31
+    return type(value) is bool and declared == "boolean"
 
 
 def _types(schema: Schema) -> tuple[str, ...]:

@@ -102,14 +102,14 @@ class AdmissionChain:
     def __init__(self, plugins: Sequence[Plugin], last: Sequence[Plugin] = ()) -> None:
         """Run `last` after `plugins`. ResourceQuota belongs in `last` because it must count the mutated object."""
         self._plugins = (*plugins, *last)
-        self._plugins_by_request: dict[tuple[str, str], tuple[Plugin, ...]] = {}
+        self._plugins_by_request: dict[tuple[str, str, str], tuple[Plugin, ...]] = {}
 
     @property
     def names(self) -> tuple[str, ...]:
         return tuple(plugin.name for plugin in self._plugins)
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        plugins = self._plugins_for(request)
+        plugins = self._plugins_for(request, "mutate")
         for plugin in plugins:
             await plugin.mutate(request)
         again = request.reinvocation
@@ -119,17 +119,20 @@ class AdmissionChain:
                 await plugin.mutate(request)
 
     async def validate(self, request: AdmissionRequest) -> None:
-        for plugin in self._plugins_for(request):
+        for plugin in self._plugins_for(request, "validate"):
             await plugin.validate(request)
 
-    def _plugins_for(self, request: AdmissionRequest) -> tuple[Plugin, ...]:
-        key = (request.resource.qualified, request.operation)
+    def _plugins_for(self, request: AdmissionRequest, phase: str) -> tuple[Plugin, ...]:
+        """Return the plugins that handle the request and override the method `phase`."""
+        key = (request.resource.qualified, request.operation, phase)
         chosen = self._plugins_by_request.get(key)
         if chosen is None:
             chosen = self._plugins_by_request[key] = tuple(
                 plugin
                 for plugin in self._plugins
-                if key[1] in plugin.operations and (plugin.resources is None or key[0] in plugin.resources)
+                if key[1] in plugin.operations
+                and (plugin.resources is None or key[0] in plugin.resources)
+                and getattr(type(plugin), phase) is not getattr(Plugin, phase)
             )
         return chosen
 

@@ -73,6 +73,7 @@ class Database:
     def __init__(self, connection: sqlite3.Connection, quota: int) -> None:
         self._connection = connection
         self._quota = quota
+        self._page_size = self._number("PRAGMA page_size")
         meta = dict(connection.execute("SELECT name, number FROM meta").fetchall())
         self.cluster_id = int(meta["cluster_id"])
         self.compacted = int(meta["compacted"])
@@ -138,7 +139,8 @@ class Database:
 
     def txn(self, request: Any) -> Any:
         """Run a transaction and return a TxnResponse. If StoreError is raised, nothing was applied."""
-        succeeded = all(conditions.holds(compare, self._current(compare.key)) for compare in request.compare)
+        compared = {compare.key: self._current(compare.key) for compare in request.compare}
+        succeeded = all(conditions.holds(compare, compared[compare.key]) for compare in request.compare)
         operations = request.success if succeeded else request.failure
         for read in conditions.check(operations, self.leases, accepts_puts=self.accepts_puts):
             self._check_readable(read)
@@ -147,7 +149,8 @@ class Database:
         for operation in operations:
             response = answer.responses.add()
             if operation.HasField("request_put"):
-                self._put(operation.request_put)
+                key = operation.request_put.key  # no other operation of the transaction can have changed it
+                self._put(operation.request_put, compared[key] if key in compared else self._current(key))
                 response.response_put.SetInParent()
             elif operation.HasField("request_delete_range"):
                 response.response_delete_range.deleted = self._delete(operation.request_delete_range)
@@ -172,7 +175,7 @@ class Database:
         return pb.StatusResponse(
             header=self.header(),
             version=f"embedded, SQLite {sqlite3.sqlite_version}",
-            db_size=self._number("PRAGMA page_count") * self._number("PRAGMA page_size"),
+            db_size=self._number("PRAGMA page_count") * self._page_size,
             db_size_in_use=self.used(),
             leader=1,
         )
@@ -190,11 +193,11 @@ class Database:
     def used(self) -> int:
         """Return the number of bytes in use in the file."""
         free = self._number("PRAGMA freelist_count")
-        return (self._number("PRAGMA page_count") - free) * self._number("PRAGMA page_size")
+        return (self._number("PRAGMA page_count") - free) * self._page_size
 
     @property
     def over_quota(self) -> bool:
-        return self.used() >= self._quota
+        return self._number("PRAGMA page_count") * self._page_size >= self._quota and self.used() >= self._quota
 
     def shrink(self) -> None:
         """
@@ -289,8 +292,7 @@ class Database:
         row = self._connection.execute(_CURRENT, (key,)).fetchone()
         return None if row is None or row[1] == 0 else _key_value(row)
 
-    def _put(self, request: Any) -> None:
-        current = self._current(request.key)
+    def _put(self, request: Any, current: Any | None) -> None:
         self._write(
             request.key,
             request.value,
