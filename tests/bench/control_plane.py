@@ -59,6 +59,18 @@ class Server:
     def certificate(self) -> str:
         return str(self.directory / "apiserver.crt")
 
+    @property
+    def kubeconfig(self) -> Mapping[str, Any]:
+        """The content of the administrator's kubeconfig."""
+        return {
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "bench",
+            "clusters": [{"name": "bench", "cluster": {"server": self.url, "certificate-authority": self.certificate}}],
+            "users": [{"name": "bench", "user": {"token": ADMIN}}],
+            "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "bench"}}],
+        }
+
     def call(self, method: str, path: str, body: Any = None, token: str = ADMIN) -> Any:
         """Send a request and return the decoded response. Raises HTTPError for any status but 2xx."""
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
@@ -146,7 +158,7 @@ def etcd(identity: Path | None = None) -> Iterator[str]:
                 f"--trusted-ca-file={identity / 'ca.crt'}", "--client-cert-auth",
                 f"--cert-file={identity / 'server.crt'}", f"--key-file={identity / 'server.key'}",
             ]  # fmt: skip
-        with open(f"{directory}/log", "wb") as log, _process(argv, log):
+        with open(f"{directory}/log", "wb") as log, running(argv, log):
             _wait(lambda: json.load(urllib.request.urlopen(f"{metrics}/health", timeout=1))["health"] == "true", "etcd")
             yield url
 
@@ -194,7 +206,7 @@ def apiserver(etcd_url: str, profile: Path | None = None, module: str = "cluster
             "--workers=1",
         ]  # fmt: skip
         began = time.monotonic()
-        with (directory / "log").open("wb") as log, _process(argv, log) as process:
+        with (directory / "log").open("wb") as log, running(argv, log) as process:
             server = Server(process.pid, port, directory, 0.0)
             _wait(lambda: _is_ready(server), "the apiserver", pause=0.01)
             server = Server(process.pid, port, directory, time.monotonic() - began)
@@ -239,7 +251,7 @@ def _wait(check: Any, what: str, pause: float = 0.05) -> None:
 
 
 @contextlib.contextmanager
-def _process(argv: list[str], log: Any) -> Iterator["subprocess.Popen[bytes]"]:
+def running(argv: list[str], log: Any) -> Iterator["subprocess.Popen[bytes]"]:
     process = subprocess.Popen(argv, stdout=log, stderr=log)
     try:
         yield process

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.bench import load, scheduling_cycle
-from tests.bench.control_plane import ADMIN, NAMESPACE, Server, apiserver, etcd, put
+from tests.bench.control_plane import NAMESPACE, Server, apiserver, etcd, put
 from tests.bench.figures import Figures, process_cpu_seconds
 
 PODS = 1500
@@ -97,7 +97,7 @@ def _low_priority_pod(number: int) -> dict[str, Any]:
 @contextlib.contextmanager
 def _scheduler(server: Server) -> Iterator["subprocess.Popen[bytes]"]:
     kubeconfig = server.directory / "scheduler.conf"
-    kubeconfig.write_text(json.dumps(_kubeconfig(server)))
+    kubeconfig.write_text(json.dumps(server.kubeconfig))
     argv = [sys.executable, "-m", "cluster.scheduler", f"--kubeconfig={kubeconfig}", "--leader-elect=false"]
     with Path(server.directory, "scheduler.log").open("wb") as log:
         process = subprocess.Popen([*argv, "--secure-port=0"], stdout=log, stderr=log)
@@ -106,17 +106,6 @@ def _scheduler(server: Server) -> Iterator["subprocess.Popen[bytes]"]:
         finally:
             process.terminate()
             process.wait(20)
-
-
-def _kubeconfig(server: Server) -> Mapping[str, Any]:
-    return {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "current-context": "bench",
-        "clusters": [{"name": "bench", "cluster": {"server": server.url, "certificate-authority": server.certificate}}],
-        "users": [{"name": "bench", "user": {"token": ADMIN}}],
-        "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "bench"}}],
-    }
 
 
 def _bind_one(server: Server, spec: Mapping[str, Any]) -> None:
