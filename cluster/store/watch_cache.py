@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from cluster.store.encoding import Entry
 from cluster.store.encryption import UnreadableError
+from cluster.store.packed_entries import pack
 
 ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
 
@@ -20,6 +21,9 @@ RING_MIN_SECONDS = 300
 """Changes younger than this are kept, so that a disconnected client can resume its watch."""
 RING_MIN_EVENTS = 100
 RING_MAX_EVENTS = 50_000
+UNPACKED_EVENTS = 100
+"""The number of newest changes that are not compressed, because a watch that follows a list usually needs them."""
+PACKED_TOGETHER = 32
 
 
 class UnreadableValue(NamedTuple):
@@ -74,6 +78,10 @@ class WatchCache:
         self._entries: dict[str, Entry] = {}
         self._keys: list[str] = []
         self._ring: deque[Change] = deque()
+        self._unpacked: deque[Change] = deque()
+        """The newest changes of the ring, whose old objects have not been compressed yet."""
+        self._origins: dict[Entry, Change] = {}
+        """The other changes of the ring by their entry, until a later change supersedes it."""
         self._complete_since = 0
         self._watchers: dict[int, Deliver] = {}
         self._resets: dict[int, Callable[[], None]] = {}
@@ -188,6 +196,8 @@ class WatchCache:
 
     def _reset(self, revision: int) -> None:
         self._ring.clear()
+        self._unpacked.clear()
+        self._origins.clear()
         self.changes += 1
         self._complete_since = revision
         self.version = revision
@@ -198,11 +208,37 @@ class WatchCache:
         self.changes += 1
         ring = self._ring
         ring.append(change)
+        self._unpacked.append(change)
+        if len(self._unpacked) >= UNPACKED_EVENTS + PACKED_TOGETHER:
+            self._pack([self._unpacked.popleft() for _ in range(PACKED_TOGETHER)])
         while len(ring) > RING_MIN_EVENTS and (
             len(ring) > RING_MAX_EVENTS or change.time - ring[0].time > RING_MIN_SECONDS
         ):
             dropped = ring.popleft()
             dropped.frames.clear()
+            self._origins.pop(dropped.entry, None)
+            if self._unpacked[0] is dropped:
+                self._unpacked.popleft()
             self._complete_since = dropped.revision
         for deliver in tuple(self._watchers.values()):
             deliver(change)
+
+    def _pack(self, changes: list[Change]) -> None:
+        """Compress the objects that these changes replaced or deleted, wherever the ring refers to them."""
+        superseded = []
+        for change in changes:
+            if change.old is not None:
+                superseded.append(change.old)
+            if change.type == DELETED:
+                superseded.append(change.entry)
+        packed = pack(superseded)
+        for change in changes:
+            if change.type == DELETED:
+                change.entry = packed.get(change.entry, change.entry)
+            else:
+                self._origins[change.entry] = change
+            if change.old is not None:
+                origin = self._origins.pop(change.old, None)
+                change.old = packed.get(change.old, change.old)
+                if origin is not None:
+                    origin.entry = change.old

@@ -1,6 +1,11 @@
+import itertools
+import random
+
 import pytest
 
-from cluster.store.encoding import Entry
+from cluster.store import watch_cache
+from cluster.store.encoding import Entry, encode_stored
+from cluster.store.packed_entries import PackedEntry
 from cluster.store.watch_cache import Change, TooOldError, WatchCache
 
 VALUE = b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"%s","namespace":"n","uid":"u"}}'
@@ -51,3 +56,44 @@ def test_similar_objects_share_kind_and_labels() -> None:
     assert one.labels is other.labels
     assert one.labels == {"app": "web"}
     assert one.kind is other.kind
+
+
+def _snapshot(change: Change) -> object:
+    entries = (entry for entry in (change.entry, change.old) if entry is not None)
+    return change.type, [(entry.object_bytes, entry.revision, entry.name, entry.labels) for entry in entries]
+
+
+@pytest.mark.parametrize("limit", [110, 300, 50_000])
+def test_compressed_history_has_the_changes_that_watchers_received(limit: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watch_cache, "RING_MAX_EVENTS", limit)
+    cache, chance = WatchCache("configmaps"), random.Random(1)
+    cache.load({}, 1)
+    received: list[object] = []
+    cache.subscribe(lambda change: received.append(_snapshot(change)), lambda: None)
+    for revision in range(2, 1000):
+        name = f"object-{chance.randrange(60)}"
+        if cache.get("n", name) is not None and chance.random() < 0.2:
+            cache.remove(f"n/{name}", revision)
+            continue
+        metadata = {"name": name, "namespace": "n", "labels": {"at": str(revision)}}
+        data = {"text": "x" * chance.choice([1, 2000, 2000, 20_000])}
+        value = encode_stored({"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata, "data": data})
+        cache.put(f"n/{name}", Entry(value, revision))
+
+    kept = min(limit, len(received))
+    assert [_snapshot(change) for change in cache.changes_since(999 - kept)] == received[-kept:]
+    assert not any(isinstance(entry, PackedEntry) for entry in cache.entries())
+    assert len(cache._origins) + len(cache._unpacked) <= kept
+
+
+def test_history_releases_superseded_objects_and_keeps_their_selectable_fields() -> None:
+    cache = filled()
+    value = VALUE[:-1] % b"a" + b',"data":{"text":"%s"}}' % (b"x" * 2000)
+    for revision in range(5, 305):
+        entry = Entry(value, revision)
+        entry.fields = {"revision": str(revision)}
+        cache.put("n/a", entry)
+    for change, following in itertools.pairwise(cache.changes_since(4)[:150]):
+        assert isinstance(change.entry, PackedEntry)
+        assert following.old is change.entry
+        assert change.entry.fields == {"revision": str(change.revision)}
