@@ -18,6 +18,8 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 
 BURST = 500
 """Pods per pass; same as kube-controller-manager."""
+CONCURRENT_WRITES = 8
+"""Per owner. Each needs its own connection, which costs a TLS handshake and buffers on both sides."""
 
 
 class PodWriter:
@@ -66,12 +68,8 @@ async def slow_start(count: int, write: Callable[[int], Awaitable[object]]) -> t
     while begun < count:
         batch = range(begun, min(begun + size, count))
         begun = batch.stop
-        results = await asyncio.gather(*(write(number) for number in batch), return_exceptions=True)
-        for result in results:
-            if isinstance(result, BaseException) and not isinstance(result, ApiError):
-                raise result
-        failures = [result for result in results if isinstance(result, ApiError)]
-        done += len(results) - len(failures)
+        failures = await _write_all(batch, write)
+        done += len(batch) - len(failures)
         if failures:
             return done, failures[0]
         size *= 2
@@ -80,8 +78,20 @@ async def slow_start(count: int, write: Callable[[int], Awaitable[object]]) -> t
 
 async def delete_all(writer: PodWriter, owner: Object, pods: Sequence[Object]) -> ApiError | None:
     """Delete the Pods concurrently and return the first error."""
-    results = await asyncio.gather(*(writer.delete(owner, pod) for pod in pods), return_exceptions=True)
+    failures = await _write_all(range(len(pods)), lambda number: writer.delete(owner, pods[number]))
+    return failures[0] if failures else None
+
+
+async def _write_all(numbers: range, write: Callable[[int], Awaitable[object]]) -> list[ApiError]:
+    """Call `write` for each number, CONCURRENT_WRITES at a time. Return the ApiErrors, and raise any other error."""
+    slots = asyncio.Semaphore(CONCURRENT_WRITES)
+
+    async def in_turn(number: int) -> None:
+        async with slots:
+            await write(number)
+
+    results = await asyncio.gather(*map(in_turn, numbers), return_exceptions=True)
     for result in results:
         if isinstance(result, BaseException) and not isinstance(result, ApiError):
             raise result
-    return next((result for result in results if isinstance(result, ApiError)), None)
+    return [result for result in results if isinstance(result, ApiError)]

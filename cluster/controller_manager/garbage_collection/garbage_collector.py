@@ -177,7 +177,7 @@ class GarbageCollector:
         def changed(obj: Object) -> None:
             before = self._graph.get(obj["metadata"]["uid"])
             node = self._graph.put(resource, obj)
-            if node.owners or node.waits_for_dependents or node.orphans_dependents:
+            if node.waits_for_dependents or node.orphans_dependents or not self._graph.has_solid_owners(node):
                 self._queue.add(node.uid)
             # A removed reference may unblock the former owner's foreground deletion.
             for owner in before.owners if before is not None else ():
@@ -230,7 +230,7 @@ class GarbageCollector:
             return None
         if node.waits_for_dependents:
             return await self._finish_foreground(node)
-        if node.being_deleted or not node.owners:
+        if node.being_deleted or self._graph.has_solid_owners(node):
             return None
         latest = await self._latest(node)
         if latest is None:

@@ -5,7 +5,6 @@ An owner that no informer has delivered is *virtual* until it is read from the A
 Source: kube-controller-manager, pkg/controller/garbagecollector/graph.go.
 """
 
-import dataclasses
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -14,6 +13,7 @@ from cluster.machinery.objects import Key, Object, key_of
 
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
+_NO_FINALIZERS: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,8 @@ class Node:
 
     def matches_reference(self, owner: OwnerRef, namespace: str) -> bool:
         """Return whether a reference from `namespace` matches this object in all fields, not only the UID."""
-        return dataclasses.replace(owner, blocks=False) == self.reference and self.key.namespace in ("", namespace)
+        own = (self.resource.api_version, self.resource.kind, self.key.name, self.uid)
+        return (owner.api_version, owner.kind, owner.name, owner.uid) == own and self.key.namespace in ("", namespace)
 
     @property
     def waits_for_dependents(self) -> bool:
@@ -76,17 +77,26 @@ class OwnerGraph:
     def dependents(self, uid: str) -> list[Node]:
         return [self._nodes[d] for d in self._dependents.get(uid, ()) if d in self._nodes]
 
+    def has_solid_owners(self, node: Node) -> bool:
+        """Return whether each of the object's owners, if it has any, is in the graph and not waiting for dependents."""
+        for owner in node.owners:
+            known = self._nodes.get(owner.uid)
+            if known is None or known.waits_for_dependents or not known.matches_reference(owner, node.key.namespace):
+                return False
+        return True
+
     def put(self, resource: Resource, obj: Object) -> Node:
         metadata = obj["metadata"]
         uid = metadata["uid"]
         before = self._nodes.get(uid)
+        finalizers = metadata.get("finalizers")
         node = Node(
             uid=uid,
             resource=resource,
             key=key_of(obj),
             owners=owners_of(obj),
             being_deleted=bool(metadata.get("deletionTimestamp")),
-            finalizers=frozenset(metadata.get("finalizers") or ()),
+            finalizers=frozenset(finalizers) if finalizers else _NO_FINALIZERS,
         )
         self._nodes[uid] = node
         if before is not None:

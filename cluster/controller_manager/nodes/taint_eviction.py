@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
-from cluster.controller_manager.context import Context, enqueue_all
+from cluster.controller_manager.context import Context
 from cluster.controller_manager.pod_disruption import TARGET, patch_pod_status, pod_condition
 from cluster.controller_manager.pods import LONGEST_SECONDS, condition
 from cluster.machinery.objects import Key, Object
@@ -61,12 +61,16 @@ class TaintEvictionController:
         self._until: dict[str, datetime.datetime] = {}
         """Each Pod's eviction time. As upstream, extending a toleration does not postpone it."""
         self.controller = Controller("taint-eviction", self.reconcile, workers=8)
-        enqueue_all(self.controller, self._pods)
-        self._pods.add_handler(on_delete=self._pod_deleted)
+        self._pods.add_handler(self._pod_changed, lambda _, new: self._pod_changed(new), self._pod_deleted)
         self._nodes.add_handler(self._node_tainted, self._node_updated)
 
     async def run(self) -> None:
         await self.controller.run()
+
+    def _pod_changed(self, pod: Object) -> None:
+        node = self._nodes.get(Key("", pod["spec"].get("nodeName") or ""))
+        if pod["metadata"]["uid"] in self._since or (node is not None and no_execute(node)):
+            self.controller.enqueue(pod)
 
     def _pod_deleted(self, pod: Object) -> None:
         self._forget(pod["metadata"]["uid"])
