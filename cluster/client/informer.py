@@ -9,13 +9,16 @@ tools/cache/reflector.go.
 """
 
 import asyncio
+import contextlib
 import logging
 import random
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from cluster.api.resources import Resource
+from cluster.client.caching import mutation_detector
+from cluster.client.caching.sharing import SHAREABLE, Sharer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, Gone, TooManyRequests
@@ -49,13 +52,14 @@ class Index:
         self._by_value: dict[str, dict[Key, Object]] = {}
 
     def replace(self, key: Key, old: Object | None, new: Object | None) -> None:
-        before = set(self.values_of(old)) if old is not None else set()
-        after = set(self.values_of(new)) if new is not None else set()
-        for value in before - after:
-            bucket = self._by_value[value]
-            bucket.pop(key, None)
-            if not bucket:
-                del self._by_value[value]
+        before = tuple(self.values_of(old)) if old is not None else ()
+        after = tuple(self.values_of(new)) if new is not None else ()
+        if before and before != after:
+            for value in set(before).difference(after):
+                bucket = self._by_value[value]
+                bucket.pop(key, None)
+                if not bucket:
+                    del self._by_value[value]
         if new is not None:
             for value in after:
                 self._by_value.setdefault(value, {})[key] = new
@@ -82,12 +86,15 @@ class Informer:
         metadata_only: bool = False,
         managed_fields: bool = False,
         keep: Callable[[Object], Object] | None = None,
+        share: bool = False,
         last_backoff: float = LAST_BACKOFF,
     ) -> None:
         """
         `last_backoff` is the maximum retry delay in seconds; lower it only where there are few clients.
 
         `keep` receives complete objects, including managedFields, and must preserve name, uid and resourceVersion.
+
+        `share` lets cached objects share their equal parts, if the resource is one of `SHAREABLE`.
         """
         self.resource = resource
         self._client = client
@@ -97,11 +104,16 @@ class Informer:
         self._metadata_only = metadata_only
         self._managed_fields = managed_fields
         self._keep = keep
+        self._sharer = Sharer() if share and resource.qualified in SHAREABLE else None
+        self._detector = None
+        if mutation_detector.is_enabled():
+            self._detector = mutation_detector.MutationDetector(resource.qualified)
         self._last_backoff = last_backoff
         self._objects: dict[Key, Object] = {}
         self._by_namespace = Index(lambda obj: (key_of(obj).namespace,))
         self._indexes: dict[str, Index] = {}
         self._handlers: list[Handler] = []
+        self._version_handlers: list[Callable[[str], None]] = []
         self._synced = asyncio.Event()
         self._opened = 0.0
         """When the current watch was established, or 0 if it is not."""
@@ -157,10 +169,34 @@ class Informer:
             for obj in list(self._objects.values()):
                 on_add(obj)
 
+    @contextlib.contextmanager
+    def followed(
+        self,
+        on_change: Callable[[Object], None],
+        on_delete: Callable[[Object], None],
+        on_version: Callable[[str], None],
+    ) -> Iterator[None]:
+        """Report later changes during the block. `on_version` gets each `last_version` after the changes up to it."""
+        handler = Handler(on_change, lambda _, new: on_change(new), on_delete)
+        self._handlers.append(handler)
+        self._version_handlers.append(on_version)
+        try:
+            yield
+        finally:
+            self._handlers.remove(handler)
+            self._version_handlers.remove(on_version)
+
     # --- list and watch ------------------------------------------------------------------------------------
 
     async def run(self) -> None:
         """List and watch until cancelled. Failures are logged and retried."""
+        try:
+            await self._keep_current()
+        finally:
+            if self._detector is not None:
+                self._detector.check_all()
+
+    async def _keep_current(self) -> None:
         failures = 0
         while True:
             started = time.monotonic()
@@ -174,7 +210,7 @@ class Informer:
                 failures += 1
             except Gone:
                 log.info("%s: version %s is compacted, listing again", self.resource.qualified, self.last_version)
-                self.last_version = ""
+                self._advance("")
                 failures = 1 if self._watch_was_stable() else failures + 1
                 if failures == 1:
                     continue
@@ -183,7 +219,7 @@ class Informer:
                 level = logging.DEBUG if isinstance(error, TooManyRequests) else logging.WARNING
                 log.log(level, "%s: list or watch failed, retrying: %s", self.resource.qualified, error)
                 if error.http_code not in (429, 503, 504):
-                    self.last_version = ""
+                    self._advance("")
             pause = min(FIRST_BACKOFF * 2.0 ** (failures - 1), self._last_backoff)
             pause *= 1 + random.random()  # noqa: S311  (jitter only)
             self._opened = 0.0
@@ -217,13 +253,14 @@ class Informer:
             kind, api_version = self.resource.kind, self.resource.api_version
             for item in page.get("items") or ():
                 item["kind"], item["apiVersion"] = kind, api_version
-                found[key_of(item)] = self._transform(item)
+                key, obj = self._transform(item)
+                found[key] = obj
             metadata = page.get("metadata") or {}
             continue_ = metadata.get("continue") or ""
             if not continue_:
                 break
         self._replace_all(found)
-        self.last_version = str(metadata.get("resourceVersion") or "")
+        self._advance(str(metadata.get("resourceVersion") or ""))
         self._synced.set()
 
     async def _watch(self) -> bool:
@@ -248,18 +285,27 @@ class Informer:
             if event.type in ("ADDED", "MODIFIED"):
                 if self._metadata_only:
                     event.object["kind"], event.object["apiVersion"] = self.resource.kind, self.resource.api_version
-                self._put(key_of(event.object), self._transform(event.object))
+                self._put(*self._transform(event.object))
             elif event.type == "DELETED":
                 self._remove(key_of(event.object), event.object if self._keep is None else self._keep(event.object))
-            self.last_version = version or self.last_version
+            self._advance(version or self.last_version)
         return received
 
-    def _transform(self, obj: Object) -> Object:
+    def _advance(self, version: str) -> None:
+        self.last_version = version
+        for handler in self._version_handlers:
+            handler(version)
+
+    def _transform(self, obj: Object) -> tuple[Key, Object]:
+        """Return the key of a received object and the form in which it is cached."""
+        key = key_of(obj)
         if self._keep is not None:
-            return self._keep(obj)
-        if not self._managed_fields:
+            obj = self._keep(obj)
+        elif not self._managed_fields:
             obj["metadata"].pop("managedFields", None)
-        return obj
+        if self._sharer is not None:
+            self._sharer.share(obj, self._objects.get(key))
+        return key, obj
 
     def _replace_all(self, found: Mapping[Key, Object]) -> None:
         self.catching_up = True
@@ -300,6 +346,8 @@ class Informer:
                 self._call(handler.on_delete, last if last is not None else old)
 
     def _reindex(self, key: Key, old: Object | None, new: Object | None) -> None:
+        if self._detector is not None:
+            self._detector.replace(key, new)
         self._by_namespace.replace(key, old, new)
         for index in self._indexes.values():
             index.replace(key, old, new)

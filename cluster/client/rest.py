@@ -13,6 +13,7 @@ import aiohttp
 import orjson
 
 from cluster.api.resources import Resource
+from cluster.client.caching.trimming import check_whole
 from cluster.client.server_pool import DISCONNECTED, ServerPool
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import ServiceUnavailable, from_status
@@ -193,6 +194,7 @@ class ApiClient(ServerPool):
         params: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> Object:
+        check_whole(body)
         content = await self.request(
             method, path, params=params, body=None if body is None else orjson.dumps(body), headers=headers
         )

@@ -5,7 +5,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cluster.api.resources import Resource
+from cluster.api.resources import PODS, Resource
+from cluster.client.caching.trimming import RUNTIME_FIELDS, trim_pod
 from cluster.client.controller import Controller
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
@@ -63,19 +64,27 @@ class ManagerSettings:
     """Directory of addon manifests to keep applied."""
 
 
+def trimmed_pod(pod: Object) -> Object:
+    """Remove the fields of a Pod that no controller reads."""
+    return trim_pod(pod, container_fields=RUNTIME_FIELDS, status_fields=("user", "volumeMounts"))
+
+
 class SharedInformers:
     """One informer per resource and selector, created on first request. Request all informers before `run`."""
 
-    def __init__(self, client: ApiClient) -> None:
+    def __init__(self, client: ApiClient, pods: Informer | None = None) -> None:
+        """`pods` replaces the informer of all Pods. It must not be running yet."""
         self._client = client
-        self._informers: dict[str, Informer] = {}
+        self._informers: dict[str, Informer] = {} if pods is None else {PODS.qualified: pods}
 
     def of(self, resource: Resource, *, namespace: str = "", field_selector: str = "") -> Informer:
         name = " ".join(filter(None, (resource.qualified, namespace, field_selector)))
         informer = self._informers.get(name)
         if informer is None:
-            informer = Informer(self._client, resource, namespace=namespace, field_selector=field_selector)
-            self._informers[name] = informer
+            keep = trimmed_pod if resource.qualified == PODS.qualified else None
+            informer = self._informers[name] = Informer(
+                self._client, resource, namespace=namespace, field_selector=field_selector, keep=keep, share=True
+            )
         return informer
 
     def existing(self, resource: Resource) -> Informer | None:

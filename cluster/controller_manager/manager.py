@@ -6,6 +6,7 @@ import logging
 from contextlib import AsyncExitStack
 
 from cluster.client import progress
+from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.catalogue import chosen_controllers
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
@@ -16,7 +17,13 @@ log = logging.getLogger(__name__)
 
 
 async def run_controllers(
-    client: ApiClient, settings: ManagerSettings, *, wanted: str, own_accounts: bool, series: ObjectSeries | None = None
+    client: ApiClient,
+    settings: ManagerSettings,
+    *,
+    wanted: str,
+    own_accounts: bool,
+    series: ObjectSeries | None = None,
+    pods: Informer | None = None,
 ) -> None:
     """
     Run the controllers until cancelled.
@@ -25,9 +32,10 @@ async def run_controllers(
         wanted: The value of --controllers: `*`, or names.
         own_accounts: Run each controller as its own ServiceAccount instead of as `client`.
         series: The exporter of object state metrics, which reads the controllers' informers.
+        pods: An informer of all Pods to run instead of a new one.
     """
     factories = chosen_controllers(wanted, settings)
-    context = Context(client, SharedInformers(client), settings)
+    context = Context(client, SharedInformers(client, pods), settings)
     async with asyncio.TaskGroup() as tasks, AsyncExitStack() as stack:
         contexts = dict.fromkeys(factories, context)
         if own_accounts:

@@ -77,9 +77,9 @@ class Informers:
     """The informers that kube-proxy uses."""
 
     def __init__(self, client: ApiClient, node_name: str) -> None:
-        self.services = Informer(client, resources.SERVICES)
-        self.slices = Informer(client, resources.ENDPOINT_SLICES)
-        self.nodes = Informer(client, resources.NODES)
+        self.services = Informer(client, resources.SERVICES, share=True)
+        self.slices = Informer(client, resources.ENDPOINT_SLICES, share=True)
+        self.nodes = Informer(client, resources.NODES, share=True)
         self.pods = Informer(client, resources.PODS, field_selector=f"spec.nodeName={node_name}")
         self.slices.add_index("by-service", lambda obj: [str(_service_of(obj))])
 

@@ -80,7 +80,7 @@ class Kubelet:
         if client is not None:
             self._pods = Informer(client, resources.PODS, field_selector=f"spec.nodeName={settings.node_name}")
             self._pods.add_handler(self._pod_added, self._pod_updated, self._pod_deleted)
-            self._services = Informer(client, resources.SERVICES)
+            self._services = Informer(client, resources.SERVICES, share=True)
         objects = ApiObjects(client) if client is not None else None
         self._csi, csi_volumes = None, None
         if client is not None and objects is not None:

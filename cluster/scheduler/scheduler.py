@@ -13,6 +13,7 @@ from collections.abc import Coroutine, Sequence
 from typing import Any
 
 from cluster.client.events import EventRecorder
+from cluster.client.informer import Informer
 from cluster.client.metrics import Counter, Gauge, Histogram
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound, ServiceUnavailable
@@ -62,11 +63,14 @@ PENDING = Gauge("scheduler_pending_pods", "Number of pending Pods, by queue.", (
 
 
 class Scheduler:
-    def __init__(self, client: ApiClient, configuration: Configuration | None = None) -> None:
+    def __init__(
+        self, client: ApiClient, configuration: Configuration | None = None, pods: Informer | None = None
+    ) -> None:
+        """`pods` is an informer of the Pods that have not finished, to run instead of a new one."""
         configuration = configuration or Configuration()
         self._client = client
         self.state = ClusterState()
-        self._watches = Watches(client)
+        self._watches = Watches(client, pods)
         selectors, claims = DefaultSelectors(), self._watches.claims()
         self._devices, self._volumes = self._watches.devices(), self._watches.pod_volumes(self.state)
         self._binder = VolumeBinder(client, self._watches.volume_claims.get, self._watches.volumes.get)

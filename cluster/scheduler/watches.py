@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 
 from cluster.api import resources
+from cluster.client.caching.trimming import RUNTIME_FIELDS, TRIMMED, trim_pod
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
@@ -20,6 +21,21 @@ _OWNERS = {
     "ReplicaSet": "replicasets.apps",
     "StatefulSet": "statefulsets.apps",
 }
+_UNREAD_IN_CONTAINERS = RUNTIME_FIELDS | {"env", "envFrom"}
+_UNREAD_IN_STATUSES = frozenset({"containerID", "image", "imageID", "lastState", "state", "user", "volumeMounts"})
+
+
+def trimmed_pod(pod: Object) -> Object:
+    """Remove the fields of a Pod that do not affect scheduling."""
+    spec = pod["spec"]
+    if "volumes" in spec:  # the token volume has a different name in each Pod, so it cannot be shared
+        spec["volumes"] = [volume for volume in spec["volumes"] if "projected" not in volume]
+    return trim_pod(pod, container_fields=_UNREAD_IN_CONTAINERS, status_fields=_UNREAD_IN_STATUSES)
+
+
+def is_unfinished(pod: Object) -> bool:
+    """Return whether the scheduler's informer selects the Pod."""
+    return (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed")
 
 
 def kept(*fields: str) -> Callable[[Object], Object]:
@@ -29,6 +45,7 @@ def kept(*fields: str) -> Callable[[Object], Object]:
         metadata = obj["metadata"]
         names = ("name", "namespace", "uid", "resourceVersion", "annotations", "ownerReferences", "deletionTimestamp")
         return {
+            TRIMMED: True,
             "metadata": {name: metadata[name] for name in names if name in metadata},
             **{name: obj[name] for name in fields if name in obj},
         }
@@ -44,13 +61,15 @@ def _selector(obj: Object) -> Object:
 class Watches:
     """The informers of one scheduler."""
 
-    def __init__(self, client: ApiClient) -> None:
+    def __init__(self, client: ApiClient, pods: Informer | None = None) -> None:
         def of(name: str, keep: Callable[[Object], Object] | None = None) -> Informer:
             return Informer(client, resources.named(name), keep=keep)
 
         alive = "status.phase!=Succeeded,status.phase!=Failed"
-        self.nodes = Informer(client, resources.NODES)
-        self.pods = Informer(client, resources.PODS, field_selector=alive)
+        self.nodes = Informer(client, resources.NODES, share=True)
+        if pods is None:
+            pods = Informer(client, resources.PODS, field_selector=alive, keep=trimmed_pod, share=True)
+        self.pods = pods
         self.namespaces = Informer(client, resources.NAMESPACES, metadata_only=True)
         self.budgets = of("poddisruptionbudgets.policy")
         self.services = of("services", _selector)

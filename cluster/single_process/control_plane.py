@@ -2,7 +2,7 @@
 Run the API server, controller manager and scheduler in one process, on an embedded store instead of etcd.
 
 The components are the same as on a master and use the API over loopback. There is one of each, so there is no leader
-election.
+election. They share one watch of Pods, so that each Pod is decoded and cached once.
 """
 
 import asyncio
@@ -21,7 +21,9 @@ from urllib.parse import quote
 import orjson
 
 from cluster import settings
+from cluster.api.resources import PODS
 from cluster.apiserver.flags import options
+from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.process.atomic_file import write_atomically
@@ -35,6 +37,7 @@ from cluster.single_process.identity import (
     ensure_front_proxy,
     ensure_identity,
 )
+from cluster.single_process.mirror import Mirror
 from cluster.single_process.readiness import enabled_controllers, until_ready
 
 log = logging.getLogger(__name__)
@@ -197,6 +200,9 @@ async def _running_parts(url: str, identity: Identity, wanted: Settings) -> Asyn
         async def client(user: str, agent: str) -> ApiClient:
             return await stack.enter_async_context(_client(url, identity, user, agent))
 
+        pods = Informer(await client(ADMIN, "hanse-cluster"), PODS, share=True)
+        if wanted.controllers or wanted.scheduler or wanted.hollow_nodes:
+            parts.append(("pod informer", pods.run))
         if wanted.controllers:
             await asyncio.to_thread(importlib.import_module, "cluster.controller_manager.manager")
             from cluster.controller_manager.context import ManagerSettings
@@ -212,19 +218,20 @@ async def _running_parts(url: str, identity: Identity, wanted: Settings) -> Asyn
             )
             manager = await client(CONTROLLER_MANAGER, "kube-controller-manager")
             run = functools.partial(run_controllers, manager, managed, wanted=wanted.controllers, own_accounts=True)
-            parts.append(("controllers", run))
+            parts.append(("controllers", lambda: run(pods=Mirror(pods))))
         if wanted.scheduler:
             await asyncio.to_thread(importlib.import_module, "cluster.scheduler.scheduler")
             from cluster.scheduler.scheduler import Scheduler
+            from cluster.scheduler.watches import is_unfinished
 
             scheduler = await client(SCHEDULER, "kube-scheduler")
-            parts.append(("scheduler", lambda: Scheduler(scheduler).run()))
+            parts.append(("scheduler", lambda: Scheduler(scheduler, pods=Mirror(pods, is_unfinished)).run()))
         if wanted.hollow_nodes:
             from cluster.single_process.hollow_nodes import HollowNodes
 
             nodes = await client(NODES, "hollow-nodes")
             hollow = functools.partial(HollowNodes, nodes, wanted.hollow_nodes, wanted.hollow_job_seconds)
-            parts.append(("hollow nodes", lambda: hollow().run()))
+            parts.append(("hollow nodes", lambda: hollow(Mirror(pods)).run()))
         tasks = [asyncio.create_task(keep_running(name, part), name=name) for name, part in parts]
         try:
             yield

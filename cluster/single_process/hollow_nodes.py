@@ -48,16 +48,19 @@ class _Running:
 class HollowNodes:
     """The simulated Nodes node-1, node-2, … Call `register` once, then start `run` in a task."""
 
-    def __init__(self, client: ApiClient, number: int, job_seconds: float = DEFAULT_RUN_SECONDS) -> None:
+    def __init__(
+        self, client: ApiClient, number: int, job_seconds: float = DEFAULT_RUN_SECONDS, pods: Informer | None = None
+    ) -> None:
+        """`pods` is an informer of all Pods, with all their fields, to run instead of a new one."""
         self._job_seconds = job_seconds
         self._client = client
         self._indexes = {f"node-{index + 1}": index for index in range(number)}
         self._pod_cidrs: dict[str, str] = {}
         self._running: dict[str, _Running] = {}
         self._used_ips: set[str] = set()
-        self._pods = Informer(client, resources.PODS)
+        self._pods = Informer(client, resources.PODS, share=True) if pods is None else pods
         self._controller = Controller("hollow-nodes", self._reconcile)
-        self._pods.add_handler(self._added, lambda _, new: self._controller.enqueue(new), self._release)
+        self._pods.add_handler(self._added, lambda _, new: self._enqueue(new), self._release)
 
     async def register(self, kubelet_port: int = 0) -> None:
         """Create the Nodes and mark them Ready. Raises ApiError."""
@@ -115,7 +118,11 @@ class HollowNodes:
             started = dt.datetime.fromisoformat(status["startTime"]).timestamp()
             self._running[uid_of(pod)] = _Running(status["podIP"], started)
             self._used_ips.add(status["podIP"])
-        self._controller.enqueue(pod)
+        self._enqueue(pod)
+
+    def _enqueue(self, pod: Object) -> None:
+        if pod["spec"].get("nodeName") in self._indexes:
+            self._controller.enqueue(pod)
 
     def _release(self, pod: Object) -> None:
         if (running := self._running.pop(uid_of(pod), None)) is not None:

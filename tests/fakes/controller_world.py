@@ -2,9 +2,11 @@
 
 import asyncio
 import contextlib
+import os
 from collections.abc import AsyncIterator
 from unittest import mock
 
+from cluster.client.caching import mutation_detector
 from cluster.controller_manager import manager
 from cluster.controller_manager.context import ManagerSettings
 from cluster.controller_manager.credentials import account_of
@@ -21,8 +23,10 @@ async def managed(
 ) -> AsyncIterator[MemoryClient]:
     """Run the given controllers, each as its own account, until the block exits or their client dies."""
     client = MemoryClient(api, faults, "system:kube-controller-manager")
-    with mock.patch.object(
-        manager, "controller_credentials", lambda client, _: contextlib.nullcontext(_Credentials(client))
+    mutations = len(mutation_detector.detected)
+    with (
+        mock.patch.object(manager, "controller_credentials", lambda one, _: contextlib.nullcontext(_Credentials(one))),
+        mock.patch.dict(os.environ, {mutation_detector.VARIABLE: "1"}),
     ):
         running = asyncio.ensure_future(
             run_controllers(client, settings or ManagerSettings(), wanted=controllers, own_accounts=True)  # type: ignore[arg-type]
@@ -36,6 +40,7 @@ async def managed(
         running.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await running
+    assert not mutation_detector.detected[mutations:]
 
 
 class _Credentials:

@@ -22,6 +22,7 @@ from cluster.apiserver.custom_resources.strategy import DefinitionStrategy
 from cluster.apiserver.registry.generic import WriteContext, Writer
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.strategies import strategy_for
+from cluster.client.caching.trimming import check_whole
 from cluster.client.rest import WatchEvent
 from cluster.machinery.field_selectors import FieldSelector
 from cluster.machinery.labels import Selector
@@ -259,6 +260,7 @@ class MemoryClient:
     async def create(
         self, resource: Resource, obj: Object, *, namespace: str = "", subresource: str = "", name: str = "", **_: Any
     ) -> Object:
+        check_whole(obj)
         self._authorize("create", resource, key_of(obj).namespace, name, subresource)
         if subresource == "binding":
 
@@ -275,6 +277,7 @@ class MemoryClient:
         return await self._wrote("create", resource, made["metadata"]["name"], made)
 
     async def update(self, resource: Resource, obj: Object, *, subresource: str = "") -> Object:
+        check_whole(obj)
         self._authorize("update", resource, *key_of(obj), subresource)
         before = self.api.store.revision
         written = await self.api.update(resource, obj, subresource)

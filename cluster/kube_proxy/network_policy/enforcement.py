@@ -170,7 +170,7 @@ class PolicyEnforcer:
 
     async def _enforce(self) -> None:
         """Enforce the policies until none is left."""
-        pods = Informer(self._client, resources.PODS, keep=trimmed)
+        pods = Informer(self._client, resources.PODS, keep=trimmed, share=True)
         namespaces = Informer(self._client, resources.NAMESPACES, metadata_only=True)
         watching = [asyncio.create_task(informer.run()) for informer in (pods, namespaces)]
         try:
