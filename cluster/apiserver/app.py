@@ -13,6 +13,7 @@ from aiohttp import web
 
 from cluster.api.resources import NODES, PODS, Resource
 from cluster.apiserver import security, serving_certificate
+from cluster.apiserver.accepting import Acceptor
 from cluster.apiserver.admission import configuration as admission_configuration
 from cluster.apiserver.admission.chain import build_admission
 from cluster.apiserver.admission.plugin import PluginContext
@@ -334,7 +335,7 @@ class Apiserver:
             max_headers=MAX_HEADERS,
             auto_decompress=False,  # upstream does not decompress request bodies either
         )
-        listener = await self._listen(server, context)
+        listener = self._listen(server, context)
         try:
             async with asyncio.TaskGroup() as tasks:
                 jobs = self.background.jobs(self.port)
@@ -400,21 +401,12 @@ class Apiserver:
             waiting.cancel()
             await boot
 
-    async def _listen(self, server: Listener, context: ssl.SSLContext) -> asyncio.Server | Worker:
+    def _listen(self, server: Listener, context: ssl.SSLContext) -> Acceptor | Worker:
         if self.worker is not None:
             self.worker.listen(server, context, HANDSHAKE_SECONDS)
             return self.worker
-        loop = asyncio.get_running_loop()
-        listener = await loop.create_server(
-            server,
-            self.options.bind_address,
-            self.options.secure_port,
-            ssl=context,
-            backlog=1024,
-            reuse_address=True,
-            ssl_handshake_timeout=HANDSHAKE_SECONDS,
-        )
-        self.port = listener.sockets[0].getsockname()[1]
+        listener = Acceptor(server, (self.options.bind_address, self.options.secure_port), context, HANDSHAKE_SECONDS)
+        self.port = listener.port
         log.info("serving on %s:%d", self.options.bind_address, self.port)
         return listener
 

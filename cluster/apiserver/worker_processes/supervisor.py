@@ -12,6 +12,7 @@ import signal
 import socket
 from functools import partial
 
+from cluster.apiserver.accepting import BACKLOG
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.worker_processes.child import Child, Main, State
 from cluster.apiserver.worker_processes.dispatcher import Dispatcher
@@ -21,7 +22,6 @@ from cluster.process import systemd
 
 log = logging.getLogger(__name__)
 
-BACKLOG = 1024
 MAX_RESTART_DELAY = 30.0
 PATIENCE = 6
 """The factor on the stall timeout while a worker loads its cache, or while no worker responds, as under overload."""

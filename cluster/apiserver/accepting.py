@@ -1,0 +1,79 @@
+"""
+Accepts the connections of a server that runs as one process.
+
+uvloop's own server accepts one connection in each iteration of the event loop. On a busy server that is a few dozen a
+second, so that nodes time out and leaders lose their Leases while they wait to connect.
+"""
+
+import asyncio
+import logging
+import socket
+import ssl
+from collections.abc import Callable
+
+log = logging.getLogger(__name__)
+
+BACKLOG = 4096
+"""Linux's default limit. After a restart, every node connects several times."""
+_BATCH = 64
+_RETRY_SECONDS = 0.1
+
+
+class Acceptor:
+    def __init__(
+        self,
+        protocols: Callable[[], asyncio.Protocol],
+        address: tuple[str, int],
+        context: ssl.SSLContext,
+        handshake_seconds: float,
+    ) -> None:
+        """Listen until `close`. Raises OSError."""
+        self._protocols, self._context, self._handshake_seconds = protocols, context, handshake_seconds
+        self._loop = asyncio.get_running_loop()
+        family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+        try:
+            self._listener = socket.create_server(address, family=family, backlog=BACKLOG)
+        except OSError as error:
+            reason = str(error.strerror).partition(" (")[0].lower()
+            raise OSError(error.errno, f"error while attempting to bind on address {address!r}: {reason}") from error
+        self._listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # connections inherit it
+        self._listener.setblocking(False)
+        self.port: int = self._listener.getsockname()[1]
+        self._handshakes: set[asyncio.Task[None]] = set()
+        self._failing = False
+        self._listen()
+
+    def close(self) -> None:
+        self._loop.remove_reader(self._listener.fileno())
+        self._listener.close()
+
+    def _listen(self) -> None:
+        if self._listener.fileno() >= 0:
+            self._loop.add_reader(self._listener.fileno(), self._accept)
+
+    def _accept(self) -> None:
+        for _ in range(_BATCH):
+            try:
+                connection = self._listener.accept()[0]
+            except (BlockingIOError, ConnectionAbortedError):
+                return
+            except OSError as error:
+                if not self._failing:
+                    log.warning("cannot accept connections, will retry: %s", error)
+                self._failing = True
+                self._loop.remove_reader(self._listener.fileno())
+                self._loop.call_later(_RETRY_SECONDS, self._listen)
+                return
+            self._failing = False
+            connection.setblocking(False)
+            task = self._loop.create_task(self._shake_hands(connection))
+            self._handshakes.add(task)
+            task.add_done_callback(self._handshakes.discard)
+
+    async def _shake_hands(self, connection: socket.socket) -> None:
+        try:
+            await self._loop.connect_accepted_socket(
+                self._protocols, connection, ssl=self._context, ssl_handshake_timeout=self._handshake_seconds
+            )
+        except OSError as error:
+            log.debug("TLS handshake failed: %s", error)
