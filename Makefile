@@ -32,7 +32,7 @@ UPGRADE ?= --upgrade
 # Always cache bytecode: every process that a test starts imports hundreds of modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup apt fmt lint type unit integration machines story others test all cluster federation bundle bench soak lock clean
+.PHONY: help setup apt apt-tests fmt lint type unit integration machines story others test all cluster federation bundle bench soak lock clean
 
 help:  ## List the targets
 	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -41,6 +41,9 @@ setup: apt $(STAMP)  ## Install the Debian packages and create the development e
 
 apt:
 	@$(call install,$(APT_PACKAGES))
+
+apt-tests: apt
+	@$(call install,$(TEST_PACKAGES))
 
 # Install the missing Debian packages among $(1).
 define install
@@ -79,20 +82,19 @@ type: $(STAMP)  ## Check types with mypy --strict
 unit: $(STAMP)  ## Run the unit and documentation tests (no root needed)
 	$(RUN_TESTS) tests/unit tests/docs -q --timeout=60 $(UNIT_WORKERS)
 
-integration: setup  ## Test against real etcd, containerd, nftables, DNS servers and kubectl (as root)
-	@$(call install,$(TEST_PACKAGES))
+integration: setup apt-tests  ## Test against real etcd, containerd, nftables, DNS servers and kubectl (as root)
 	rm -rf $(VENV)/release && HANSE_HOME="$$HANSE_TEST_HOME" $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
-	HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(RUN_TESTS) tests/integration -q --timeout=180 $(INTEGRATION_WORKERS)
+	HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(RUN_TESTS) tests/integration -q --timeout=180 --durations=25 $(INTEGRATION_WORKERS)
 
 machines: setup  ## Create, use, break and destroy clusters on local machines (as root)
 	@# The ordered story of one cluster runs concurrently with the tests that create their own hosts.
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target story others
 
 story:
-	@$(RUN_TESTS) tests/machines -mstory -q --timeout=1200
+	@$(RUN_TESTS) tests/machines -mstory -q --timeout=1200 --durations=25
 
 others:
-	@$(RUN_TESTS) tests/machines "-m not story" -q --timeout=1200
+	@$(RUN_TESTS) tests/machines "-m not story" -q --timeout=1200 --durations=25
 
 # Skips outside tests/allowed_skips.py fail, as in CI. `make test CI=false` allows them.
 test: export CI ?= true
@@ -100,7 +102,7 @@ test: export HANSE_RETRY_LOG := $(abspath $(VENV)/retried-tests)
 test: setup  ## Run all checks and tests, as CI does (as root)
 	@: > "$$HANSE_RETRY_LOG"
 	@# Each of these uses one core or waits for downloads, so they run concurrently. The later targets need the bundle.
-	@HANSE_HOME="$$HANSE_TEST_HOME" $(MAKE) --no-print-directory --jobs=3 --output-sync=target lint type bundle
+	@HANSE_HOME="$$HANSE_TEST_HOME" $(MAKE) --no-print-directory --jobs=4 --output-sync=target lint type bundle apt-tests
 	@$(MAKE) --no-print-directory unit integration machines; status=$$?; cat "$$HANSE_RETRY_LOG"; exit $$status
 
 all: test

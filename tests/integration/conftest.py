@@ -32,6 +32,7 @@ from tests.waiting import TIMEOUT
 
 TOKEN = "integration-token"
 LONGEST = (
+    "test_clouds.py", "federation/test_runbooks.py", "test_page_tasks.py", "test_single_process.py",
     "federation/test_agents.py", "federation/test_dns_policies.py", "kubelet/test_hooks_and_probes.py",
     "kubelet/test_endings.py", "apiserver/test_etcd_faults.py", "federation/test_placement.py",
     "federation/test_member_sync.py", "federation/test_zone_elsewhere.py", "federation/test_migration.py",

@@ -33,7 +33,7 @@ from provisioner.machines.cloud.driver import CapacityError, CloudError
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.state import ClusterHome
 from tests.killed_runs import Act, KilledError, Reach, dying_at, kill_everywhere
-from tests.long_runs import LONG
+from tests.long_runs import LONG, long_run
 from tests.moto_server import moto_server, simulate
 
 pytestmark = pytest.mark.timeout(7200 if LONG else 900)
@@ -304,13 +304,13 @@ def lifecycle_of(tried: Cluster, machines: Callable[..., CloudMachines]) -> dict
     }
 
 
+@long_run
 def test_killed_run_resumes_without_duplicating_resources(aws: None, tmp_path: pathlib.Path) -> None:
     neighbour = Cluster(tmp_path, "near")
     neighbour.create()
     before = account_resources()
     tried = Cluster(tmp_path, "killed")
-    paces, apart = ((2, 3), range(1, 80)) if LONG else ((2,), ())
-    kills = kill_everywhere(lifecycle_of(tried, tried.machines), counts, paces=paces, apart=apart)
+    kills = kill_everywhere(lifecycle_of(tried, tried.machines), counts, paces=(2, 3), apart=range(1, 80))
 
     assert kills["create"] > 30
     assert kills["destroy"] > 30

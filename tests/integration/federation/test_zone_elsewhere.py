@@ -20,13 +20,14 @@ from tests.integration.federation.name_servers import SECRET, ZONE, missing, nam
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
 from tests.integration.federation.test_members import federate
 from tests.integration.federation.test_names import World, apply, balance, obj, serve, template
+from tests.long_runs import long_run
 from tests.ports import free_ports
 from tests.waiting import eventually
 
 KEY = 'key "{name}" {{ algorithm hmac-sha256; secret "{secret}"; }};'
 SERVERS = [
-    pytest.param(name, marks=pytest.mark.skipif(bool(missing(name)), reason=missing(name) or "installed"))
-    for name in ("bind", "knot")
+    pytest.param(name, marks=[pytest.mark.skipif(bool(missing(name)), reason=missing(name) or "installed"), *marks])
+    for name, marks in (("bind", ()), ("knot", (long_run,)))  # test_dns_updates.py covers both servers
 ]
 
 
