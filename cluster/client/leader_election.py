@@ -23,6 +23,7 @@ from cluster.machinery.timestamps import format_micro_time
 log = logging.getLogger(__name__)
 
 JITTER = 1.2
+_TRIES_PER_PERIOD = 4  # after a failed renewal
 NO_SPACE = 507  # HTTP Insufficient Storage, which the API server returns during an etcd NOSPACE alarm
 
 
@@ -100,15 +101,16 @@ class LeaderElector:
         return self._settings.retry_period * (1 + (JITTER - 1) * random.random())  # noqa: S311  (spreads load)
 
     async def _renew(self) -> None:
-        renewed = time.monotonic()
+        renewed, pause = time.monotonic(), self._settings.retry_period
         while True:
-            await asyncio.sleep(self._settings.retry_period)
+            await asyncio.sleep(pause)
             started = time.monotonic()
             remaining = renewed + self._settings.renew_deadline - started
             try:
                 async with asyncio.timeout(max(remaining, 0.1)):
                     if await self._try_acquire_or_renew():
                         renewed = started  # followers count from the write, which may be long before the response
+                        pause = self._settings.retry_period
                         continue
             except TimeoutError:
                 log.warning("the Lease %s/%s could not be renewed in time", self._namespace, self._name)
@@ -117,6 +119,8 @@ class LeaderElector:
                     f"the Lease {self._namespace}/{self._name} was not renewed for {self._settings.renew_deadline:g} s "
                     f"or was taken over (holder: {self._holder() or 'none'}). Exiting to restart as a follower."
                 )
+            # A restarting API server may return shortly before the deadline.
+            pause = self._settings.retry_period / _TRIES_PER_PERIOD
 
     def _holder(self) -> str:
         return str((self._seen.get("spec") or {}).get("holderIdentity") or "")

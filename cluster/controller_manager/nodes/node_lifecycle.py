@@ -149,6 +149,7 @@ class NodeLifecycleController:
         self._health: dict[str, NodeHealth] = {}
         self._may_execute_at: dict[str, float] = {}
         self._all_down = False
+        self._checked_at: float | None = None
         self._unmarked: set[str] = set()
         """Unresponsive Nodes whose Pods may still be marked ready."""
         self._changed = asyncio.Event()
@@ -177,6 +178,7 @@ class NodeLifecycleController:
             self._changed.clear()
 
     async def monitor_nodes(self, now: float) -> None:
+        self._discount_outage(now)
         nodes = self._nodes.list()
         names = {node["metadata"]["name"] for node in nodes}
         for name in self._health.keys() - names:
@@ -207,6 +209,13 @@ class NodeLifecycleController:
             log.warning("node %s: %s", node["metadata"]["name"], error)
 
     # --- heartbeats ---
+
+    def _discount_outage(self, now: float) -> None:
+        """Pause every grace period while Leases are not being watched, because no heartbeat could be seen."""
+        if self._checked_at is not None and not self._leases.is_watching:
+            for health in self._health.values():
+                health.at += now - self._checked_at
+        self._checked_at = now
 
     async def _check_health(self, node: Object, now: float) -> None:
         name = node["metadata"]["name"]

@@ -8,6 +8,7 @@ import pytest
 from cluster.client.leader_election import ElectionSettings, LeaderElector, LeadershipLost
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Conflict, ServiceUnavailable
+from tests.fakes import virtual_time
 
 
 class FullStore:
@@ -92,3 +93,36 @@ async def test_lease_is_released_when_cancelled_during_renewal(meanwhile: str, l
 
     await elector.run(lead)
     assert store.lease["spec"]["holderIdentity"] == left
+
+
+class RestartingStore(FullStore):
+    """Refuses connections for a time, and needs 0.3 s for each response."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.back_at = 0.0
+
+    async def get(self, *_: Any, **__: Any) -> Object:
+        if asyncio.get_running_loop().time() < self.back_at:
+            raise ServiceUnavailable("connection refused")
+        await asyncio.sleep(0.3)
+        return self.lease
+
+
+@pytest.mark.parametrize(("outage", "kept"), [(8.5, True), (10.5, False)])
+def test_leader_survives_an_outage_that_ends_before_the_renew_deadline(outage: float, kept: bool) -> None:
+    async def play() -> bool:
+        store = RestartingStore()
+        elector = LeaderElector(store, namespace="n", name="x", identity="me", settings=ElectionSettings())  # type: ignore[arg-type]
+
+        async def lead() -> None:
+            store.back_at = asyncio.get_running_loop().time() + outage
+            await asyncio.sleep(30)
+
+        try:
+            await elector.run(lead)
+        except LeadershipLost:
+            return False
+        return True
+
+    assert virtual_time.run(play()) is kept

@@ -1,17 +1,20 @@
 """Pod eviction from lost Nodes, and disruption budgets, with the real controllers."""
 
 import asyncio
+from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 
 from cluster.api import resources
+from cluster.controller_manager.nodes.node_lifecycle import readiness
 from cluster.controller_manager.pods import condition, is_ready
 from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import ServiceUnavailable
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
 from tests.fakes.hollow_cluster import HollowCluster
-from tests.fakes.memory_api import MemoryApi
+from tests.fakes.memory_api import MemoryApi, MemoryClient
 
 BUDGETS = resources.named("poddisruptionbudgets.policy")
 OUT_OF_SERVICE = {"key": "node.kubernetes.io/out-of-service", "value": "nodeshutdown", "effect": "NoExecute"}
@@ -97,6 +100,35 @@ def test_unresponsive_nodes_are_evicted_unless_all_are_unresponsive(nodes: int, 
 
     assert taints == (["node.kubernetes.io/unreachable"] if emptied else [])
     assert not ready, "Services must not use a Pod on an unresponsive node"
+
+
+def test_grace_period_pauses_while_leases_cannot_be_watched(monkeypatch: pytest.MonkeyPatch) -> None:
+    watch, outage = MemoryClient.watch, range(20, 100)
+
+    async def interrupted(client: MemoryClient, resource: resources.Resource, **options: Any) -> AsyncIterator[Any]:
+        if resource is not resources.LEASES:
+            async for event in watch(client, resource, **options):
+                yield event
+        elif (now := asyncio.get_running_loop().time()) < outage.stop:
+            options["on_open"]()
+            await asyncio.sleep(max(0, outage.start - now))
+            raise ServiceUnavailable("the API server is down")
+        else:
+            options["on_open"]()
+            await asyncio.Event().wait()
+
+    async def play() -> list[str]:
+        api, seen = MemoryApi(), []
+        await HollowCluster(api, nodes=1).start()
+        async with managed(api, LIFECYCLE):
+            for seconds in (outage.stop + 10, 120):
+                await asyncio.sleep(seconds)
+                seen.append(readiness(api.list(resources.NODES)[0]))
+        return seen
+
+    monkeypatch.setattr(MemoryClient, "watch", interrupted)
+
+    assert virtual_time.run(play()) == ["True", "Unknown"]
 
 
 def test_pods_of_an_out_of_service_node_are_force_deleted() -> None:
