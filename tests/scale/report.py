@@ -1,0 +1,46 @@
+"""Judges a report of the scale test and extrapolates it. No I/O."""
+
+from typing import Any
+
+from tests.scale.history import LEADERS
+
+Report = dict[str, Any]
+
+
+def problems(report: Report) -> list[str]:
+    """Return the correctness properties that do not hold. Latencies are not judged."""
+    found = [f"the test was aborted: {report['aborted']}"] if "aborted" in report else []
+    found += [f"{name} exited: {exits[0]}" for name, exits in report["unexpected_exits"].items()]
+    found += [f"{name} did not keep its Lease" for name in LEADERS if report["leader_transitions"].get(name) != 0]
+    if marked := report["nodes_marked_not_ready"]:
+        found.append(f"{len(marked)} nodes were marked NotReady, for example {marked[0]}")
+    if "aborted" not in report:
+        if report["node_revisions_seen"] < report["nodes"]:
+            found.append("the history lacks some Nodes")
+        if not report["pods"] == report["pods_found"] == report["pods_ready"]:
+            found.append(f"{report['pods_ready']} of {report['pods_found']} Pods are Ready, expected {report['pods']}")
+    return found
+
+
+def extrapolate(report: Report, nodes: int = 5000, pods: int = 150_000) -> Report:
+    """
+    Scale a complete run linearly, by the larger of the ratios of nodes and of Pods.
+
+    Memory grows from that of the empty cluster. Steady CPU is scaled as a whole, so it includes more rolling updates.
+    """
+    factor, phases = max(nodes / report["nodes"], pods / report["pods"]), report["phases"]
+    empty, steady = phases["start"]["resident_mib"], phases["steady"]
+    services = {}
+    for name, base in empty.items():
+        peak = max(phase["peak_resident_mib"][name] for phase in phases.values())
+        services[name] = {
+            "peak_resident_mib": round(base + factor * (peak - base)),
+            "steady_cores": round(factor * steady["cpu_seconds"][name] / steady["seconds"], 2),
+            "cpu_seconds_after_restart": round(factor * phases["after_restart"]["cpu_seconds"][name]),
+        }
+    return {
+        "nodes": nodes,
+        "pods": pods,
+        "services": services,
+        "etcd_database_mib": round(factor * report["etcd_database_mib"]),
+    }

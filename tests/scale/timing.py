@@ -1,0 +1,53 @@
+"""An API client that times its writes, and the statistics of those times."""
+
+import math
+import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from cluster.client.kubeconfig import ClientConfig
+from cluster.client.rest import ApiClient
+from cluster.machinery.status_errors import ApiError
+
+
+def percentiles(seconds: Sequence[float]) -> dict[str, float]:
+    """Return the count, and the nearest-rank percentiles in milliseconds."""
+    ordered = sorted(seconds)
+    shares = {"p50_ms": 0.5, "p99_ms": 0.99, "max_ms": 1.0} if ordered else {}
+    found = {name: round(1000 * ordered[math.ceil(share * len(ordered)) - 1], 1) for name, share in shares.items()}
+    return {"count": len(ordered), **found}
+
+
+@dataclass
+class Writes:
+    """The writes that began in one phase of the test."""
+
+    seconds: list[float] = field(default_factory=list)
+    """Includes failed writes, and the time for connecting and for retries after a 429."""
+    failed: Counter[int] = field(default_factory=Counter)
+    """By HTTP status. No response counts as 503."""
+
+
+@dataclass
+class Recorder:
+    current: Writes = field(default_factory=Writes)
+
+
+class TimedClient(ApiClient):
+    def __init__(self, config: ClientConfig, recorder: Recorder, user_agent: str) -> None:
+        super().__init__(config, user_agent=user_agent)
+        self._recorder = recorder
+
+    async def request(self, method: str, path: str, **options: Any) -> bytes:
+        if method == "GET":
+            return await super().request(method, path, **options)
+        writes, began = self._recorder.current, time.monotonic()
+        try:
+            return await super().request(method, path, **options)
+        except ApiError as error:
+            writes.failed[error.http_code] += 1
+            raise
+        finally:
+            writes.seconds.append(time.monotonic() - began)
