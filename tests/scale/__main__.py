@@ -30,6 +30,7 @@ def main() -> int:
     parser.add_argument("--pods", type=int)
     parser.add_argument("--workers", type=int, help="API server workers (default: the API server's own choice)")
     parser.add_argument("--pending", type=int, help="Pods in progress while the cluster fills")
+    parser.add_argument("--fill-seconds", type=float, help="after this time, continue with the Pods created so far")
     parser.add_argument("--steady-seconds", type=float)
     parser.add_argument("--after-seconds", type=float, help="minimum time to observe after the restart")
     parser.add_argument("--timeout", type=float, help="seconds until the test is aborted with a partial report")

@@ -14,6 +14,8 @@ def problems(report: Report) -> list[str]:
     found += [f"{name} did not keep its Lease" for name in LEADERS if report["leader_transitions"].get(name) != 0]
     if marked := report["nodes_marked_not_ready"]:
         found.append(f"{len(marked)} nodes were marked NotReady, for example {marked[0]}")
+    if report["pods"] < report["settings"]["pods"]:
+        found.append(f"only {report['pods']} Pods were created in time")
     if "aborted" not in report:
         if report["node_revisions_seen"] < report["nodes"]:
             found.append("the history lacks some Nodes")

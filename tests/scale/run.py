@@ -6,7 +6,7 @@ import os
 import socket
 import time
 from collections.abc import Coroutine
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +32,7 @@ class Settings:
     pods: int = 30_000
     workers: int | None = None
     pending: int = 600
+    fill_seconds: float = 3000.0
     steady_seconds: float = 30.0
     after_seconds: float = 60.0
     """Longer than the node monitor's grace period and one of its rounds, so that a late verdict is seen."""
@@ -58,7 +59,7 @@ class _Test:
         self._nodes: list[SimulatedNode] = []
         self._group = asyncio.TaskGroup()
         self._tasks: list[asyncio.Task[None]] = []
-        self._report: dict[str, Any] = {"nodes": settings.nodes, "pods": settings.pods, "workers": settings.workers}
+        self._report: dict[str, Any] = {"settings": asdict(settings), "nodes": settings.nodes, "pods": settings.pods}
 
     def _client(self, config: ClientConfig, user_agent: str) -> TimedClient:
         client = TimedClient(config, self._phases.recorder, user_agent)
@@ -98,7 +99,8 @@ class _Test:
             await self._register()
         with measure("fill"):
             progress = self._background(self._show_progress())
-            await workload.fill(settings.pending)
+            await workload.fill(settings.pending, settings.fill_seconds)
+            self._report["pods"] = workload.pods
             progress.cancel()
         stop_rolling = asyncio.Event()
         rolling = self._background(workload.keep_rolling(stop_rolling))
@@ -192,7 +194,7 @@ class _Test:
         deadline = time.monotonic() + 30  # the last replaced Pods may still be terminating
         while True:
             total, ready = await self._workload.count_pods()
-            if total == ready == self._settings.pods or time.monotonic() > deadline:
+            if total == ready == self._workload.pods or time.monotonic() > deadline:
                 break
             await asyncio.sleep(2)
         size = (await self._store.status()).db_size

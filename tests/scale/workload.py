@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import logging
 import math
+import time
 
 from cluster.api import resources
 from cluster.client.informer import Informer
@@ -57,7 +58,7 @@ class Workload:
     """Start `deployments.run` in a task before any other call."""
 
     def __init__(self, client: ApiClient, pods: int) -> None:
-        self._client, self._pods = client, pods
+        self._client, self.pods = client, pods
         self.deployments = Informer(client, resources.DEPLOYMENTS, last_backoff=1.0)
         self._keys = [
             Key(f"team-{at // _DEPLOYMENTS_PER_NAMESPACE}", f"app-{at}") for at in range(math.ceil(pods / REPLICAS))
@@ -77,16 +78,24 @@ class Workload:
     def available(self) -> int:
         return sum((one.get("status") or {}).get("availableReplicas", 0) for one in self.deployments.list())
 
-    async def fill(self, pending: int) -> None:
-        """Create the Deployments as fast as the cluster completes them, with about `pending` Pods in progress."""
+    async def fill(self, pending: int, seconds: float) -> None:
+        """
+        Create the Deployments as fast as the cluster completes them, with about `pending` Pods in progress.
+
+        After `seconds`, create no more and reduce `pods` to the number created.
+        """
+        deadline = time.monotonic() + seconds
         for name in sorted({key.namespace for key in self._keys}):
             await self._client.create(resources.NAMESPACES, _object(resources.NAMESPACES, Key("", name), {}))
         for at, key in enumerate(self._keys):
             await self._wait_for_at_most(max(0, pending // REPLICAS - 1))
             if at % _DEPLOYMENTS_PER_SERVICE == 0:
                 await self._client.create(resources.SERVICES, _service(key))
-            await self._client.create(resources.DEPLOYMENTS, deployment(key, min(REPLICAS, self._pods - at * REPLICAS)))
+            await self._client.create(resources.DEPLOYMENTS, deployment(key, min(REPLICAS, self.pods - at * REPLICAS)))
             self._unfinished[key] = 1
+            if time.monotonic() > deadline:
+                self._keys, self.pods = self._keys[: at + 1], min(self.pods, (at + 1) * REPLICAS)
+                break
         await self.settle()
 
     async def settle(self) -> None:
