@@ -24,6 +24,8 @@ from tests.waiting import until
 
 _STEP_SECONDS = 300.0
 """The limit for each wait other than filling the cluster."""
+_JOINING = 25
+"""The number of nodes that register concurrently."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,10 +148,15 @@ class _Test:
         for index in range(self._settings.nodes):
             name = f"node-{index + 1}"
             client = self._client(self._plane.identities.node(name), "kubelet")
-            node = SimulatedNode(client, name, index, closed.getsockname()[1])
-            await node.register()
-            self._nodes.append(node)
-            self._background(node.run())
+            self._nodes.append(SimulatedNode(client, name, index, closed.getsockname()[1]))
+        waiting = iter(self._nodes)
+
+        async def join() -> None:
+            for node in waiting:
+                await node.register()
+                self._background(node.run())
+
+        await asyncio.gather(*(join() for _ in range(_JOINING)))
         await self._wait_for_nodes(0.0)
 
     async def _wait_for_nodes(self, since: float) -> None:

@@ -88,6 +88,7 @@ def test_unresponsive_nodes_are_evicted_unless_all_are_unresponsive(nodes: int, 
     async def play() -> tuple[list[str], bool]:
         api = MemoryApi()
         await HollowCluster(api, nodes=nodes).start()
+        await asyncio.sleep(1)  # an informer treats a watch that opened at time 0 as closed
         async with managed(api, LIFECYCLE):
             await api.create(resources.PODS, pod("web"))
             beats = asyncio.ensure_future(renew(api))
@@ -120,6 +121,7 @@ def test_grace_period_pauses_while_leases_cannot_be_watched(monkeypatch: pytest.
     async def play() -> list[str]:
         api, seen = MemoryApi(), []
         await HollowCluster(api, nodes=1).start()
+        await asyncio.sleep(1)
         async with managed(api, LIFECYCLE):
             for seconds in (outage.stop + 10, 120):
                 await asyncio.sleep(seconds)
