@@ -40,6 +40,8 @@ from provisioner.state import ClusterHome
 from provisioner.state_files import known_format, write_stored
 
 PLAYBOOK = "site.yml"
+MAX_HOSTS_PER_PLAY = 50
+"""Ansible's work for each task grows with the hosts in its inventory, and it forks for only this many at a time."""
 _INSTALL_DELAY = 0.25
 """Seconds to wait for more hosts before Ansible starts, which takes much longer than that."""
 _CHECK_DELAY = 0.02  # seconds
@@ -151,8 +153,11 @@ async def configure_hosts(
         if host in fresh and not check:  # for other hosts, each changed file is reported below
             run.progress.line(text, host)
 
-    async with _ready_or_started(run, check=check) as ansible:
-        results = await ansible.run(export_inventory(run, hosts, release, ansible.plain_name), report)
+    results: dict[str, HostResult] = {}
+    for start in range(0, len(hosts), MAX_HOSTS_PER_PLAY):
+        some = hosts[start : start + MAX_HOSTS_PER_PLAY]
+        async with _ready_or_started(run, check=check) as ansible:
+            results |= await ansible.run(export_inventory(run, some, release, ansible.plain_name), report)
     if not check:
         for name, result in results.items():
             for path in dict.fromkeys(result.changed) if name not in fresh else ():

@@ -31,6 +31,8 @@ from provisioner.transports.key_file import KeyFileError, is_encrypted, public_k
 
 CONNECT_TIMEOUT = 10  # seconds each for the TCP connection, the banner and authentication
 SUDO_TIMEOUT = 30.0  # seconds; sudo may query a directory service
+_IDLE_WAKEUP_INTERVAL = 2.0
+"""Seconds. paramiko's default wakes each connection's thread ten times a second, which adds up with many hosts."""
 # `ip route get` only reads the routing table.
 _ADDRESSES = 'set -- $SSH_CONNECTION; echo "src $3"; PATH=$PATH:/usr/sbin:/sbin; ip -4 route get 192.0.2.1'
 _NO_CONNECTION = 2  # SSH_OPEN_CONNECT_FAILED in RFC 4254; code 1 means that forwarding is prohibited
@@ -129,12 +131,18 @@ def log_in(spec: HostSpec, access: SshAccess) -> Any:
     except BaseException:
         hang_up(connection)
         raise
+    for opened in filter(None, (connection, gateway)):
+        opened.transport.sock.settimeout(_IDLE_WAKEUP_INTERVAL)
     return connection
 
 
 def hang_up(connection: Any) -> None:
     """Close the connection and its bastion connection, which Fabric leaves open, also after a failed login."""
     for hop in filter(None, (connection, connection.gateway)):
+        if hop.transport is not None and isinstance(hop.transport.sock, socket.socket):
+            # Closing a socket does not end the connection while paramiko's thread is waiting on it.
+            with contextlib.suppress(OSError):  # it is already closed
+                hop.transport.sock.shutdown(socket.SHUT_RDWR)
         hop.client.close()
         if key := hop.connect_kwargs.get("pkey"):
             key.agent.close()

@@ -3,6 +3,7 @@
 import asyncio
 import dataclasses
 import json
+import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, cast
@@ -15,6 +16,7 @@ from inventory import ansible_export, topology
 from inventory.model import HostSpec, MonitoringSettings
 from inventory.sources.nspawn import local_cluster
 from provisioner.actions.upgrade import steps
+from provisioner.ansible_runs import PLAYBOOKS, Ansible, HostResult
 from provisioner.bundle.model import Bundle
 from provisioner.facts.host_facts import HostFacts
 from provisioner.machines.existing import ExistingMachines
@@ -101,6 +103,33 @@ async def test_workers_of_one_batch_share_an_ansible_run(tmp_path: Path, monkeyp
     await asyncio.gather(*map(work.upgrade, run.spec.hosts[3:]))
 
     assert plays == [40]
+
+
+async def test_large_cluster_is_configured_in_plays_of_bounded_size(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run, plays = run_of(tmp_path, 120), []
+
+    async def play(_: Ansible, inventory: dict[str, Any], *_more: object) -> dict[str, HostResult]:
+        plays.append(len(inventory["all"]["hosts"]))
+        return {name: HostResult() for name in inventory["all"]["hosts"]}
+
+    monkeypatch.setattr(Ansible, "run", play)
+
+    results = await configure_hosts.configure_hosts(run, "r", run.spec.hosts, check=True)
+
+    assert plays == [50, 50, 20]
+    assert list(results) == [host.name for host in run.spec.hosts]
+
+
+def test_roles_do_not_use_the_lookup_that_copies_all_variables() -> None:
+    lookups = {
+        name
+        for path in PLAYBOOKS.rglob("*.yml")
+        for name in re.findall(r"lookup\('([\w.]*template)'", path.read_text())
+    }
+
+    assert lookups == {"hanse_template"}
 
 
 async def test_joining_host_lists_no_nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
