@@ -33,21 +33,26 @@ _TIMEOUT = 120.0
 
 def measure(figures: Figures) -> None:
     single_process(figures)
+    single_process(figures, on_disk=True)
     if figures.full:
         separate_processes(figures)
 
 
-def single_process(figures: Figures) -> None:
+def single_process(figures: Figures, *, on_disk: bool = False) -> None:
+    """Without `on_disk`, the process also holds the store with its history."""
+    name = "single process, --data-dir" if on_disk else "single process"
     with TemporaryDirectory(prefix="hanse-bench-") as directory:
         kubeconfig = Path(directory, "kubeconfig")
         flags = ["--secure-port=0", f"--kubeconfig-out={kubeconfig}", f"--hollow-nodes={NODES}"]
+        if on_disk:
+            flags.append(f"--data-dir={directory}/data")
         with _component("cluster", flags, Path(directory)) as pid:
             deadline = time.monotonic() + _TIMEOUT
             while not kubeconfig.exists():
                 if time.monotonic() > deadline:
                     raise SystemExit(f"the control plane did not start: {Path(directory, 'cluster.log').read_text()}")
                 time.sleep(0.05)
-            asyncio.run(_measure(figures, kubeconfig, {"single process": pid}, with_nodes=False))
+            asyncio.run(_measure(figures, kubeconfig, {name: pid}, with_nodes=False))
 
 
 def separate_processes(figures: Figures) -> None:
