@@ -26,7 +26,7 @@ NODES = 30
 REPLICAS = 50
 WARM_UP, MEASURED = 4, 40
 """Numbers of Deployments."""
-AT_ONCE = 4
+CONCURRENT = 4
 """The number of Deployments that roll out at the same time."""
 _TIMEOUT = 120.0
 
@@ -100,9 +100,9 @@ async def _hollow_nodes(client: ApiClient) -> AsyncIterator[None]:
 
 
 async def _roll_out(client: ApiClient, numbers: range) -> None:
-    """Create the Deployments, AT_ONCE at a time, and wait until all their Pods are Ready."""
-    for first in numbers[::AT_ONCE]:
-        waiting = {f"web-{number}" for number in range(first, min(first + AT_ONCE, numbers.stop))}
+    """Create the Deployments, CONCURRENT at a time, and wait until all their Pods are Ready."""
+    for first in numbers[::CONCURRENT]:
+        waiting = {f"web-{number}" for number in range(first, min(first + CONCURRENT, numbers.stop))}
         created = [await client.create(resources.DEPLOYMENTS, _deployment(name)) for name in sorted(waiting)]
         version = created[0]["metadata"]["resourceVersion"]
         async with asyncio.timeout(_TIMEOUT):
