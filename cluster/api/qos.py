@@ -35,8 +35,9 @@ def _total(lists: Iterable[Object | None]) -> dict[str, int]:
     """Sum CPU and memory in nanounits. Zero counts as unset."""
     total: dict[str, int] = {}
     for amounts in lists:
-        for name in COMPUTE:
-            nanos = Quantity.parse((amounts or {}).get(name) or 0).nanos
+        for name in COMPUTE if amounts else ():
+            amount = (amounts or {}).get(name)
+            nanos = Quantity.parse(amount).nanos if amount else 0
             if nanos > 0:
                 total[name] = total.get(name, 0) + nanos
     return total

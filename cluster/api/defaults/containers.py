@@ -23,7 +23,8 @@ def default_container(container: Object) -> None:
     for port in items(container, "ports"):
         fill(port, "protocol", "TCP")
     for variable in items(container, "env"):
-        _default_environment(variable)
+        if "valueFrom" in variable:
+            _default_environment(variable)
     for probe in mappings(container, "livenessProbe", "readinessProbe", "startupProbe"):
         _default_probe(probe)
     for lifecycle in mappings(container, "lifecycle"):

@@ -1,6 +1,6 @@
 """Defaulting helpers that follow upstream's Go types: a plain string is unset when empty, a pointer only when null."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from cluster.machinery.objects import Object
@@ -27,11 +27,10 @@ def child(obj: Object, key: str) -> Object:
     return mapping
 
 
-def items(obj: Object, key: str) -> Iterator[Object]:
+def items(obj: Object, key: str) -> Sequence[Object]:
     """The mappings of a list that may be absent or null."""
-    for item in obj.get(key) or ():
-        if isinstance(item, dict):
-            yield item
+    found = obj.get(key)
+    return [item for item in found if isinstance(item, dict)] if found else ()
 
 
 def mappings(obj: Object, *keys: str) -> Iterator[Object]:

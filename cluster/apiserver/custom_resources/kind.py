@@ -31,13 +31,14 @@ class CustomKind(Kind):
         if entry.api_version == resource.api_version and self._as_stored.get(entry.uid) == entry.revision:
             return self.prefix + entry.item[1:]
         obj = self.decode(entry)
+        encoded = orjson.dumps(obj)
         if self.converter is not None:
-            return orjson.dumps(obj)  # not cached: a webhook may convert the same revision differently
-        if obj == entry.decode():
+            return encoded  # not cached: a webhook may convert the same revision differently
+        if encoded == entry.object_bytes or obj == entry.decode():
             if len(self._as_stored) >= _CACHE_SIZE:
                 self._as_stored.clear()
             self._as_stored[entry.uid] = entry.revision
-        return orjson.dumps(obj)
+        return encoded
 
     def decode(self, entry: Entry) -> Object:
         resource = self.resource

@@ -254,14 +254,16 @@ def field_set(shape: Shape, value: Any) -> FieldSet:
 
 def _field_set(shape: Shape, value: Any) -> FieldSet:
     found: FieldSet = {}
-    for key, child in members(value, shape):
+    prefix = "f:" if isinstance(value, dict) else ""
+    for name, child in (value if prefix else items_by_key(shape, value)).items():
+        key = f"{prefix}{name}"
         if (type(child) is not dict and type(child) is not list) or not is_granular(
-            below := descend(shape, key), child
+            below := shape.child(name) if prefix else shape.element, child
         ):
             found[key] = _LEAF
             continue
         node = field_set(below, child)
-        if not is_struct_field(shape, key):
+        if not (prefix and shape.kind == "object" and name in shape.fields):
             found[key] = {MEMBER: {}, **node} if node else _LEAF
         elif node or isinstance(child, dict):
             found[key] = node
