@@ -14,7 +14,7 @@ from cluster.apiserver.limits import workers
 from cluster.apiserver.registry.generic import Writer, now_text
 from cluster.machinery.decode import decode_json, decode_yaml, go_kind, media_type
 from cluster.machinery.field_errors import quoted
-from cluster.machinery.go_printing import format_go_value
+from cluster.machinery.go_compat.go_printing import format_go_value
 from cluster.machinery.json_document import in_reading_order
 from cluster.machinery.objects import Object, copy_for_update, copy_object
 from cluster.machinery.patches import patched_text

@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-from cluster.machinery import go_json
+from cluster.machinery.go_compat import go_json
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import shortened
 

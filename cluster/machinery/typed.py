@@ -17,7 +17,7 @@ import orjson
 
 from cluster.machinery import quantity, timestamps
 from cluster.machinery.given_empty import GivenEmpty
-from cluster.machinery.go_structs import embedding, string_type
+from cluster.machinery.go_compat.go_structs import embedding, string_type
 from cluster.machinery.json_document import go_kind
 from cluster.machinery.memo import Memo, content_key, trimmed
 from cluster.machinery.objects import Object

@@ -18,9 +18,10 @@ from cluster.apiserver import router
 from cluster.apiserver.fast_path import heads
 from cluster.apiserver.proxy.links import HtmlFilter
 from cluster.dns import forwarding, splicing, wire
-from cluster.machinery import decode, go_json, protobuf
+from cluster.machinery import decode, protobuf
 from cluster.machinery.cron_schedule import CronError, Schedule
 from cluster.machinery.field_selectors import FieldSelector
+from cluster.machinery.go_compat import go_json
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import copy_object
 from cluster.machinery.patches import json_patch, merge_patch, strategic_merge

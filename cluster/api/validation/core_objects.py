@@ -11,7 +11,7 @@ from typing import Any
 
 from cluster.api.validation.rules import Errors, config_key, immutable, mapping, named, text
 from cluster.machinery import field_errors
-from cluster.machinery.go_json import syntax_error
+from cluster.machinery.go_compat.go_json import syntax_error
 from cluster.machinery.json_document import go_kind
 from cluster.machinery.objects import Object
 

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Hashable, Sequence
 from typing import Any
 
-from cluster.machinery.go_printing import format_go_value
+from cluster.machinery.go_compat.go_printing import format_go_value
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.patches.merge_patch import require_map
 from cluster.machinery.shapes import ANY, Field, Shape, Shaped

@@ -8,7 +8,7 @@ mode. Source: structured-merge-diff, typed (validate.go); apimachinery, managedf
 from typing import Any
 
 from cluster.machinery.field_errors import quoted
-from cluster.machinery.go_printing import format_go_value
+from cluster.machinery.go_compat.go_printing import format_go_value
 from cluster.machinery.memo import Memo, content_key
 from cluster.machinery.objects import Object
 from cluster.machinery.server_side_apply import field_sets

@@ -25,7 +25,7 @@ _LEAF: FieldSet = {}
 _MISSING: Any = object()
 _sorted_sets: Memo[bool] = Memo()
 _applied_specs: Memo[FieldSet] = Memo(128 << 10)
-_created_specs: Memo[FieldSet] = Memo(128 << 10)
+_created_specs: Memo[Node] = Memo(128 << 10)
 
 
 def parse(fields: Any) -> FieldSet:
@@ -364,9 +364,7 @@ def created(shape: Shape, new: Object, left_out: FieldSet, prefixes: FieldSet) -
             continue
         below = shape.child(name)
         if below.repeats and name in zero:
-            spec = content_key(value)
-            node = _created_specs.get(spec) or _created_specs.put(spec, _created_part(below, zero[name], value) or {})
-            node = node or None
+            node = _created_pod_spec(below, zero[name], value)
         elif stripped is _MISSING:
             node = _created_part(below, zero.get(name, _MISSING), value)
         else:
@@ -381,6 +379,11 @@ def created(shape: Shape, new: Object, left_out: FieldSet, prefixes: FieldSet) -
         if node is not None:
             found[key] = node
     return found
+
+
+def _created_pod_spec(shape: Shape, zero: Object, spec: Any) -> Node:
+    key = content_key(spec)
+    return _created_specs.get(key) or _created_specs.put(key, _created_part(shape, zero, spec))
 
 
 def _created_part(shape: Shape, zero: Any, value: Any) -> Node:

@@ -8,7 +8,8 @@ import orjson
 import pytest
 from hypothesis import given, strategies as st
 
-from cluster.machinery import decode, go_json, json_document, yaml_document
+from cluster.machinery import decode, json_document, yaml_document
+from cluster.machinery.go_compat import go_json
 from cluster.machinery.status_errors import BadRequest, RequestEntityTooLarge, UnsupportedMediaType
 
 JSON_VALUES = st.recursive(

@@ -54,7 +54,7 @@ def embedding(owner: str, name: str) -> tuple[str, ...]:
 
 @functools.cache
 def _named_texts() -> dict[str, str]:
-    rows: dict[str, str] = orjson.loads((Path(__file__).parent / "tables" / "named_texts.json").read_bytes())
+    rows: dict[str, str] = orjson.loads((Path(__file__).parents[1] / "tables" / "named_texts.json").read_bytes())
     return rows
 
 

@@ -1,0 +1,1 @@
+"""Reproduces the messages and formats of Go and its libraries, which clients compare."""
