@@ -15,7 +15,8 @@ log = logging.getLogger(__name__)
 
 BACKLOG = 4096
 """Linux's default limit. After a restart, every node connects several times."""
-_BATCH = 64
+_BATCH = 16
+"""A handshake takes several milliseconds. A larger batch would delay the requests of connected clients."""
 _RETRY_SECONDS = 0.1
 
 
@@ -27,20 +28,29 @@ class Acceptor:
         context: ssl.SSLContext,
         handshake_seconds: float,
     ) -> None:
-        """Listen until `close`. Raises OSError."""
+        """Bind the port. Connections are refused until `open`. Raises OSError."""
         self._protocols, self._context, self._handshake_seconds = protocols, context, handshake_seconds
         self._loop = asyncio.get_running_loop()
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+        self._listener = socket.socket(family)
         try:
-            self._listener = socket.create_server(address, family=family, backlog=BACKLOG)
+            self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            if family == socket.AF_INET6:
+                self._listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            self._listener.bind(address)
         except OSError as error:
-            reason = str(error.strerror).partition(" (")[0].lower()
+            self._listener.close()
+            reason = str(error.strerror).lower()
             raise OSError(error.errno, f"error while attempting to bind on address {address!r}: {reason}") from error
         self._listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # connections inherit it
         self._listener.setblocking(False)
         self.port: int = self._listener.getsockname()[1]
         self._handshakes: set[asyncio.Task[None]] = set()
         self._failing = False
+
+    def open(self) -> None:
+        """Accept connections until `close`. Raises OSError if another server began to listen first."""
+        self._listener.listen(BACKLOG)
         self._listen()
 
     def close(self) -> None:

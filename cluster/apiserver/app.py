@@ -89,6 +89,8 @@ Ordinary requests are drained first, for up to the request timeout. Watches and 
 and their clients reconnect to another server.
 """
 HANDSHAKE_SECONDS = 10.0
+CLOSED_BOOT_SECONDS = 8.0
+"""If the boot takes longer, the port opens anyway, so that the health checks can tell why."""
 MAX_HEADERS = 8192
 """The maximum number of header lines. A front proxy sends one for each of the user's groups."""
 
@@ -341,6 +343,8 @@ class Apiserver:
                 jobs = self.background.jobs(self.port)
                 running = {name: tasks.create_task(job, name=name) for name, job in jobs.items()}
                 try:
+                    if isinstance(listener, Acceptor):
+                        await self._open_port(listener, running["boot"])
                     await self._until_booted(running["boot"])
                     yield
                 finally:
@@ -394,6 +398,12 @@ class Apiserver:
             lambda: self.backend.use_endpoints(read_servers_file(options.etcd_servers_file)),
         )
 
+    async def _open_port(self, listener: Acceptor, boot: asyncio.Task[None]) -> None:
+        """Boot before accepting, because the TLS handshakes of a large cluster would otherwise starve the boot."""
+        await asyncio.wait({boot}, timeout=CLOSED_BOOT_SECONDS)
+        listener.open()
+        log.info("serving on %s:%d", self.options.bind_address, self.port)
+
     async def _until_booted(self, boot: asyncio.Task[None]) -> None:
         waiting = asyncio.create_task(self.background.booted.wait())
         await asyncio.wait({waiting, boot}, return_when=asyncio.FIRST_COMPLETED)
@@ -407,7 +417,6 @@ class Apiserver:
             return self.worker
         listener = Acceptor(server, (self.options.bind_address, self.options.secure_port), context, HANDSHAKE_SECONDS)
         self.port = listener.port
-        log.info("serving on %s:%d", self.options.bind_address, self.port)
         return listener
 
 

@@ -41,6 +41,7 @@ def server_context(options: Options, certificate: str, key: str) -> ssl.SSLConte
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_ciphers(CIPHERS)
     context.load_cert_chain(certificate, key)
+    context.num_tickets = 0  # session tickets take a third of a handshake's CPU time, and few API clients use them
     context.set_alpn_protocols(["http/1.1"])
     for authority in (options.client_ca_file, options.requestheader_client_ca_file):
         if authority:

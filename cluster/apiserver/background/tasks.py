@@ -25,7 +25,7 @@ from cluster.apiserver.registry.registry import Registry
 from cluster.machinery.status_errors import ApiError
 from cluster.store import compaction
 from cluster.store.backend import Backend, StoreError
-from cluster.store.cacher import Cacher
+from cluster.store.cacher import Cacher, TooNewError
 from cluster.store.object_store import ObjectStore
 
 if TYPE_CHECKING:
@@ -111,8 +111,13 @@ class BackgroundTasks:
         await self.cache.wait_ready()
         await post_start_hooks.run(self.registry, self.options, self.profile)
         # RBAC reads from the cache, so the bootstrap roles must be there before the server reports ready.
-        await self.cache.catch_up()
-        self.booted.set()
+        while not self.booted.is_set():
+            try:
+                await self.cache.catch_up()
+            except TooNewError as error:
+                log.warning("the cache is behind etcd, still waiting: %s", error)
+            else:
+                self.booted.set()
 
     async def _after_boot(self, worker: FlowSchemaConditions | PolicyTypeChecker | Registration) -> None:
         await self.booted.wait()

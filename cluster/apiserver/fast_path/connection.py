@@ -159,7 +159,7 @@ class Connection(RequestHandler):
         if self._read is not None or self._write is not None:
             self._closing = True
         elif not self._handler_is_busy():
-            super().close()
+            self.force_close()  # aiohttp's close() leaves the socket open, and ignores the requests that arrive on it
         # Otherwise aiohttp's close() would drop the rest of the body. The response will have `Connection: close`.
 
     async def shutdown(self, timeout: float | None = 15.0) -> None:  # noqa: ASYNC109 - aiohttp's signature

@@ -306,6 +306,8 @@ class Watcher:
             for stop in stops:
                 stop()
         stream.flush()
+        if self._ending:
+            response.force_close()  # otherwise the client would watch again on this connection and delay the shutdown
         if not transport.is_closing():
             await response.write_eof()
         return response

@@ -391,6 +391,25 @@ async def test_shutdown_finishes_requests_and_closes_connections(etcd_url: str, 
         await asyncio.wait_for(stopping, TIMEOUT)
 
 
+async def test_shutdown_closes_idle_and_watch_connections_before_it_drains(etcd_url: str, tmp_path: Path) -> None:
+    server = Apiserver(server_options(etcd_url, tmp_path))
+    running = server.run()
+    await running.__aenter__()
+    body = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "while-draining"}}).encode()
+    async with wire(server) as slow, wire(server) as idle, wire(server) as watching:
+        whole = request("/api/v1/namespaces", BYPASS_FAST_PATH, method="POST", body=body)
+        slow.writer.write(whole[:-5])
+        assert (await idle.ask("/readyz")).status == 200
+        watching.writer.write(request(PATH.format("empty") + "?watch=true"))
+        await asyncio.wait_for(watching.reader.readuntil(b"\r\n\r\n"), TIMEOUT)
+        stopping = asyncio.create_task(running.__aexit__(None, None, None))
+        assert await idle.ends() == b""
+        assert await watching.ends() == b"0\r\n\r\n"
+        slow.writer.write(whole[-5:])
+        assert (await slow.answer()).status == 201
+        await asyncio.wait_for(stopping, TIMEOUT)
+
+
 def test_server_out_of_file_descriptors_serves_open_connections_and_recovers(etcd_url: str, tmp_path: Path) -> None:
     (port,) = free_ports(1)
     tokens = tmp_path / "tokens.csv"

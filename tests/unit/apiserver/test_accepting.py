@@ -34,6 +34,9 @@ def test_many_connections_are_accepted_in_each_loop_iteration(context: ssl.SSLCo
         iterations = 0
         with contextlib.ExitStack() as stack:
             acceptor = stack.enter_context(contextlib.closing(Acceptor(protocol, ("127.0.0.1", 0), context, 10.0)))
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection(("127.0.0.1", acceptor.port))
+            acceptor.open()
             for _ in range(WAITING):
                 stack.enter_context(socket.create_connection(("127.0.0.1", acceptor.port)))
             while len(accepted) < WAITING:
