@@ -3,10 +3,14 @@ Accepts the connections of a server that runs as one process.
 
 uvloop's own server accepts one connection in each iteration of the event loop. On a busy server that is a few dozen a
 second, so that nodes time out and leaders lose their Leases while they wait to connect.
+
+TLS handshakes start with the newest connection. If more arrive than the server can handle, serving the oldest first
+would spend all its time on clients that are about to give up, and it would never recover.
 """
 
 import asyncio
 import logging
+import select
 import socket
 import ssl
 from collections.abc import Callable
@@ -15,8 +19,9 @@ log = logging.getLogger(__name__)
 
 BACKLOG = 4096
 """Linux's default limit. After a restart, every node connects several times."""
-_BATCH = 16
-"""A handshake takes several milliseconds. A larger batch would delay the requests of connected clients."""
+_BATCH = 8
+"""Handshakes to start in one loop iteration. Each takes several milliseconds, and delays connected clients."""
+_HANGUP = getattr(select, "POLLRDHUP", select.POLLHUP)
 _RETRY_SECONDS = 0.1
 
 
@@ -47,6 +52,8 @@ class Acceptor:
         self.port: int = self._listener.getsockname()[1]
         self._handshakes: set[asyncio.Task[None]] = set()
         self._failing = False
+        self._waiting: list[socket.socket] = []
+        self._next_batch: asyncio.Handle | None = None
 
     def open(self) -> None:
         """Accept connections until `close`. Raises OSError if another server began to listen first."""
@@ -56,13 +63,15 @@ class Acceptor:
     def close(self) -> None:
         self._loop.remove_reader(self._listener.fileno())
         self._listener.close()
+        while self._waiting:
+            self._waiting.pop().close()
 
     def _listen(self) -> None:
         if self._listener.fileno() >= 0:
             self._loop.add_reader(self._listener.fileno(), self._accept)
 
     def _accept(self) -> None:
-        for _ in range(_BATCH):
+        for _ in range(BACKLOG):
             try:
                 connection = self._listener.accept()[0]
             except (BlockingIOError, ConnectionAbortedError):
@@ -75,10 +84,26 @@ class Acceptor:
                 self._loop.call_later(_RETRY_SECONDS, self._listen)
                 return
             self._failing = False
+            self._waiting.append(connection)
+            self._schedule()
+
+    def _schedule(self) -> None:
+        if self._waiting and self._next_batch is None:
+            self._next_batch = self._loop.call_soon(self._start_batch)
+
+    def _start_batch(self) -> None:
+        self._next_batch, started = None, 0
+        while self._waiting and started < _BATCH:
+            connection = self._waiting.pop()
+            if _is_abandoned(connection):
+                connection.close()
+                continue
+            started += 1
             connection.setblocking(False)
             task = self._loop.create_task(self._shake_hands(connection))
             self._handshakes.add(task)
             task.add_done_callback(self._handshakes.discard)
+        self._schedule()
 
     async def _shake_hands(self, connection: socket.socket) -> None:
         try:
@@ -87,3 +112,9 @@ class Acceptor:
             )
         except OSError as error:
             log.debug("TLS handshake failed: %s", error)
+
+
+def _is_abandoned(connection: socket.socket) -> bool:
+    poll = select.poll()
+    poll.register(connection, _HANGUP)
+    return bool(poll.poll(0))

@@ -65,4 +65,5 @@ def _exit_code(program: str, serve: Callable[[], int | None]) -> int:
     except* (OSError, ValueError) as errors:
         for error in errors.exceptions:
             sys.stderr.write(f"{program} cannot run: {error}\n")
+    gc.freeze()  # the interpreter's final collections would scan the whole cache
     return code

@@ -38,6 +38,7 @@ log = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT = 60.0  # seconds; the API server's own request timeout
 CONNECT_TIMEOUT = 5.0  # seconds until the next server is tried
+MAX_CONNECT_TIMEOUT = 20.0  # seconds; the timeout doubles while it expires, so that an overloaded server can catch up
 KEEPALIVE = 50.0  # idle timeout in seconds; below the server's, so that no write hits a closed connection
 MAX_RETRIES = 10
 """Maximum number of retries after responses with Retry-After. Source: client-go, rest/with_retry.go."""
@@ -89,6 +90,7 @@ class ServerPool:
         """One for requests, and one without a connection limit for streams, so that watches never delay requests."""
         self._watch_starts = Pacer()
         self._in_flight = 0
+        self._connect_wait = CONNECT_TIMEOUT
         self._warned_at = -REQUEST_TIMEOUT
         self._server = 0
         self._servers_file: ServersFile | None = None
@@ -250,6 +252,7 @@ class ServerPool:
             )
 
     def _mark_reachable(self) -> None:
+        self._connect_wait = CONNECT_TIMEOUT
         if self._disconnected:
             self.came_back()
 
@@ -289,7 +292,7 @@ class ServerPool:
         if body is not None:
             sent["Content-Type"] = "application/json"
         sent.update(headers or {})
-        timeout = aiohttp.ClientTimeout(total=None if streaming else REQUEST_TIMEOUT, sock_connect=CONNECT_TIMEOUT)
+        timeout = aiohttp.ClientTimeout(total=None if streaming else REQUEST_TIMEOUT, sock_connect=self._connect_wait)
         return session.request(
             method,
             server + path,
@@ -366,6 +369,8 @@ class ServerPool:
         return False
 
     def _unreachable(self, method: str, path: str, failure: BaseException) -> ServiceUnavailable:
+        if isinstance(failure, aiohttp.ConnectionTimeoutError) and len(self.config.servers) == 1:
+            self._connect_wait = min(2 * self._connect_wait, MAX_CONNECT_TIMEOUT)
         tried = ", ".join(self.config.servers)
         if self.config.proxy_url:
             return ServiceUnavailable(

@@ -11,6 +11,7 @@ import uvloop
 
 from cluster.apiserver.accepting import Acceptor
 from cluster.pki.self_signed import make_self_signed
+from tests.waiting import until
 
 WAITING = 200
 
@@ -45,7 +46,26 @@ def test_many_connections_are_accepted_in_each_loop_iteration(context: ssl.SSLCo
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})  # the handshakes fail
         return iterations
 
-    assert uvloop.run(count_iterations()) < WAITING / 10
+    assert uvloop.run(count_iterations()) < WAITING / 4
+
+
+async def test_newest_connection_is_first_and_abandoned_ones_get_no_handshake(
+    context: ssl.SSLContext, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ports: list[int] = []
+
+    async def record(_: Acceptor, connection: socket.socket) -> None:
+        with connection:
+            ports.append(connection.getpeername()[1])
+
+    monkeypatch.setattr(Acceptor, "_shake_hands", record)
+    with contextlib.ExitStack() as stack:
+        acceptor = stack.enter_context(contextlib.closing(Acceptor(asyncio.Protocol, ("127.0.0.1", 0), context, 10.0)))
+        acceptor.open()
+        old, gone, new = (stack.enter_context(socket.create_connection(("127.0.0.1", acceptor.port))) for _ in range(3))
+        gone.close()
+        await until(lambda: old.getsockname()[1] in ports)
+        assert ports == [new.getsockname()[1], old.getsockname()[1]]
 
 
 async def test_port_in_use_is_reported_with_its_address(context: ssl.SSLContext) -> None:
