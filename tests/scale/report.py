@@ -26,17 +26,19 @@ def problems(report: Report) -> list[str]:
 
 def extrapolate(report: Report, nodes: int = 5000, pods: int = 150_000) -> Report:
     """
-    Scale a complete run linearly, by the larger of the ratios of nodes and of Pods.
+    Scale a complete run linearly.
 
-    Memory grows from that of the empty cluster. Steady CPU is scaled as a whole, so it includes more rolling updates.
+    The memory that the nodes added grows with the nodes, and the rest of the peak with the Pods. CPU time and etcd's
+    size grow by the larger of the two ratios.
     """
-    factor, phases = max(nodes / report["nodes"], pods / report["pods"]), report["phases"]
-    empty, steady = phases["start"]["resident_mib"], phases["steady"]
+    by_nodes, by_pods, phases = nodes / report["nodes"], pods / report["pods"], report["phases"]
+    factor, steady = max(by_nodes, by_pods), phases["steady"]
     services = {}
-    for name, base in empty.items():
+    for name, empty in phases["start"]["resident_mib"].items():
+        registered = phases["register"]["resident_mib"][name]
         peak = max(phase["peak_resident_mib"][name] for phase in phases.values())
         services[name] = {
-            "peak_resident_mib": round(base + factor * (peak - base)),
+            "peak_resident_mib": round(empty + by_nodes * (registered - empty) + by_pods * (peak - registered)),
             "steady_cores": round(factor * steady["cpu_seconds"][name] / steady["seconds"], 2),
             "cpu_seconds_after_restart": round(factor * phases["after_restart"]["cpu_seconds"][name]),
         }
