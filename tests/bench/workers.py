@@ -1,12 +1,13 @@
 """
 Compare two worker processes with one: `make bench SUITES=workers`.
 
-Both servers get the same requests in alternating rounds, and the best round of each counts. Dry runs show how the API
-server scales, because they cost etcd and the client almost nothing. Stored writes need spare cores for etcd, and every
+Both servers get the same requests in alternating rounds, and the best round of each counts. A dry run costs etcd one
+read, so the large one shows best how the API server itself scales. Stored writes need spare cores for etcd, and every
 worker decodes each of them for its watch cache.
 """
 
 import contextlib
+import json
 import sys
 from collections.abc import Callable
 from dataclasses import replace
@@ -15,6 +16,7 @@ import uvloop
 
 from tests.bench.figures import Figures
 from tests.bench.paired import servers
+from tests.bench.paired.client import request
 from tests.bench.paired.suite import Result, run
 from tests.bench.paired.workloads import Load, Workloads
 
@@ -24,8 +26,8 @@ Make = Callable[[Workloads, int], Load]
 
 
 def _dry_run(make: Make) -> Make:
-    def changed(request: bytes) -> bytes:
-        target, version, rest = request.partition(b" HTTP/1.1")
+    def changed(sent: bytes) -> bytes:
+        target, version, rest = sent.partition(b" HTTP/1.1")
         return b"".join((target, b"&" if b"?" in target else b"?", b"dryRun=All", version, rest))
 
     def dry(workloads: Workloads, size: int) -> Load:
@@ -35,10 +37,23 @@ def _dry_run(make: Make) -> Make:
     return dry
 
 
+def _large_apply(workloads: Workloads, size: int) -> Load:
+    """Apply Deployments that have ten containers instead of two."""
+
+    def enlarged(sent: bytes) -> bytes:
+        deployment = json.loads(sent.partition(b"\r\n\r\n")[2])
+        spec = deployment["spec"]["template"]["spec"]
+        spec["containers"] += [{**spec["containers"][0], "name": f"more-{at}", "ports": []} for at in range(8)]
+        return request("PATCH", sent.split(b" ")[1].decode(), deployment, kind="application/apply-patch+yaml")
+
+    load = workloads.apply(size)
+    return replace(load, senders=[(context, list(map(enlarged, requests))) for context, requests in load.senders])
+
+
 ROWS: dict[str, tuple[Make, int]] = {
-    "dry-run apply of a Deployment": (_dry_run(Workloads.apply), 2400),
-    "dry-run create of a custom resource": (_dry_run(Workloads.create_custom), 4800),
-    "apply of a Deployment": (Workloads.apply, 1200),
+    "apply": (Workloads.apply, 1440),
+    "dry-run apply, 10 containers": (_dry_run(_large_apply), 1120),
+    "dry-run create with CEL rules": (_dry_run(Workloads.create_custom), 3200),
 }
 
 

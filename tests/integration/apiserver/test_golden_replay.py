@@ -12,7 +12,7 @@ import pytest
 from cluster.apiserver.app import Apiserver
 from cluster.pki.service_account_key import make_service_account_key
 from tests.histories.servers import running
-from tests.integration.apiserver.recordings import replay
+from tests.integration.apiserver.recordings import Exchange, replay
 from tests.integration.conftest import BOTH_STORES, TOKEN, server_options
 from tests.long_runs import long_run
 from tests.waiting import TIMEOUT
@@ -43,10 +43,16 @@ def recorded_flags(directory: Path) -> list[str]:
     ]
 
 
-async def check_answers(port: int, ca_file: str, connections: int = 1, *, watches: bool = True) -> None:
+def waits(exchange: Exchange) -> bool:
+    """Return whether a request waits for a timeout: that of a watch, a missing ServiceAccount or a future revision."""
+    refused_pod = exchange["status"] == 403 and exchange["path"] == "/api/v1/namespaces/default/pods"
+    return refused_pod or exchange["status"] == 504 or "watch=" in exchange["path"]
+
+
+async def check_answers(port: int, ca_file: str, connections: int = 1, *, complete: bool = True) -> None:
     recording = json.loads(lzma.decompress(RECORDING.read_bytes()))
     await wait_for_flow_schema_conditions(f"https://127.0.0.1:{port}", ca_file)
-    sent = [one for one in recording if watches or "watch=" not in one["path"]]
+    sent = [one for one in recording if complete or not waits(one)]
     mismatches = await asyncio.to_thread(replay, sent, port, ca_file, TOKEN, connections)
     assert len(recording) == REQUESTS
     assert len(mismatches) <= MAX_MISMATCHES, "\n".join(f"{name}: {found[:4]}" for name, found in mismatches.items())
@@ -59,13 +65,12 @@ async def test_answers_agree_with_a_real_apiserver(store_url: str, tmp_path: Pat
         await check_answers(server.port, server.serving[0])
 
 
-@pytest.mark.parametrize("watches", [False, pytest.param(True, marks=long_run)])
-async def test_answers_agree_when_requests_alternate_between_workers(tmp_path: Path, watches: bool) -> None:
-    """The recorded watches wait for their timeouts, which takes most of the time."""
+@pytest.mark.parametrize("complete", [False, pytest.param(True, marks=long_run)])
+async def test_answers_agree_when_requests_alternate_between_workers(tmp_path: Path, complete: bool) -> None:
     async with running(1, workers=2, flags=recorded_flags(tmp_path)) as servers:
         server = servers.apiservers[0]
         ca_file = servers.directory / server.name / "apiserver.crt"
-        await check_answers(int(server.url.rpartition(":")[2]), str(ca_file), connections=2, watches=watches)
+        await check_answers(int(server.url.rpartition(":")[2]), str(ca_file), connections=2, complete=complete)
 
 
 async def wait_for_flow_schema_conditions(url: str, ca_file: str) -> None:
