@@ -23,7 +23,7 @@ from cluster.process import systemd
 log = logging.getLogger(__name__)
 
 MAX_RESTART_DELAY = 30.0
-PATIENCE = 6
+STALL_FACTOR = 6
 """The factor on the stall timeout while a worker loads its cache, or while no worker responds, as under overload."""
 
 
@@ -138,7 +138,7 @@ class Supervisor:
         for child in self._children.values():
             if self._started and child not in candidates:
                 self._dispatcher.take_back(child)
-            limit = self._stall_seconds * (1 if child.was_ready and any_responds else PATIENCE)
+            limit = self._stall_seconds * (1 if child.was_ready and any_responds else STALL_FACTOR)
             if 0 < limit < child.silence and not child.killed:
                 log.error("worker %d has not responded for %.0f s, killing it", child.index, child.silence)
                 child.kill()

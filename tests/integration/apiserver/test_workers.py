@@ -66,7 +66,7 @@ def test_connections_are_spread_evenly(server: Supervised) -> None:
     assert all(one.call("GET", "/readyz") == (200, "ok") for one in connections)
 
 
-def test_a_change_of_permissions_applies_at_once_on_other_connections(server: Supervised) -> None:
+def test_a_change_of_permissions_applies_immediately_on_other_connections(server: Supervised) -> None:
     first, second = server.one_to_each()
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"}
     binding = {"metadata": {"name": "user"}, "roleRef": role, "subjects": [{"kind": "User", "name": "user"}]}
