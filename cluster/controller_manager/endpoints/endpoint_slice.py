@@ -22,7 +22,7 @@ from cluster.controller_manager.endpoints.service_endpoints import (
     families_of,
     is_headless,
     is_managed,
-    selector_of_service,
+    selected_pods,
 )
 from cluster.controller_manager.endpoints.topology_hints import (
     NoFairHints,
@@ -274,10 +274,10 @@ class EndpointSliceController:
                 await self._delete(key, obj)
             return None
         families = families_of(service)
-        selector = selector_of_service(service)
-        pods = [p for p in self._pods.list(key.namespace) if selector.matches(p["metadata"].get("labels"))]
-        nodes = self._nodes.list()
-        zones, shares = zones_of(nodes), shares_of(nodes) if is_automatic(service) else None
+        pods = selected_pods(service, self._pods.list(key.namespace))
+        nodes = (self._nodes.get(Key("", pod["spec"].get("nodeName") or "")) for pod in pods)
+        zones = zones_of([node for node in nodes if node is not None])
+        shares = shares_of(self._nodes.list()) if is_automatic(service) else None
         for family in families:
             own = [s for s in existing if s.get("addressType") == family]
             backends = backends_of(service, pods, family, zones)
@@ -367,9 +367,9 @@ def watch_pods_of_services(context: Context, controller: Controller) -> None:
     services = context.informers.of(resources.SERVICES)
 
     def concerned(pod: Object) -> None:
-        labels = pod["metadata"].get("labels")
+        labels = (pod["metadata"].get("labels") or {}).items()
         for service in services.list(key_of(pod).namespace):
-            if is_managed(service) and selector_of_service(service).matches(labels):
+            if is_managed(service) and service["spec"]["selector"].items() <= labels:
                 controller.enqueue(service)
 
     def updated(old: Object, new: Object) -> None:

@@ -17,7 +17,7 @@ from cluster.controller_manager.endpoints.service_endpoints import (
     families_of,
     is_headless,
     is_managed,
-    selector_of_service,
+    selected_pods,
 )
 from cluster.controller_manager.workloads.template_hash import without_empty
 from cluster.machinery.objects import Key, Object, copy_object, key_of
@@ -94,8 +94,7 @@ class EndpointsController:
             return
         if not is_managed(service):
             return
-        selector = selector_of_service(service)
-        pods = [p for p in self._pods.list(key.namespace) if selector.matches(p["metadata"].get("labels"))]
+        pods = selected_pods(service, self._pods.list(key.namespace))
         backends = backends_of(service, pods, families_of(service)[0], {})
         wanted = self._desired_endpoints(service, plan_subsets(backends), current)
         if len(backends) > MAX_ADDRESSES:

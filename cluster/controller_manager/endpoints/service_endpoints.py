@@ -9,7 +9,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cluster.controller_manager.pods import is_ready, is_terminal
-from cluster.machinery.labels import NOTHING, Selector
 from cluster.machinery.objects import Object, key_of
 from cluster.net.families import family_of
 
@@ -55,9 +54,10 @@ class Backend:
         return {"kind": "Pod", "namespace": self.namespace, "name": self.name, "uid": self.uid}
 
 
-def selector_of_service(service: Object) -> Selector:
-    selector = service["spec"].get("selector")
-    return Selector.from_labels(selector) if selector else NOTHING
+def selected_pods(service: Object, pods: Sequence[Object]) -> list[Object]:
+    """Return the Pods that a managed Service selects."""
+    wanted = service["spec"]["selector"].items()
+    return [pod for pod in pods if wanted <= (pod["metadata"].get("labels") or {}).items()]
 
 
 def is_managed(service: Object) -> bool:

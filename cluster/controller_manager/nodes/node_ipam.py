@@ -26,9 +26,8 @@ class Ranges:
         self._cluster: Network = ipaddress.ip_network(cluster)
         self._mask_size = mask_size
         self._owner: dict[Network, str] = {}
-
-    def _all_subnets(self) -> Iterator[Network]:
-        return iter(self._cluster.subnets(new_prefix=self._mask_size))
+        self._unexamined: Iterator[Network] | None = None
+        """The subnets after the last allocated one. All earlier ones are taken until a CIDR is released."""
 
     def occupy(self, node: str, cidrs: Iterable[str]) -> None:
         for network in map(ipaddress.ip_network, cidrs):
@@ -38,6 +37,7 @@ class Ranges:
     def release(self, node: str) -> None:
         for network in [network for network, owner in self._owner.items() if owner == node]:
             del self._owner[network]
+            self._unexamined = None
 
     def allocate(self, node: str) -> str:
         """
@@ -48,7 +48,9 @@ class Ranges:
         for network, owner in self._owner.items():
             if owner == node:
                 return str(network)
-        for network in self._all_subnets():
+        if self._unexamined is None:
+            self._unexamined = iter(self._cluster.subnets(new_prefix=self._mask_size))
+        for network in self._unexamined:
             if not any(network.overlaps(taken) for taken in self._overlapping_allocations(network)):
                 self._owner[network] = node
                 return str(network)
