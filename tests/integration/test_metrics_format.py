@@ -17,8 +17,8 @@ from tests.integration.test_alerts import promtool as promtool
 
 LOADED = (certificates, controller, dns, ingress, logs, proxy, request_metrics, scheduler, series)
 """Modules that register metrics on import."""
-UPSTREAMS = "kubelet_certificate_manager_client_expiration_renew_errors"
-"""An upstream metric name that violates the naming conventions."""
+UPSTREAMS = ("kubelet_certificate_manager_client_expiration_renew_errors", "pv_collector_")
+"""Upstream metric names that violate the naming conventions."""
 
 
 def complaints(promtool: str, page: str) -> list[str]:
