@@ -29,6 +29,9 @@ class Ranges:
         self._unexamined: Iterator[Network] | None = None
         """The subnets after the last allocated one. All earlier ones are taken until a CIDR is released."""
 
+    def _all_subnets(self) -> Iterator[Network]:
+        yield from self._cluster.subnets(new_prefix=self._mask_size)
+
     def occupy(self, node: str, cidrs: Iterable[str]) -> None:
         for network in map(ipaddress.ip_network, cidrs):
             if network.version == self._cluster.version:
@@ -49,7 +52,7 @@ class Ranges:
             if owner == node:
                 return str(network)
         if self._unexamined is None:
-            self._unexamined = iter(self._cluster.subnets(new_prefix=self._mask_size))
+            self._unexamined = self._all_subnets()
         for network in self._unexamined:
             if not any(network.overlaps(taken) for taken in self._overlapping_allocations(network)):
                 self._owner[network] = node
