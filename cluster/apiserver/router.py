@@ -114,10 +114,9 @@ def segments_are_safe(route: Route) -> bool:
     )
 
 
-def attributes_of(
-    route: Route, user: UserInfo, name: str = "", label_selector: str = "", field_selector: str = ""
-) -> Attributes:
-    """Return the authorization attributes of a request. Without `name`, they cover all names."""
+def request_attributes(route: Route, user: UserInfo, name: str) -> Attributes:
+    """Return the authorization attributes of a request, with its selectors. `name` is the object name in its path."""
+    field_selector = route.query.get("fieldSelector", "")
     return Attributes(
         user=user,
         verb=route.verb,
@@ -126,17 +125,11 @@ def attributes_of(
         resource=route.resource,
         subresource=route.subresource,
         namespace=route.namespace,
-        name=name,
+        name=name or _name_in_selector(route.verb, field_selector),
         path=route.path,
-        label_selector=label_selector,
+        label_selector=route.query.get("labelSelector", ""),
         field_selector=field_selector,
     )
-
-
-def request_attributes(route: Route, user: UserInfo, name: str) -> Attributes:
-    """Return the authorization attributes of a request, with its selectors. `name` is the object name in its path."""
-    labels, fields = route.query.get("labelSelector", ""), route.query.get("fieldSelector", "")
-    return attributes_of(route, user, name or _name_in_selector(route.verb, fields), labels, fields)
 
 
 def _name_in_selector(verb: str, selector: str) -> str:

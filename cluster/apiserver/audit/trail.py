@@ -8,7 +8,7 @@ Source: k8s.io/apiserver, pkg/audit/request.go and pkg/apis/audit/v1.
 
 import datetime as dt
 import ipaddress
-import os
+import uuid
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, NamedTuple
 
@@ -21,6 +21,7 @@ from cluster.apiserver.requests import Attributes, Decision, UserInfo, user_info
 from cluster.machinery import decode
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from cluster.machinery.timestamps import format_micro_time
 from cluster.store.errors import StoreError
 
 HEADER = "Audit-Id"
@@ -49,7 +50,7 @@ class Trail:
 
     def __init__(self, origin: Origin, decided: AuditConfig, attributes: Attributes, *, known: bool = True) -> None:
         """`known` is false if authentication failed."""
-        self.id = origin.headers.get(HEADER, "")[:_MAX_ID] or _new_id()
+        self.id = origin.headers.get(HEADER, "")[:_MAX_ID] or str(uuid.uuid4())
         self.decided = decided
         self.annotations: dict[str, str] = {}
         self.received = _now()
@@ -212,13 +213,7 @@ def source_addresses(request: web.BaseRequest) -> list[str]:
 
 
 def _now() -> str:
-    return dt.datetime.now(dt.UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
-
-
-def _new_id() -> str:
-    """Return a random UUID, in a third of the time that `uuid.uuid4` takes."""
-    text = os.urandom(16).hex()
-    return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-{'89ab'[int(text[16], 16) & 3]}{text[17:20]}-{text[20:]}"
+    return format_micro_time(dt.datetime.now(dt.UTC))
 
 
 def _address(text: str) -> list[str]:
