@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 from cluster.machinery.status_errors import NotFound
+from cluster.process.stopping import task_location
 
 TIMEOUT = 50.0
 """Default timeout in seconds. It is below pytest's limit of 60 s for a test, so a failure names what was awaited."""
@@ -91,6 +92,15 @@ async def until_equal(query: Callable[[], Any], expected: Any, timeout: float = 
         return True
 
     await until(is_equal, repr(expected), timeout, ignore=(_Differs,))
+
+
+async def cancel_and_wait(task: "asyncio.Task[Any]", timeout: float = TIMEOUT) -> None:  # noqa: ASYNC109
+    """Cancel a task and wait until it ends. A failure shows where the tasks that ignored a cancellation are waiting."""
+    __tracebackhide__ = True
+    task.cancel()
+    if (await asyncio.wait([task], timeout=timeout))[1]:
+        stuck = [f"{one.get_name()} at {task_location(one)}" for one in asyncio.all_tasks() if one.cancelling()]
+        raise _timed_out(f"{task.get_name()} to stop", timeout, "; ".join(stuck))
 
 
 class _Differs(Exception):

@@ -5,7 +5,6 @@ If the ServiceImport CRD is not installed, only the CRD is watched and the zone 
 """
 
 import asyncio
-import contextlib
 import logging
 
 from cluster.api import resources
@@ -61,16 +60,15 @@ class Imports:
         """Watch ServiceImports until their CRD is deleted."""
         imports = self._imports = Informer(self._client, SERVICE_IMPORTS)
         imports.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_change)
-        running = asyncio.create_task(imports.run())
         try:
-            await imports.wait_synced()
-            self._zone.serve_clusterset(True)
-            log.info("serving zone %s: %s ServiceImports", CLUSTERSET_DOMAIN, len(imports))
-            await self._is_deleted.wait()
+            async with asyncio.TaskGroup() as tasks:
+                running = tasks.create_task(imports.run())
+                await imports.wait_synced()
+                self._zone.serve_clusterset(True)
+                log.info("serving zone %s: %s ServiceImports", CLUSTERSET_DOMAIN, len(imports))
+                await self._is_deleted.wait()
+                running.cancel()
         finally:
-            running.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await running
             for each in imports.list():
                 self._zone.put(_owner(key_of(each)), None)
             self._imports = None

@@ -18,6 +18,7 @@ from cluster.client.rest import ApiClient
 from cluster.dns.server_addresses import DNS_PORT
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
+from cluster.process.cancellation import propagate_cancellation
 from federation.api.resources import DNS_RECORD_SETS
 from federation.dns.explain import Step, explain
 from federation.dns.key_files import KeyFileError
@@ -137,7 +138,7 @@ async def _query(description: FederationConfig, name: str, rtype: str) -> tuple[
     errors = []
     for where, port in _name_servers(description):
         try:
-            answer = await dns.asyncquery.tcp(query, where, QUERY_TIMEOUT, port)
+            answer = await propagate_cancellation(dns.asyncquery.tcp(query, where, QUERY_TIMEOUT, port))
             break
         except (OSError, EOFError, dns.exception.DNSException) as error:
             errors.append(f"the name server at {where} port {port} does not respond: {error}")

@@ -5,6 +5,7 @@ import dns.exception
 import dns.message
 import dns.rcode
 
+from cluster.process.cancellation import propagate_cancellation
 from provisioner.transports.base import Transport
 
 _QUERY_TIMEOUT = 2.0  # seconds
@@ -30,7 +31,8 @@ async def controller_manager_error(transport: Transport) -> str:
 async def name_server_error(address: str, zone: str) -> str:
     """Query the zone's name server from the operator's machine, and return the error, if any."""
     try:
-        response = await dns.asyncquery.udp(dns.message.make_query(zone, "SOA"), address, timeout=_QUERY_TIMEOUT)
+        query = dns.message.make_query(zone, "SOA")
+        response = await propagate_cancellation(dns.asyncquery.udp(query, address, timeout=_QUERY_TIMEOUT))
     except (dns.exception.DNSException, OSError) as error:
         return f"its name server does not respond: {str(error) or type(error).__name__}"
     if response.rcode() != dns.rcode.NOERROR or not response.answer:

@@ -60,7 +60,8 @@ class QosCgroups:
             self._changed.clear()
             await self._apply()
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._changed.wait(), RESYNC_SECONDS)
+                async with asyncio.timeout(RESYNC_SECONDS):
+                    await self._changed.wait()
             if self._changed.is_set():
                 await asyncio.sleep(DEBOUNCE_SECONDS)
             else:

@@ -15,6 +15,8 @@ import dns.asyncresolver
 import dns.exception
 import dns.resolver
 
+from cluster.process.cancellation import propagate_cancellation
+
 log = logging.getLogger(__name__)
 
 MIN_REFRESH, MAX_REFRESH = 5.0, 300.0  # bounds on the refresh interval in seconds, regardless of the TTL
@@ -79,7 +81,7 @@ class Hostnames:
         async with slots:
             for rtype in TYPES:
                 try:
-                    answer = await resolver.resolve(name, rtype, lifetime=5.0)
+                    answer = await propagate_cancellation(resolver.resolve(name, rtype, lifetime=5.0))
                 except (dns.resolver.NoAnswer, dns.resolver.NXDOMAIN):
                     continue
                 except (OSError, dns.exception.DNSException) as error:

@@ -25,7 +25,7 @@ from cluster.machinery.status_errors import NotFound
 from tests.integration.conftest import TOKEN
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE, ContainerdHost
 from tests.ports import free_ports
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, cancel_and_wait
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -195,8 +195,7 @@ async def running_node(
             yield NodeUnderTest(client, kubelet, host, session, namespace, f"https://127.0.0.1:{port}")
         finally:
             ended = task.done()
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
+            await cancel_and_wait(task)
             assert not ended, f"the kubelet ended by itself: {task.exception()!r}"
 
 

@@ -9,7 +9,7 @@ from cluster.kubelet.resources import systemd_slices
 from cluster.kubelet.resources.cgroups import CgroupTree
 from cluster.kubelet.resources.qos_cgroups import QosCgroups, pod_capacity, qos_settings
 from cluster.machinery.objects import Object
-from tests.waiting import until_equal
+from tests.waiting import cancel_and_wait, until, until_equal
 
 GIB = 1 << 30
 AVAILABLE = {"cpu": 4000, "memory": 8 * GIB}
@@ -64,6 +64,20 @@ async def test_the_burstable_weight_follows_the_pods(tmp_path: Path) -> None:
         running.cancel()
 
     assert (tmp_path / "cpu/kubepods/besteffort").is_dir()
+
+
+@pytest.mark.parametrize("iterations", range(4))
+async def test_the_loop_stops_when_it_is_cancelled_just_after_a_pod_changed(tmp_path: Path, iterations: int) -> None:
+    qos = QosCgroups(CgroupTree(tmp_path), AVAILABLE, list)
+    running = asyncio.create_task(qos.run())
+    await until(lambda: qos._changed._waiters, "the loop to become idle")
+
+    qos.notify()
+    for _ in range(iterations):
+        await asyncio.sleep(0)
+    await cancel_and_wait(running)
+
+    assert running.cancelled()
 
 
 @pytest.fixture
