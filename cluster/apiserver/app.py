@@ -13,7 +13,7 @@ from aiohttp import web
 
 from cluster.api.resources import NODES, PODS, Resource
 from cluster.apiserver import security, serving_certificate
-from cluster.apiserver.accepting import Acceptor
+from cluster.apiserver.accepting import CLOSED_BOOT_SECONDS, Acceptor
 from cluster.apiserver.admission import configuration as admission_configuration
 from cluster.apiserver.admission.chain import build_admission
 from cluster.apiserver.admission.plugin import PluginContext
@@ -89,8 +89,6 @@ Ordinary requests are drained first, for up to the request timeout. Watches and 
 and their clients reconnect to another server.
 """
 HANDSHAKE_SECONDS = 10.0
-CLOSED_BOOT_SECONDS = 8.0
-"""If the boot takes longer, the port opens anyway, so that the health checks can tell why."""
 MAX_HEADERS = 8192
 """The maximum number of header lines. A front proxy sends one for each of the user's groups."""
 
@@ -399,7 +397,6 @@ class Apiserver:
         )
 
     async def _open_port(self, listener: Acceptor, boot: asyncio.Task[None]) -> None:
-        """Boot before accepting, because the TLS handshakes of a large cluster would otherwise starve the boot."""
         await asyncio.wait({boot}, timeout=CLOSED_BOOT_SECONDS)
         listener.open()
         log.info("serving on %s:%d", self.options.bind_address, self.port)

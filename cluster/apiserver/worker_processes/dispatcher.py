@@ -6,6 +6,7 @@ import socket
 from collections import deque
 from collections.abc import Callable, Sequence
 
+from cluster.apiserver.accepting import BACKLOG
 from cluster.apiserver.worker_processes.child import Child
 
 log = logging.getLogger(__name__)
@@ -27,8 +28,15 @@ class Dispatcher:
         self._retry: asyncio.TimerHandle | None = None
         self._closed = False
         self._failing = False
-        listener.setblocking(False)
-        self._loop.add_reader(listener, self._dispatch)
+        self._opened = False
+
+    def open(self) -> None:
+        """Accept connections, unless the port was already opened or closed. Raises OSError."""
+        if not self._opened and not self._closed:
+            self._listener.listen(BACKLOG)
+            self._opened = True
+            self._loop.add_reader(self._listener, self._dispatch)
+            log.info("serving on %s:%d", *self._listener.getsockname()[:2])
 
     @property
     def sockets(self) -> list[socket.socket]:

@@ -12,7 +12,7 @@ import signal
 import socket
 from functools import partial
 
-from cluster.apiserver.accepting import BACKLOG
+from cluster.apiserver.accepting import CLOSED_BOOT_SECONDS, bind
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.worker_processes.child import Child, Main, State
 from cluster.apiserver.worker_processes.dispatcher import Dispatcher
@@ -29,18 +29,15 @@ STALL_FACTOR = 6
 
 def run(options: Options, count: int, main: Main) -> int:
     """Run `count` workers until SIGTERM or SIGINT and return the exit code. Raises OSError if the port is taken."""
-    family = socket.AF_INET6 if ":" in options.bind_address else socket.AF_INET
-    address = options.bind_address, options.secure_port
 
     async def supervise(listener: socket.socket) -> int:
         return await Supervisor(listener, count, main, options.worker_stall_timeout).run()
 
     with (
-        socket.create_server(address, family=family, backlog=BACKLOG) as listener,
+        bind((options.bind_address, options.secure_port)) as listener,
         # Unlike epoll, poll has no kernel state that forked workers would share.
         asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(selectors.PollSelector())) as runner,
     ):
-        log.info("serving on %s:%d with %d workers", options.bind_address, listener.getsockname()[1], count)
         return runner.run(supervise(listener))
 
 
@@ -64,6 +61,7 @@ class Supervisor:
         for number in (signal.SIGTERM, signal.SIGINT):
             self._loop.add_signal_handler(number, self._stop)
         self._loop.add_signal_handler(signal.SIGCHLD, self._changed.set)
+        self._loop.call_later(CLOSED_BOOT_SECONDS, self._open_port)
         next_tick = self._loop.time()
         while self._children or not self._stopping:
             self._changed.clear()
@@ -112,6 +110,14 @@ class Supervisor:
         )
         await child.channel.open(child.control)
 
+    def _open_port(self) -> None:
+        try:
+            self._dispatcher.open()
+        except OSError as error:  # another server began to listen first
+            log.error("cannot listen on port %d: %s", self._port, error)
+            self._failed = True
+            self._stop()
+
     def _on_listening(self, child: Child) -> None:
         child.state = State.LISTENING
         if not self._started and child.index == 0:
@@ -123,6 +129,9 @@ class Supervisor:
         if self._started:
             child.channel.tell("started")
         elif not self._stopping and sum(one.was_ready for one in self._children.values()) == self._count:
+            self._open_port()
+            if self._stopping:
+                return
             self._started = True
             for one in self._children.values():
                 one.channel.tell("started")

@@ -10,6 +10,7 @@ from typing import Any
 
 from aiohttp import web
 
+from cluster.apiserver.handshakes import Handshakes
 from cluster.apiserver.worker_processes.channel import Channel
 
 log = logging.getLogger(__name__)
@@ -41,7 +42,7 @@ class Worker:
         """Set when the whole server shuts down."""
         self._channel = Channel()
         self._channel.on_notice.update(started=self.started.set, stop=self.stop.set)
-        self._handshakes: set[asyncio.Task[None]] = set()
+        self._handshakes: Handshakes | None = None
         self._established: set[object] = set()
         self._received = 0
         self._report_due = False
@@ -88,27 +89,23 @@ class Worker:
 
         server.connection_lost = connection_lost  # type: ignore[method-assign]
 
-        async def shake_hands(connection: socket.socket) -> None:
-            handler = server()
-            try:
-                await self._loop.connect_accepted_socket(
-                    lambda: handler, connection, ssl=context, ssl_handshake_timeout=handshake_seconds
-                )
-            except OSError as error:
-                log.debug("TLS handshake failed: %s", error)
-            else:
-                if handler.transport is not None:
-                    self._established.add(handler)
+        def on_handshake(handler: asyncio.Protocol | None) -> None:
+            if isinstance(handler, web.RequestHandler) and handler.transport is not None:
+                self._established.add(handler)
+            self._report_soon()
 
-        self._loop.add_reader(self._assignment.connections, self._receive, shake_hands)
+        self._handshakes = Handshakes(server, context, handshake_seconds, on_handshake)
+        self._loop.add_reader(self._assignment.connections, self._receive, self._handshakes)
         self._channel.tell("listening")
 
     def close(self) -> None:
         """Take no more connections."""
         self._loop.remove_reader(self._assignment.connections)
+        if self._handshakes is not None:
+            self._handshakes.close()
         self._channel.tell("closed")
 
-    def _receive(self, shake_hands: Callable[[socket.socket], Any]) -> None:
+    def _receive(self, handshakes: Handshakes) -> None:
         while True:
             try:
                 data, descriptors, _, _ = socket.recv_fds(self._assignment.connections, 1, 1)
@@ -123,15 +120,8 @@ class Worker:
                 log.warning("dropped a connection: too many open files")
                 continue
             connection = socket.socket(fileno=descriptors[0])
-            connection.setblocking(False)
             connection.set_inheritable(False)
-            task = asyncio.create_task(shake_hands(connection))
-            self._handshakes.add(task)
-            task.add_done_callback(self._on_handshake_done)
-
-    def _on_handshake_done(self, task: asyncio.Task[None]) -> None:
-        self._handshakes.discard(task)
-        self._report_soon()
+            handshakes.add(connection)
 
     def _report_regularly(self) -> None:
         self._loop.call_later(REPORT_SECONDS, self._report_regularly)
@@ -144,5 +134,5 @@ class Worker:
 
     def _report(self) -> None:
         self._report_due = False
-        shaking = sum(not task.done() for task in self._handshakes)
+        shaking = 0 if self._handshakes is None else self._handshakes.unfinished
         self._channel.tell("report", self._received, shaking + len(self._established))

@@ -5,6 +5,7 @@ import gzip
 import hashlib
 import json
 import signal
+import socket
 import ssl
 from collections import Counter
 from collections.abc import Iterator
@@ -18,6 +19,7 @@ from cluster.pki.self_signed import make_self_signed
 from tests.integration.apiserver.supervised import USER, Connection, Supervised, supervised
 from tests.integration.conftest import TOKEN
 from tests.long_runs import long_run
+from tests.ports import free_port
 from tests.waiting import TIMEOUT, eventually
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -176,6 +178,18 @@ def test_shutdown_serves_during_the_delay_and_then_ends_watches(etcd_url: str, t
         assert [watch.read() for watch in watches] == [b"", b""]  # raises if a stream is cut off
         assert server.process.wait(TIMEOUT) == 0
         assert "ERROR" not in server.log()
+
+
+@long_run
+def test_the_port_is_closed_during_the_boot_but_opens_if_etcd_is_down(tmp_path: Path) -> None:
+    with supervised(f"http://127.0.0.1:{free_port()}", tmp_path, wait=False) as server:
+        eventually(lambda: "started worker 0" in server.log(), "the first worker")
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(("127.0.0.1", server.port))
+        eventually(lambda: "serving on" in server.log(), "the open port")
+        status, checks = server.connect().call("GET", "/readyz")
+        assert status == 500
+        assert "[-]etcd" in checks
 
 
 def test_an_invalid_file_is_reported_once_and_ends_the_server(etcd_url: str, tmp_path: Path) -> None:

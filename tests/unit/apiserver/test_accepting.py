@@ -10,6 +10,7 @@ import pytest
 import uvloop
 
 from cluster.apiserver.accepting import Acceptor
+from cluster.apiserver.handshakes import Handshakes
 from cluster.pki.self_signed import make_self_signed
 from tests.waiting import until
 
@@ -54,11 +55,11 @@ async def test_newest_connection_is_first_and_abandoned_ones_get_no_handshake(
 ) -> None:
     ports: list[int] = []
 
-    async def record(_: Acceptor, connection: socket.socket) -> None:
+    async def record(_: Handshakes, connection: socket.socket) -> None:
         with connection:
             ports.append(connection.getpeername()[1])
 
-    monkeypatch.setattr(Acceptor, "_shake_hands", record)
+    monkeypatch.setattr(Handshakes, "_shake_hands", record)
     with contextlib.ExitStack() as stack:
         acceptor = stack.enter_context(contextlib.closing(Acceptor(asyncio.Protocol, ("127.0.0.1", 0), context, 10.0)))
         acceptor.open()

@@ -1,0 +1,83 @@
+"""
+Schedules the TLS handshakes of accepted connections, for a single process and for each worker.
+
+Handshakes start with the newest connection. If more arrive than the server can handle, serving the oldest first would
+spend all its time on clients that are about to give up, and it would never recover.
+"""
+
+import asyncio
+import logging
+import select
+import socket
+import ssl
+from collections.abc import Callable
+
+log = logging.getLogger(__name__)
+
+_BATCH = 8
+"""Handshakes to start in one loop iteration. Each takes several milliseconds, and delays connected clients."""
+_HANGUP = getattr(select, "POLLRDHUP", select.POLLHUP)
+
+
+class Handshakes:
+    def __init__(
+        self,
+        protocols: Callable[[], asyncio.Protocol],
+        context: ssl.SSLContext,
+        seconds: float,
+        on_done: Callable[[asyncio.Protocol | None], None] = lambda _: None,
+    ) -> None:
+        """`on_done` gets the protocol of each connection after its handshake, or None if that failed."""
+        self._protocols, self._context, self._seconds, self._on_done = protocols, context, seconds, on_done
+        self._loop = asyncio.get_running_loop()
+        self._waiting: list[socket.socket] = []
+        self._running: dict[socket.socket, asyncio.Task[None]] = {}
+        self._next_batch: asyncio.Handle | None = None
+
+    @property
+    def unfinished(self) -> int:
+        return len(self._waiting) + len(self._running)
+
+    def add(self, connection: socket.socket) -> None:
+        self._waiting.append(connection)
+        self._schedule()
+
+    def close(self) -> None:
+        """Close the connections whose handshake has not started."""
+        while self._waiting:
+            self._waiting.pop().close()
+
+    def _schedule(self) -> None:
+        if self._waiting and self._next_batch is None:
+            self._next_batch = self._loop.call_soon(self._start_batch)
+
+    def _start_batch(self) -> None:
+        self._next_batch, started = None, 0
+        while self._waiting and started < _BATCH:
+            connection = self._waiting.pop()
+            if _is_abandoned(connection):
+                connection.close()
+                self._on_done(None)
+                continue
+            started += 1
+            connection.setblocking(False)
+            self._running[connection] = self._loop.create_task(self._shake_hands(connection))
+        self._schedule()
+
+    async def _shake_hands(self, connection: socket.socket) -> None:
+        protocol = None
+        try:
+            _, protocol = await self._loop.connect_accepted_socket(
+                self._protocols, connection, ssl=self._context, ssl_handshake_timeout=self._seconds
+            )
+        except OSError as error:
+            log.debug("TLS handshake failed: %s", error)
+        finally:
+            del self._running[connection]
+            self._on_done(protocol)
+
+
+def _is_abandoned(connection: socket.socket) -> bool:
+    poll = select.poll()
+    poll.register(connection, _HANGUP)
+    return bool(poll.poll(0))
