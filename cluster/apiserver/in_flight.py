@@ -54,6 +54,7 @@ class InFlight:
         self.flow_control = flow_control
         self._limits = {True: max_reads, False: max_writes}
         self._running = {True: 0, False: 0}
+        self._arriving = 0
         self._idle = asyncio.Event()
         self._idle.set()
         self.draining = False
@@ -93,8 +94,22 @@ class InFlight:
     def left(self, *, read: bool) -> None:
         """Count a request as finished. Called by `Slot.leave`."""
         self._running[read] -= 1
-        if self.draining and not any(self._running.values()):
+        if self.draining and not self._is_busy():
             self._idle.set()
+
+    def delay_drain(self) -> Callable[[], None]:
+        """Make `drained` wait for a request that has no slot yet. Call the result once, when it has ended."""
+        self._arriving += 1
+
+        def ended() -> None:
+            self._arriving -= 1
+            if not self._is_busy():
+                self._idle.set()
+
+        return ended
+
+    def _is_busy(self) -> bool:
+        return self._arriving > 0 or any(self._running.values())
 
     def ended(self, found: Route, status: int, seconds: float) -> None:
         """Record a response in the metrics."""
@@ -106,7 +121,7 @@ class InFlight:
 
     async def drained(self, seconds: float) -> bool:
         """Wait until no request is running. Return False on timeout."""
-        if any(self._running.values()):
+        if self._is_busy():
             self._idle.clear()
         try:
             async with asyncio.timeout(seconds):

@@ -13,6 +13,7 @@ import http
 import logging
 import time
 from collections import deque
+from collections.abc import Callable
 from typing import Any
 
 from aiohttp import web
@@ -77,6 +78,7 @@ class Connection(RequestHandler):
         self._head_timer: asyncio.TimerHandle | None = None
         self._send_timer: asyncio.TimerHandle | None = None
         self._request_done: asyncio.Future[None] | None = None
+        self._end_drain_delay: Callable[[], None] | None = None
 
     # Transport callbacks.
 
@@ -94,6 +96,8 @@ class Connection(RequestHandler):
     def connection_lost(self, exc: BaseException | None) -> None:
         if self._unauthenticated is not None:
             self._unauthenticated.remove(self)
+        if self._end_drain_delay is not None:
+            self._end_drain_delay()
         self._stop_head_timer()
         self._held.clear()
         self._unwritten.clear()
@@ -154,7 +158,8 @@ class Connection(RequestHandler):
 
     def close(self) -> None:
         """Stop accepting requests, but finish the current one."""
-        if self._write is not None and self._write_task is None:
+        if self._write is not None and self._write_task is None and self._writes is not None:
+            self._end_drain_delay = self._writes.in_flight.delay_drain()  # the handler takes a slot only later
             self._fall_back()
         if self._read is not None or self._write is not None:
             self._closing = True

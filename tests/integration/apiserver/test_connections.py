@@ -410,6 +410,22 @@ async def test_shutdown_closes_idle_and_watch_connections_before_it_drains(etcd_
         await asyncio.wait_for(stopping, TIMEOUT)
 
 
+async def test_shutdown_waits_for_a_write_that_the_fast_path_has_partly_received(etcd_url: str, tmp_path: Path) -> None:
+    server = Apiserver(server_options(etcd_url, tmp_path))
+    running = server.run()
+    await running.__aenter__()
+    body = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "partly-received"}}).encode()
+    async with wire(server) as slow, wire(server) as idle:
+        whole = request("/api/v1/namespaces", method="POST", body=body)
+        slow.writer.write(whole[:-5])
+        assert (await idle.ask("/readyz")).status == 200
+        stopping = asyncio.create_task(running.__aexit__(None, None, None))
+        assert await idle.ends() == b""
+        slow.writer.write(whole[-5:])
+        assert (await slow.answer()).status == 201
+        await asyncio.wait_for(stopping, TIMEOUT)
+
+
 def test_server_out_of_file_descriptors_serves_open_connections_and_recovers(etcd_url: str, tmp_path: Path) -> None:
     (port,) = free_ports(1)
     tokens = tmp_path / "tokens.csv"
