@@ -7,9 +7,11 @@ the cache has reached that revision.
 """
 
 import asyncio
+import contextlib
 import heapq
 import itertools
 import logging
+from collections import defaultdict
 from collections.abc import Callable
 
 from cluster.store.backend import Backend, Event, StoreError, WatchControl, range_end
@@ -244,31 +246,38 @@ class Cacher:
         return min(0.1 * 2.0 ** (rounds - 1), _MAX_PAUSE) if rounds else 0.0
 
     async def _load(self) -> None:
+        """Replace the contents of all caches. Pages are decoded as they arrive, so the store is not held twice."""
         end = range_end(self._prefix)
         key, revision = self._prefix, 0
-        values: dict[str, tuple[bytes, int]] = {}
+        entries: defaultdict[str, dict[str, Entry]] = defaultdict(dict)
+        # Values without a cache or a key. Either can be added before the last page arrives.
+        deferred: dict[str, tuple[bytes, int]] = {}
         while True:
             page = await self._client.range(key, end, limit=LOAD_PAGE, revision=revision)
             revision = revision or page.header.revision
             self._cluster_id = page.header.cluster_id
             for kv in page.kvs:
-                values[kv.key.decode()[len(self._prefix) :]] = (kv.value, kv.mod_revision)
+                path = kv.key.decode()[len(self._prefix) :]
+                cache, rest = self._locate(path)
+                if cache is not None:
+                    with contextlib.suppress(UnreadableError):
+                        entries[cache.place][rest] = self._entry(cache.place, kv.key, kv.value, kv.mod_revision)
+                        continue
+                deferred[path] = (kv.value, kv.mod_revision)
             if not page.more:
                 break
             key = page.kvs[-1].key + b"\0"
         self.own_writes.clear()
-        sorted_in: dict[str, tuple[dict[str, Entry], dict[str, UnreadableValue]]] = {
-            location: ({}, {}) for location in self._caches
-        }
+        hidden: defaultdict[str, dict[str, UnreadableValue]] = defaultdict(dict)
         self._unclaimed = {}
-        for path, (value, mod_revision) in values.items():
+        for path, (value, mod_revision) in deferred.items():
             cache, rest = self._locate(path)
             if cache is None:
                 self._unclaimed[path] = (value, mod_revision)
             else:
-                self._decode_into(cache.place, rest, value, mod_revision, *sorted_in[cache.place])
-        for location, (entries, hidden) in sorted_in.items():
-            self._fill(self._caches[location], entries, revision, hidden)
+                self._decode_into(cache.place, rest, value, mod_revision, entries[cache.place], hidden[cache.place])
+        for place, cache in list(self._caches.items()):
+            self._fill(cache, entries[place], revision, hidden[place])
         self._applied_revision = revision
         self._applied_keys.clear()
         self._advance(revision)

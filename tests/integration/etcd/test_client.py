@@ -22,7 +22,7 @@ from cluster.store.etcd_client import EtcdClient, EtcdError, EtcdTLS
 from tests.integration.conftest import etcd_program
 from tests.integration.etcd.older import older_etcd
 from tests.ports import free_ports
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, cancel_and_wait
 
 
 @dataclass
@@ -137,6 +137,33 @@ async def test_untrusted_client_is_rejected_with_reason(server: Server) -> None:
     assert not raised.value.ambiguous
     assert "UNKNOWN_CA" in str(raised.value) or "CERTIFICATE" in str(raised.value)
     await client.close()
+
+
+async def test_cache_loads_a_resource_that_is_registered_between_two_pages(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client = server.client()
+    await until_served(client)
+    value = b'{"kind":"Thing","apiVersion":"v1","metadata":{"name":"a"}}'
+    values = {b"added/a": value, b"added/b": value, b"added/c": value, b"known/a": value, b"known/b": b"corrupt"}
+    await client.txn([], [put(b"/paged/" + key, one) for key, one in values.items()])
+    cache = Cacher(client, prefix="/paged/")
+    known, read_page = cache.register("known"), client.range
+
+    async def register_after_first_page(key: bytes, *arguments, **options):
+        if key != b"/paged/":
+            cache.register("added")
+        return await read_page(key, *arguments, **options)
+
+    monkeypatch.setattr("cluster.store.cacher.LOAD_PAGE", 2)
+    monkeypatch.setattr(client, "range", register_after_first_page)
+    running = asyncio.create_task(cache.run())
+    await cache.wait_ready()
+    await cancel_and_wait(running)
+    await client.close()
+
+    assert len(cache.register("added")) == 3
+    assert (len(known), list(known.unreadable)) == (1, ["b"])
 
 
 async def test_calls_and_cache_survive_etcd_restart(server: Server) -> None:
