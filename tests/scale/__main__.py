@@ -21,6 +21,7 @@ import uvloop
 from cluster.process import open_files
 from tests.scale.report import extrapolate, problems
 from tests.scale.run import Settings, run
+from tests.scale.runtime import switch_to_release
 
 
 def main() -> int:
@@ -39,6 +40,7 @@ def main() -> int:
     keep, settings = options.pop("keep"), Settings(**options)
     if not 0 < settings.pods <= 80 * settings.nodes or settings.steady_seconds < 1:
         parser.error("expected 1 to 80 Pods for each node, and at least 1 steady second")
+    switch_to_release()
     open_files.raise_limit()
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))  # stop the services too
     gc.set_threshold(100_000, 50, 100)  # a full collection would count as latency

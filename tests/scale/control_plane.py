@@ -1,8 +1,5 @@
 """etcd, the API server, the controller manager and the scheduler on loopback, with the flags of their systemd units."""
 
-import os
-import shutil
-import sys
 from pathlib import Path
 
 from cluster import settings
@@ -11,6 +8,7 @@ from inventory.settings.control_plane import _DEFAULT_POLICY
 from tests.ports import free_port, free_ports
 from tests.scale.identities import Identities
 from tests.scale.processes import Service
+from tests.scale.runtime import python, release_program
 
 POD_CIDR = "10.128.0.0/9"
 """Has a /24 for each of 32,768 nodes."""
@@ -35,9 +33,7 @@ class ControlPlane:
         return EtcdClient([self._etcd_url], EtcdTLS(f"{self._pki}/etcd/ca.crt", f"{stem}.crt", f"{stem}.key"))
 
     def _etcd(self) -> list[str]:
-        program = shutil.which("etcd", path=os.environ.get("HANSE_ETCD_BIN") or "/opt/hanse/current/bin")
-        if program is None:
-            raise SystemExit("etcd not found; set HANSE_ETCD_BIN to its directory (`make integration` unpacks one)")
+        program = release_program("bin/etcd")
         pki = self._pki / "etcd"
         peer, metrics = (f"http://127.0.0.1:{port}" for port in free_ports(2))
         return [
@@ -53,7 +49,7 @@ class ControlPlane:
         pki, policy = self._pki, self._folder / "audit-policy.yaml"
         policy.write_text(_DEFAULT_POLICY)
         return [
-            sys.executable, "-m", "cluster.apiserver",
+            python(), "-m", "cluster.apiserver",
             "--bind-address=127.0.0.1", f"--secure-port={self._port}",
             # Endpoints cannot hold a loopback address.
             "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
@@ -95,7 +91,7 @@ class ControlPlane:
     def _component(self, name: str) -> list[str]:
         pki = self._pki
         return [
-            sys.executable, "-m", f"cluster.{name.replace('-', '_')}",
+            python(), "-m", f"cluster.{name.replace('-', '_')}",
             f"--kubeconfig={self.identities.kubeconfig(name)}", "--leader-elect=true",
             "--bind-address=127.0.0.1", f"--secure-port={free_port()}", f"--client-ca-file={pki}/ca.crt",
             f"--tls-cert-file={pki}/{name}-server.crt", f"--tls-private-key-file={pki}/{name}-server.key",

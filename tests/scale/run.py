@@ -3,7 +3,9 @@
 import asyncio
 import contextlib
 import os
+import platform
 import socket
+import ssl
 import time
 from collections.abc import Coroutine
 from dataclasses import asdict, dataclass
@@ -84,6 +86,7 @@ class _Test:
         history = self._history
         return self._report | {
             "cores": len(os.sched_getaffinity(0)),
+            "runtime": f"Python {platform.python_version()}, {ssl.OPENSSL_VERSION}",
             "phases": self._phases.figures(),
             "leader_transitions": {name: len(holders) - 1 for name, holders in history.holders.items()},
             "longest_renewal_gap_seconds": history.longest_gap,
