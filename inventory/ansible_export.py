@@ -97,11 +97,13 @@ def ansible_inventory(
 
 def as_literal(value: Any) -> Any:
     """Mark every string in an inventory, in Ansible's JSON notation, so that it is never evaluated as a template."""
+    if isinstance(value, str):
+        return {"__ansible_unsafe": value}
     if isinstance(value, Mapping):
         return {key: as_literal(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
         return [as_literal(item) for item in value]
-    return {"__ansible_unsafe": value} if isinstance(value, str) else value
+    return value
 
 
 def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:

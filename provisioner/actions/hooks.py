@@ -87,10 +87,11 @@ def with_hooks(
 def _inventory(run: Run, hook: str, hosts: Sequence[HostSpec], name: Callable[[Path], str]) -> dict[str, Any]:
     """List all hosts, so that a playbook can delegate tasks to those that it is not limited to."""
     everyone = {host.name: host for host in (*run.spec.hosts, *hosts)}.values()
-    keys = {host.ssh.key: name(Path(host.ssh.key).expanduser()) for host in everyone if host.ssh.key}
+    keys = {key: name(Path(key).expanduser()) for key in {host.ssh.key for host in everyone} if key}
+    known_hosts = name(run.home.known_hosts)
     variables = {
         host.name: {
-            **connection_variables(host, name(run.home.known_hosts), keys),
+            **connection_variables(host, known_hosts, keys),
             "ansible_python_interpreter": run.facts[host.name].python_path if host.name in run.facts else "auto_silent",
             "hanse_host": {"name": host.name, "address": host.address, "roles": sorted(host.roles)},
         }
