@@ -19,7 +19,7 @@ from provisioner.execution.fan_out import failures_in, for_each
 from provisioner.polling import still_pending
 from provisioner.run import Run
 from provisioner.state import ClusterHome
-from provisioner.transports.host_keys import pins_of, with_additional_pin, with_pin
+from provisioner.transports.host_keys import pins_by_host, with_additional_pin, with_pin
 from provisioner.transports.ssh import connect
 
 RELOAD_TIMEOUT = 60.0  # seconds for sshd to present the new key
@@ -58,8 +58,8 @@ def with_first_boot_key(home: ClusterHome, spec: ClusterSpec, hosts: Sequence[Ho
     """Return the hosts for which the key from the user data is still trusted."""
     if not spec.provider.is_cloud:
         return []
-    known = _known(home)
-    return [host for host in hosts if any(pin[-1] != _MARK for pin in pins_of(known, host.reached_at))]
+    pins = pins_by_host(_known(home))
+    return [host for host in hosts if any(pin[-1] != _MARK for pin in pins.get(host.reached_at, ()))]
 
 
 async def replace_first_boot_keys(run: Run, hosts: Sequence[HostSpec]) -> None:

@@ -6,6 +6,7 @@ a resource without an entry. Removing a missing resource is not an error.
 """
 
 import json
+from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -52,13 +53,25 @@ class Journal:
 
     def record_creation(self, kind: str, name: str, before: str = "") -> None:
         """Record a resource. Call this before creating it."""
-        made = JournalEntry(kind, name, before)
-        if any((known.kind, known.name) == (kind, name) for known in self.entries()):
-            return
-        append_line(self._path, missing_header(JOURNAL, self._path) + json.dumps(asdict(made)) + "\n")
+        self.record_creations(kind, {name: before})
+
+    def record_creations(self, kind: str, resources: Mapping[str, str]) -> None:
+        """Record resources, given as name -> `before`, in one write. Call this before creating any of them."""
+        known = {made.name for made in self.entries() if made.kind == kind}
+        new = [JournalEntry(kind, name, before) for name, before in resources.items() if name not in known]
+        if new:
+            append_line(self._path, missing_header(JOURNAL, self._path) + "".join(map(_line_of, new)))
 
     def record_removal(self, kind: str, name: str) -> None:
         """Delete a resource's entry. Call this after removing it."""
-        rest = [made for made in self.entries() if (made.kind, made.name) != (kind, name)]
-        lines = [header_line(JOURNAL), *(json.dumps(asdict(made)) + "\n" for made in rest)]
-        write_atomically(self._path, "".join(lines).encode())
+        self.record_removals(kind, [name])
+
+    def record_removals(self, kind: str, names: Collection[str]) -> None:
+        """Delete the entries of resources in one write. Call this after removing all of them."""
+        if removed := {(kind, name) for name in names}:
+            rest = [made for made in self.entries() if (made.kind, made.name) not in removed]
+            write_atomically(self._path, "".join([header_line(JOURNAL), *map(_line_of, rest)]).encode())
+
+
+def _line_of(made: JournalEntry) -> str:
+    return json.dumps(asdict(made)) + "\n"

@@ -1,5 +1,7 @@
 """Edit the pinned host keys in the content of a known_hosts file. No I/O."""
 
+from collections.abc import Mapping
+
 
 def with_pin(known: str, hostname: str, key_type: str, key: str) -> str:
     """
@@ -7,8 +9,13 @@ def with_pin(known: str, hostname: str, key_type: str, key: str) -> str:
 
     `hostname` is an address, or `[address]:port` if the port is not 22.
     """
-    kept = [line for line in known.splitlines() if not _is_of(line, hostname)]
-    return "".join(f"{line}\n" for line in (*kept, f"{hostname} {key_type} {key}"))
+    return with_pins(known, {hostname: f"{key_type} {key}"})
+
+
+def with_pins(known: str, keys: Mapping[str, str]) -> str:
+    """Like `with_pin` for several hosts. `keys` maps each hostname to a key type and a key, separated by a space."""
+    kept = [line for line in known.splitlines() if keys.keys().isdisjoint(_names_in(line))]
+    return "".join(f"{line}\n" for line in (*kept, *(f"{hostname} {key}" for hostname, key in keys.items())))
 
 
 def with_additional_pin(known: str, hostname: str, key_type: str, key: str) -> str:
@@ -23,6 +30,15 @@ def pins_of(known: str, hostname: str) -> list[list[str]]:
     return [line.split()[1:] for line in known.splitlines() if _is_of(line, hostname)]
 
 
+def pins_by_host(known: str) -> dict[str, list[list[str]]]:
+    """Return `pins_of` for every hostname, in one pass over the file."""
+    found: dict[str, list[list[str]]] = {}
+    for line in known.splitlines():
+        for hostname in _names_in(line):
+            found.setdefault(hostname, []).append(line.split()[1:])
+    return found
+
+
 def is_pinned(known: str, hostname: str, key: str) -> bool:
     return any(pin[1:2] == [key] for pin in pins_of(known, hostname))
 
@@ -33,4 +49,8 @@ def without_pin(known: str, hostname: str) -> str:
 
 
 def _is_of(line: str, hostname: str) -> bool:
-    return hostname in line.partition(" ")[0].split(",")
+    return hostname in _names_in(line)
+
+
+def _names_in(line: str) -> list[str]:
+    return line.partition(" ")[0].split(",")

@@ -1,28 +1,35 @@
 """The first SSH host keys of cloud machines, and their pins in the cluster's known_hosts."""
 
+from collections.abc import Container, Sequence
 from pathlib import Path
 
 from cluster.process.atomic_file import write_atomically
 from inventory.model import HostSpec
 from provisioner.machines.ssh_keys import ensure_key
 from provisioner.state import ClusterHome
-from provisioner.transports.host_keys import pins_of, with_pin, without_pin
+from provisioner.transports.host_keys import pins_by_host, pins_of, with_pins, without_pin
 
 
-def first_identity(home: ClusterHome, host: HostSpec, *, is_new: bool) -> str:
+def first_identities(home: ClusterHome, hosts: Sequence[HostSpec], *, new: Container[str]) -> dict[str, str]:
     """
-    Generate and pin the host key before the machine boots, so the first connection is verified, and return it.
+    Generate and pin host keys before the machines boot, so that the first connections are verified.
 
-    An existing machine keeps its pin, because its key is replaced after the first login, and "" is returned.
+    Returns the private keys by host name. `new` has the names of the hosts without a machine. An existing machine keeps
+    its pin and is left out, because its key is replaced after the first login.
     """
-    path, known = _key_file(home, host), _known(home)
-    has_moved = path.exists() and not pins_of(known, host.reached_at)
-    if not is_new and not has_moved:
-        return ""
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    kind, _, key = ensure_key(path).partition(" ")
-    _store(home, with_pin(known, host.reached_at, kind, key.split()[0]))
-    return path.read_text()
+    known = _known(home)
+    pinned = pins_by_host(known)
+    public, private = {}, {}
+    for host in hosts:
+        path = _key_file(home, host)
+        has_moved = path.exists() and host.reached_at not in pinned
+        if host.name in new or has_moved:
+            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            public[host.reached_at] = " ".join(ensure_key(path).split()[:2])
+            private[host.name] = path.read_text()
+    if public:
+        _store(home, with_pins(known, public))
+    return private
 
 
 def move_pins(home: ClusterHome, old: str, new: str) -> None:

@@ -33,7 +33,7 @@ from provisioner.machines.cloud.driver import (
     UncertainError,
     Volume,
 )
-from provisioner.machines.cloud.host_identities import first_identity, forget_identity
+from provisioner.machines.cloud.host_identities import first_identities, forget_identity
 from provisioner.machines.cloud.retries import Backoff
 from provisioner.machines.programs import require_ssh
 from provisioner.machines.ssh_keys import ensure_operator_key
@@ -189,10 +189,11 @@ class CloudMachines:
         require_ssh()
         # Machines are not awaited, because their tokens make it safe to request them again.
         existing = await self._observe_until_visible({resource.name for resource in self._network})
-        machines: list[CloudResource] = []
-        for host in hosts:
-            is_new = self._state(existing.get(f"{MACHINE}/{host.name}")) is MachineState.ABSENT
-            machines += self._machine(host, first_identity(self._home, host, is_new=is_new))
+        new = {
+            host.name for host in hosts if self._state(existing.get(f"{MACHINE}/{host.name}")) is MachineState.ABSENT
+        }
+        identities = first_identities(self._home, hosts, new=new)
+        machines = [resource for host in hosts for resource in self._machine(host, identities.get(host.name, ""))]
         made = await self._make([*self._network, *machines], existing, report)
         await self._wait_running([host.name for host in hosts], made)
 
@@ -229,13 +230,17 @@ class CloudMachines:
     ) -> dict[str, ExistingResource]:
         """Create resources concurrently. Those whose token belongs to a deleted resource are left out of the result."""
         known = self._entries().keys()
-        tokens = {one.name: self._journal_token(one, existing) for one in todo}
+        tokens = self._journal_tokens([one.name for one in todo], existing)
         calls = (asyncio.to_thread(self._make_one, one, existing, tokens[one.name], report) for one in todo)
         results = dict(zip(tokens, await asyncio.gather(*calls, return_exceptions=True), strict=True))
-        for name, result in results.items():
-            is_new_and_rejected = isinstance(result, RejectedError) and name not in known
-            if is_new_and_rejected or isinstance(result, SpentTokenError | CapacityError):
-                self._journal.record_removal("cloud", name)
+        not_created = [
+            name
+            for name, result in results.items()
+            if isinstance(result, SpentTokenError | CapacityError)
+            or (isinstance(result, RejectedError) and name not in known)
+        ]
+        self._journal.record_removals("cloud", not_created)
+        for result in results.values():
             if isinstance(result, AddressTakenError):  # a load balancer must not forward to its holder
                 stale = [entry for entry in self._entries() if entry.partition("/")[2] == result.address]
                 await self._delete_resources(stale, report)
@@ -272,20 +277,20 @@ class CloudMachines:
                 next_step="Request higher quotas in Service Quotas, or delete unneeded resources, then run again.",
             )
 
-    def _journal_token(self, resource: CloudResource, existing: Mapping[str, ExistingResource]) -> str:
+    def _journal_tokens(self, names: Sequence[str], existing: Mapping[str, ExistingResource]) -> dict[str, str]:
         """
-        Journal a resource and return its token: that of an interrupted call, or a new one if that resource was deleted.
+        Journal resources and return a token for each: that of an interrupted call, or a new one after a deletion.
 
         A deleted machine with a different token is the predecessor, which an eventually consistent cloud still lists
         instead of the requested one.
         """
-        known, ended = self._entries().get(resource.name), existing.get(resource.name)
-        if known and ended and ended.token in ("", known.before):
-            self._journal.record_removal("cloud", resource.name)
-            known = None
-        token = known.before if known else uuid.uuid4().hex
-        self._journal.record_creation("cloud", resource.name, token)
-        return token
+        entries = self._entries()
+        used = {name: entries[name].before for name in names if name in entries}
+        spent = {name for name, token in used.items() if name in existing and existing[name].token in ("", token)}
+        self._journal.record_removals("cloud", spent)
+        tokens = {name: used[name] if name in used and name not in spent else uuid.uuid4().hex for name in names}
+        self._journal.record_creations("cloud", tokens)
+        return tokens
 
     def _make_one(
         self, resource: CloudResource, existing: Mapping[str, ExistingResource], token: str, report: Report
@@ -425,8 +430,7 @@ class CloudMachines:
             await asyncio.gather(*(asyncio.to_thread(self._remove_one, name, existing, report) for name in group))
             if group[0].partition("/")[0] == MACHINE:  # their attachments are deleted with them
                 existing = await self._wait_machines(group, lambda state: state == "gone")
-            for name in group:
-                self._journal.record_removal("cloud", name)
+            self._journal.record_removals("cloud", group)
 
     def _without_attachments(self, names: Iterable[str]) -> set[str]:
         """Return the names without machine attachments, which are deleted with their machines."""
