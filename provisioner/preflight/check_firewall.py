@@ -4,11 +4,12 @@ Checks of a host's firewall. Pure.
 Hanse does not change ufw or firewalld. It prints the commands for the rules that a host still lacks.
 """
 
+import functools
 import ipaddress
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
-from inventory.model import HostSpec, Role
-from provisioner.preflight.model import Check, Finding, Severity, Subject
+from inventory.model import ClusterSpec, HostSpec, Network, Role
+from provisioner.preflight.model import Check, Finding, Fleet, Severity, Subject
 
 _PUBLIC_PORTS = {
     Role.CONTROL_PLANE: ("6443/tcp",),
@@ -28,25 +29,39 @@ def _pod_networks(subject: Subject) -> list[str]:
     return [str(network) for network in subject.spec.network.pod_networks] if runs_pods else []
 
 
-def _trusted_sources(subject: Subject) -> list[str]:
-    """Return the addresses of the other hosts, of the BGP routers and of the Pods."""
-    addresses = [address for host in subject.spec.hosts if host.name != subject.host.name for address in host.addresses]
-    if subject.spec.bgp and subject.host.has(Role.NODE):
-        addresses += [router.address for router in subject.spec.bgp.routers]
-    return [*addresses, *_pod_networks(subject)]
+@functools.cache
+def _network(entry: str) -> Network | None:
+    try:
+        return ipaddress.ip_network(entry, strict=False)
+    except ValueError:
+        return None  # a MAC address, an IP set, or a rule with further conditions
 
 
-def _is_covered(source: str, allowed: list[str]) -> bool:
-    """Return whether one of the `allowed` addresses or networks contains `source`."""
-    wanted = ipaddress.ip_network(source)
-    for entry in allowed:
-        try:
-            network = ipaddress.ip_network(entry, strict=False)
-        except ValueError:
-            continue  # a MAC address, an IP set, or a rule with further conditions
-        if wanted[0] in network and wanted[-1] in network:
-            return True
-    return False
+def _uncovered(sources: Iterable[str], allowed: Iterable[str]) -> list[str]:
+    """Return the sources that none of the `allowed` addresses or networks contains."""
+    entries = set(allowed)
+    networks = {network for entry in entries if (network := _network(entry))}
+    lengths = {network.prefixlen for network in networks}
+
+    def is_covered(wanted: Network) -> bool:
+        return any(wanted.supernet(new_prefix=length) in networks for length in lengths if length <= wanted.prefixlen)
+
+    return [source for source in sources if source not in entries and not is_covered(ipaddress.ip_network(source))]
+
+
+class _Sources:
+    """The sources that hosts must accept. Hosts with the same rules share one comparison with all addresses."""
+
+    def __init__(self, spec: ClusterSpec) -> None:
+        addresses = [address for host in spec.hosts for address in host.addresses]
+        self._uncovered_hosts = functools.cache(functools.partial(_uncovered, addresses))
+
+    def missing(self, subject: Subject, allowed: Sequence[str]) -> list[str]:
+        """Return the addresses of the other hosts, of the BGP routers and of the Pods that are not allowed."""
+        own, bgp = subject.host.addresses, subject.spec.bgp
+        hosts = [address for address in self._uncovered_hosts(tuple(allowed)) if address not in own]
+        routers = [router.address for router in bgp.routers] if bgp and subject.host.has(Role.NODE) else []
+        return [*hosts, *_uncovered([*routers, *_pod_networks(subject)], allowed)]
 
 
 def _ufw_rules(subject: Subject, prefix: str) -> list[str]:
@@ -60,26 +75,26 @@ def _ufw_forward_commands(subject: Subject) -> list[str]:
         f"ufw route allow {direction} {network}"
         for network in _pod_networks(subject)
         for direction in ("from", "to")
-        if not _is_covered(network, _ufw_rules(subject, f"ufw route allow {direction} "))
+        if _uncovered([network], _ufw_rules(subject, f"ufw route allow {direction} "))
     ]
 
 
-def _ufw_commands(subject: Subject) -> list[str]:
-    sources, ports = _ufw_rules(subject, "ufw allow from "), _ufw_rules(subject, "ufw allow ")
+def _ufw_commands(subject: Subject, sources: _Sources) -> list[str]:
+    allowed, ports = _ufw_rules(subject, "ufw allow from "), _ufw_rules(subject, "ufw allow ")
     return [
-        *(f"ufw allow from {source}" for source in _trusted_sources(subject) if not _is_covered(source, sources)),
+        *(f"ufw allow from {source}" for source in sources.missing(subject, allowed)),
         *(f"ufw allow {port}" for port in _public_ports(subject.host) if port not in ports),
         *_ufw_forward_commands(subject),
     ]
 
 
-def _firewalld_commands(subject: Subject) -> list[str]:
+def _firewalld_commands(subject: Subject, sources: _Sources) -> list[str]:
     state = subject.examined["firewalld"]
-    sources = [source for source in _trusted_sources(subject) if not _is_covered(source, state["trusted"])]
+    missing = sources.missing(subject, state["trusted"])
     ports = [port for port in _public_ports(subject.host) if port not in state["ports"]]
     commands = []
-    if sources:
-        commands.append(f"firewall-cmd --permanent --zone=trusted {' '.join(f'--add-source={s}' for s in sources)}")
+    if missing:
+        commands.append(f"firewall-cmd --permanent --zone=trusted {' '.join(f'--add-source={s}' for s in missing)}")
     if ports:
         commands.append(f"firewall-cmd --permanent --zone={state['zone']} {' '.join(f'--add-port={p}' for p in ports)}")
     return [*commands, "firewall-cmd --reload"] if commands else []
@@ -89,17 +104,23 @@ def _run_on_host(commands: list[str]) -> str:
     return f"Run `{' && '.join(commands)}` on the host."
 
 
-def _missing_rules(subject: Subject) -> Iterator[Finding]:
-    if subject.examined["ufw"] and (commands := _ufw_commands(subject)):
-        yield Finding("ufw is enabled and may block cluster traffic", _run_on_host(commands))
-    if subject.examined["firewalld"] and (commands := _firewalld_commands(subject)):
-        yield Finding("firewalld is running and may block cluster traffic", _run_on_host(commands))
+def _missing_rules(fleet: Fleet) -> Iterator[Finding]:
+    sources = _Sources(fleet.spec)
+    for subject in fleet.subjects:
+        name = subject.host.name
+        if subject.examined["ufw"] and (commands := _ufw_commands(subject, sources)):
+            yield Finding("ufw is enabled and may block cluster traffic", _run_on_host(commands), name)
+        if subject.examined["firewalld"] and (commands := _firewalld_commands(subject, sources)):
+            yield Finding("firewalld is running and may block cluster traffic", _run_on_host(commands), name)
 
 
-def _forwarding(subject: Subject) -> Iterator[Finding]:
+def _forwarding(fleet: Fleet) -> Iterator[Finding]:
     """Without this check the Node would become Ready although its Pods are unreachable."""
-    if subject.examined["ufw"] and _ufw_forward_commands(subject) and not _ufw_rules(subject, "ufw route allow "):
-        yield Finding("ufw drops forwarded packets, so Pods would be unreachable", _run_on_host(_ufw_commands(subject)))
+    sources = _Sources(fleet.spec)
+    for subject in fleet.subjects:
+        if subject.examined["ufw"] and _ufw_forward_commands(subject) and not _ufw_rules(subject, "ufw route allow "):
+            fix = _run_on_host(_ufw_commands(subject, sources))
+            yield Finding("ufw drops forwarded packets, so Pods would be unreachable", fix, subject.host.name)
 
 
 CHECKS: tuple[Check, ...] = (
@@ -108,7 +129,7 @@ CHECKS: tuple[Check, ...] = (
         "ufw and firewalld allow cluster traffic",
         "Allow traffic from the other hosts and from the Pod network.",
         Severity.WARNING,
-        host=_missing_rules,
+        fleet=_missing_rules,
     ),
-    Check("net.firewall-forward", "ufw forwards Pod traffic", "Add `ufw route allow` rules.", host=_forwarding),
+    Check("net.firewall-forward", "ufw forwards Pod traffic", "Add `ufw route allow` rules.", fleet=_forwarding),
 )

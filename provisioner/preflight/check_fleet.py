@@ -38,9 +38,9 @@ def _macs(subject: Subject) -> Iterable[str]:
     return [one["mac"] for one in subject.examined["devices"] if one["name"] == interface and one["mac"]]
 
 
-def _addresses(subject: Subject) -> Iterable[str]:
-    own = {other.address for other in subject.spec.hosts}
-    return [address for address in subject.facts.addresses if address in own]
+def _unique_addresses(fleet: Fleet) -> Iterator[str]:
+    own = {host.address for host in fleet.spec.hosts}
+    return _unique("address", lambda subject: own.intersection(subject.facts.addresses))(fleet)
 
 
 def _clocks(fleet: Fleet) -> Iterator[str]:
@@ -122,7 +122,7 @@ CHECKS: tuple[Check, ...] = (
         "IP addresses are unique",
         "Correct the hosts' network settings.",
         by_facts=True,
-        fleet=_unique("address", _addresses),
+        fleet=_unique_addresses,
     ),
     Check(
         "fleet.hostnames",

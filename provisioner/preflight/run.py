@@ -80,10 +80,11 @@ async def _run_script(transport: Transport, source: bytes, *arguments: str) -> A
 async def _probe_each_other(run: Run, subjects: Sequence[Subject]) -> tuple[Reach, ...]:
     if len(subjects) < 2:
         return ()
+    targets = _targets(subjects)
     listeners = [asyncio.create_task(_listen(run, subject)) for subject in subjects]
     try:
         probed = await for_each(
-            [subject.host for subject in subjects], lambda host: _probe(run, host, _targets(host, subjects))
+            [subject.host for subject in subjects], lambda host: _probe(run, host, targets[host.name])
         )
     finally:
         for listener in listeners:
@@ -95,12 +96,11 @@ async def _probe_each_other(run: Run, subjects: Sequence[Subject]) -> tuple[Reac
     return tuple(reach for reaches in probed.values() for reach in reaches)
 
 
-def _targets(host: HostSpec, subjects: Sequence[Subject]) -> list[Subject]:
-    """Return the hosts to probe: all others in a small cluster, otherwise the next ones in the inventory."""
-    names = [subject.host.name for subject in subjects]
-    start = names.index(host.name) + 1
-    others = [*subjects[start:], *subjects[: start - 1]]
-    return others[:MAX_PROBED_PEERS]
+def _targets(subjects: Sequence[Subject]) -> dict[str, Sequence[Subject]]:
+    """Return, by host name, the hosts to probe: all others in a small cluster, or the next ones in the inventory."""
+    count = min(MAX_PROBED_PEERS, len(subjects) - 1)
+    ring = [*subjects, *subjects[:count]]
+    return {subject.host.name: ring[start : start + count] for start, subject in enumerate(subjects, 1)}
 
 
 def _ports(subject: Subject) -> list[int]:
