@@ -14,14 +14,14 @@ from provisioner.run import Run
 
 async def write_files(run: Run, hosts: Sequence[HostSpec]) -> None:
     """Install the files. The hosts' facts must already be gathered. Raises ProvisionError."""
-    for release, some in _group_by_release(run, hosts):
+    for release, some in group_by_release(run, hosts):
         await configure_hosts(with_etcd_as_it_runs(run), release, some)
 
 
 def are_written(run: Run, hosts: Sequence[HostSpec]) -> bool:
     """Return whether the facts show that all hosts have the desired files."""
     recorded = read_recorded(run.home)
-    for release, some in _group_by_release(run, hosts):
+    for release, some in group_by_release(run, hosts):
         inputs = wanted_inputs(with_etcd_as_it_runs(run), release, some)
         if any(recorded.get(host.name) != (inputs[host.name], run.facts_of(host).files_hash) for host in some):
             return False
@@ -35,7 +35,9 @@ def with_etcd_as_it_runs(run: Run) -> Run:
     return dataclasses.replace(run, etcd_releases={name: release for name, release in found.items() if release})
 
 
-def _group_by_release(run: Run, hosts: Sequence[HostSpec]) -> list[tuple[str, list[HostSpec]]]:
+def group_by_release(run: Run, hosts: Sequence[HostSpec]) -> list[tuple[str, list[HostSpec]]]:
+    """Return each release that these hosts run, with its hosts."""
+
     def release(host: HostSpec) -> str:
         return run.facts_of(host).release
 

@@ -15,7 +15,7 @@ from cluster.client.rest import ApiClient
 from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.topology import CONTROL_PLANE_TAINT
 from provisioner.actions.action_log import admin_client
-from provisioner.actions.write_files import write_files
+from provisioner.actions.write_files import group_by_release, write_files
 from provisioner.errors import ProvisionError
 from provisioner.facts.host_facts import ETCD_UNIT, units_of
 from provisioner.operations import etcd
@@ -57,10 +57,11 @@ async def roll_out_settings(run: Run, previous: ClusterSpec) -> None:
     previous = dataclasses.replace(previous, hosts=reachable)
     before = dataclasses.replace(run, spec=previous)
     with with_staged_files(dataclasses.replace(run, spec=with_settings_of(run.spec, previous))) as after:
+        current, wanted = _settings(before), _settings(after)
         hosts = [
             (old, new)
             for old, new in zip(before.spec.hosts, after.spec.hosts, strict=True)
-            if run.facts_of(old).files_hash and _settings(before, old) != _settings(after, new)
+            if current.get(old.name) != wanted.get(new.name)
         ]
         if not hosts or not await api_is_ready(before):
             return
@@ -82,9 +83,21 @@ def with_settings_of(wanted: ClusterSpec, previous: ClusterSpec) -> ClusterSpec:
     )
 
 
-def _settings(run: Run, host: HostSpec) -> tuple[object, ...]:
-    digest = settings_digests(run, [host], run.facts_of(host).release)[host.name]
-    return digest, host.labels, set(host.taints) - {CONTROL_PLANE_TAINT}, host.has(Role.ETCD) and run.spec.etcd
+def _settings(run: Run) -> dict[str, tuple[object, ...]]:
+    """Return, for each installed host, the values whose change is rolled out."""
+    installed = [host for host in run.spec.hosts if run.facts_of(host).files_hash]
+    digests: dict[str, str] = {}
+    for release, hosts in group_by_release(run, installed):
+        digests |= settings_digests(run, hosts, release)
+    return {
+        host.name: (
+            digests[host.name],
+            host.labels,
+            set(host.taints) - {CONTROL_PLANE_TAINT},
+            host.has(Role.ETCD) and run.spec.etcd,
+        )
+        for host in installed
+    }
 
 
 async def api_is_ready(run: Run) -> bool:
