@@ -97,10 +97,8 @@ class Scraper:
         )
 
     def _has_unscraped_node(self) -> bool:
-        scraped = {name for name, points in self.points.items() if points.node is not None}
-        return any(
-            has_kubelet(node) and node["metadata"]["name"] not in scraped | self._failing for node in self._nodes()
-        )
+        tried = {name for name, points in self.points.items() if points.node is not None} | self._failing
+        return any(has_kubelet(node) and node["metadata"]["name"] not in tried for node in self._nodes())
 
     async def _round(self, session: aiohttp.ClientSession) -> None:
         since, self._began = time.monotonic() - self._began, time.monotonic()
