@@ -40,7 +40,7 @@ from cluster.apiserver.monitoring.connection import Prometheus
 from cluster.apiserver.monitoring.control_plane import ControlPlaneMetrics
 from cluster.apiserver.monitoring.custom_metrics import CustomMetricsApi
 from cluster.apiserver.monitoring.pages import PrometheusPages
-from cluster.apiserver.monitoring.targets import NODES_PATH, PODS_PATH, node_targets, pod_targets
+from cluster.apiserver.monitoring.targets import NODES_PATH, PODS_PATH, SCRAPE_ANNOTATION, node_targets, pod_targets
 from cluster.apiserver.non_resource import health
 from cluster.apiserver.non_resource.health_checks import own_checks
 from cluster.apiserver.non_resource.metrics import RequestMetrics
@@ -206,7 +206,7 @@ class Apiserver:
     def _prometheus_pages(self) -> PrometheusPages | None:
         targets = {
             NODES_PATH: lambda: node_targets(self.registry.list(NODES), self.kubelets.address_of),
-            PODS_PATH: lambda: pod_targets(self.registry.list(PODS)),
+            PODS_PATH: lambda: pod_targets(self.registry.list_containing(PODS, SCRAPE_ANNOTATION.encode())),
         }
         return PrometheusPages(self.prometheus, targets) if self.prometheus is not None else None
 

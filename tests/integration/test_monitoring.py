@@ -121,6 +121,24 @@ async def test_prometheus_scrapes_the_api_server_and_is_proxied_by_it(etcd_url: 
             await autoscalers_read_its_series(api)
 
 
+async def test_pod_discovery_decodes_only_annotated_pods(etcd_url: str, tmp_path: pathlib.Path) -> None:
+    write_pki(tmp_path)
+    async with serving(etcd_url, tmp_path / "server", *flags(tmp_path, *free_ports(2))) as api:
+        pods = f"{await api.namespace('discovery')}/pods"
+        for name, annotations in (("scraped", {"prometheus.io/scrape": "true"}), ("plain", {})):
+            container = {"name": "c", "image": "c", "ports": [{"containerPort": 9100}]}
+            pod = {"metadata": {"name": name, "annotations": annotations}, "spec": {"containers": [container]}}
+            assert (await api.call("POST", pods, pod))[0] == 201
+            status = {"status": {"phase": "Running", "podIP": "10.244.0.5"}}
+            assert (await api.call("PATCH", f"{pods}/{name}/status", status, "application/merge-patch+json"))[0] == 200
+        await api.server.cache.catch_up()
+
+        _, targets = await api.call("GET", "/metrics/pods")
+
+        assert [(one["labels"]["pod"], one["targets"]) for one in targets] == [("scraped", ["10.244.0.5:9100"])]
+        assert api.server.cache.register("pods").get("discovery", "plain")._decoded is None
+
+
 async def autoscalers_read_its_series(api: Api) -> None:
     """Check that the autoscaler's own client can read metrics from Prometheus."""
     shop = await api.namespace("shop")

@@ -15,6 +15,7 @@ from cluster.machinery.status_errors import ApiError
 
 NODES_PATH, PODS_PATH = "/metrics/nodes", "/metrics/pods"
 _ANNOTATION = "prometheus.io/"
+SCRAPE_ANNOTATION = f"{_ANNOTATION}scrape"
 _PORT = re.compile(r"[0-9]{1,5}")
 
 
@@ -41,7 +42,7 @@ def pod_targets(pods: Iterable[Object]) -> bytes:
     found = []
     for pod in pods:
         annotations, status = pod["metadata"].get("annotations") or {}, pod.get("status") or {}
-        if annotations.get(f"{_ANNOTATION}scrape") != "true" or status.get("phase") != "Running":
+        if annotations.get(SCRAPE_ANNOTATION) != "true" or status.get("phase") != "Running":
             continue
         port = str(annotations.get(f"{_ANNOTATION}port") or next(_ports(pod), ""))
         if not status.get("podIP") or not _PORT.fullmatch(port):

@@ -123,6 +123,15 @@ class Registry:
             for entry in kind.cache.entries(namespace)
         ]
 
+    def list_containing(self, resource: Resource, text: bytes) -> Sequence[Object]:
+        """Return the objects whose JSON contains `text`. Unlike `list`, this does not keep the others decoded."""
+        kind = self.kind(resource)
+        return [
+            entry.shared if entry.api_version == resource.api_version else kind.decode(entry)
+            for entry in kind.cache.entries()
+            if text in entry.item
+        ]
+
     def version(self, resource: Resource) -> int:
         return self.kind(resource).cache.version
 
