@@ -130,7 +130,7 @@ class Supervisor:
             child.channel.tell("started")
         elif not self._stopping and sum(one.was_ready for one in self._children.values()) == self._count:
             self._open_port()
-            if self._stopping:
+            if self._failed:
                 return
             self._started = True
             for one in self._children.values():
