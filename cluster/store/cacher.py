@@ -20,11 +20,14 @@ from cluster.store.encryption import Encryption, UnreadableError, plain_entry
 from cluster.store.generated import etcd_pb2 as pb
 from cluster.store.keys import PREFIX
 from cluster.store.own_writes import OwnWrites
+from cluster.store.paging import read_pages
 from cluster.store.watch_cache import UnreadableValue, WatchCache
 
 log = logging.getLogger(__name__)
 
 LOAD_PAGE = 2000
+_DECODED_TOGETHER = 100
+"""Values to decode before the event loop runs, which sends the request for the next page."""
 WAIT_TIMEOUT = 3.0
 """Seconds a read waits for a revision that the cache has not seen yet."""
 _PROGRESS_AFTER = 0.05
@@ -247,26 +250,24 @@ class Cacher:
 
     async def _load(self) -> None:
         """Replace the contents of all caches. Pages are decoded as they arrive, so the store is not held twice."""
-        end = range_end(self._prefix)
-        key, revision = self._prefix, 0
+        revision = 0
         entries: defaultdict[str, dict[str, Entry]] = defaultdict(dict)
         # Values without a cache or a key. Either can be added before the last page arrives.
         deferred: dict[str, tuple[bytes, int]] = {}
-        while True:
-            page = await self._client.range(key, end, limit=LOAD_PAGE, revision=revision)
-            revision = revision or page.header.revision
-            self._cluster_id = page.header.cluster_id
-            for kv in page.kvs:
-                path = kv.key.decode()[len(self._prefix) :]
-                cache, rest = self._locate(path)
-                if cache is not None:
-                    with contextlib.suppress(UnreadableError):
-                        entries[cache.place][rest] = self._entry(cache.place, kv.key, kv.value, kv.mod_revision)
-                        continue
-                deferred[path] = (kv.value, kv.mod_revision)
-            if not page.more:
-                break
-            key = page.kvs[-1].key + b"\0"
+        async with contextlib.aclosing(read_pages(self._client, self._prefix, LOAD_PAGE)) as pages:
+            async for page in pages:
+                revision = revision or page.header.revision
+                self._cluster_id = page.header.cluster_id
+                for number, kv in enumerate(page.kvs, 1):
+                    if number % _DECODED_TOGETHER == 0:
+                        await asyncio.sleep(0)
+                    path = kv.key.decode()[len(self._prefix) :]
+                    cache, rest = self._locate(path)
+                    if cache is not None:
+                        with contextlib.suppress(UnreadableError):
+                            entries[cache.place][rest] = self._entry(cache.place, kv.key, kv.value, kv.mod_revision)
+                            continue
+                    deferred[path] = (kv.value, kv.mod_revision)
         self.own_writes.clear()
         hidden: defaultdict[str, dict[str, UnreadableValue]] = defaultdict(dict)
         self._unclaimed = {}

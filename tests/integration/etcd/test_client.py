@@ -5,6 +5,7 @@ The tests also run against Debian 12's etcd 3.4, or the program in HANSE_ETCD_34
 """
 
 import asyncio
+import contextlib
 import datetime as dt
 import os
 from collections.abc import AsyncIterator
@@ -19,10 +20,11 @@ from cluster.store import etcd_client
 from cluster.store.backend import compare_mod, get, put, range_end
 from cluster.store.cacher import Cacher
 from cluster.store.etcd_client import EtcdClient, EtcdError, EtcdTLS
+from cluster.store.paging import read_pages
 from tests.integration.conftest import etcd_program
 from tests.integration.etcd.older import older_etcd
 from tests.ports import free_ports
-from tests.waiting import TIMEOUT, cancel_and_wait
+from tests.waiting import TIMEOUT, cancel_and_wait, until
 
 
 @dataclass
@@ -164,6 +166,26 @@ async def test_cache_loads_a_resource_that_is_registered_between_two_pages(
 
     assert len(cache.register("added")) == 3
     assert (len(known), list(known.unreadable)) == (1, ["b"])
+
+
+async def test_pages_are_read_at_one_revision_and_the_reader_can_stop_early(server: Server) -> None:
+    client = server.client()
+    await until_served(client)
+    keys = [b"/pages/%d" % number for number in range(5)]
+    await client.txn([], [put(key, b"old") for key in keys])
+
+    found = []
+    async for page in read_pages(client, b"/pages/", 2):
+        found += [(kv.key, kv.value) for kv in page.kvs]
+        await client.txn([], [put(keys[-1], b"new")])
+    assert found == [(key, b"old") for key in keys]
+
+    before = asyncio.all_tasks()
+    async with contextlib.aclosing(read_pages(client, b"/pages/", 2)) as pages:
+        await anext(pages)
+        (reading,) = asyncio.all_tasks() - before
+    await until(reading.cancelled, "the end of the request for the next page")
+    await client.close()
 
 
 async def test_calls_and_cache_survive_etcd_restart(server: Server) -> None:
