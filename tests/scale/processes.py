@@ -5,7 +5,7 @@ import contextlib
 import os
 import signal
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import psutil
@@ -19,6 +19,23 @@ def _family(pid: int) -> list[psutil.Process]:
         return [parent := psutil.Process(pid), *parent.children(recursive=True)]
     except psutil.NoSuchProcess:
         return []
+
+
+@contextlib.contextmanager
+def lowest_priority() -> Iterator[None]:
+    """
+    Let this thread run only on CPU time that no service needs. This takes root, and does nothing for other users.
+
+    Real nodes retry their connections on their own CPUs, so they do not slow down a starting API server.
+    """
+    if os.geteuid() != 0:
+        yield
+        return
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    try:
+        yield
+    finally:
+        os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
 
 
 class Service:
@@ -36,6 +53,7 @@ class Service:
         with self.log.open("ab") as log:
             environment = os.environ | {"MALLOC_ARENA_MAX": "2"}
             self._process = subprocess.Popen(self._argv, stdout=log, stderr=log, env=environment)
+        os.sched_setscheduler(self._process.pid, os.SCHED_OTHER, os.sched_param(0))  # see `lowest_priority`
 
     def restart_if_exited(self) -> None:
         if self._process is not None and (status := self._process.poll()) is not None:

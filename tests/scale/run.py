@@ -20,6 +20,7 @@ from tests.scale.control_plane import ControlPlane
 from tests.scale.history import LEADERS, History
 from tests.scale.node import ADDRESS, SimulatedNode
 from tests.scale.phases import Phases, say
+from tests.scale.processes import lowest_priority
 from tests.scale.timing import TimedClient
 from tests.scale.workload import Workload
 from tests.waiting import until
@@ -187,7 +188,8 @@ class _Test:
         with self._phases.measure("restart"):
             await timed("stopped", self._plane.apiserver.stop())
             self._plane.apiserver.start()
-            await timed("ready", self._wait_ready())
+            with lowest_priority():
+                await timed("ready", self._wait_ready())
         with self._phases.measure("after_restart"):
             await asyncio.gather(
                 timed("nodes_reconnected", self._wait_for_nodes(time.monotonic())),
