@@ -43,6 +43,8 @@ APPLICATION: tuple[dict[str, Any], ...] = (
                             "readinessProbe": {
                                 "exec": {"command": ["test", "!", "-e", "/tmp/unwell"]},  # noqa: S108
                                 "periodSeconds": 1,
+                                # All hosts share one machine. When it is busy, the command can take seconds to start.
+                                "timeoutSeconds": 20,
                                 "failureThreshold": 1,
                             },
                         }
@@ -157,7 +159,11 @@ class Trial:
 
     def create_application(self) -> None:
         self.kubectl("apply", "--server-side", "-f", "-", stdin="\n---\n".join(json.dumps(one) for one in APPLICATION))
-        self.wait("every member serves the application", lambda: self.serving() == {one.name for one in self.regions})
+        everywhere = {one.name for one in self.regions}
+        try:
+            self.wait("every member serves the application", lambda: self.serving() == everywhere)
+        except TrialError as error:
+            raise TrialError(f"{error}\n{self.describe()}") from error
 
     def destroy(self) -> None:
         """Delete the parts that exist."""
@@ -179,6 +185,21 @@ class Trial:
             for target in record["targets"]
             if target.get("cluster")
         }
+
+    def describe(self) -> str:
+        """Return the state of the members, the Pods and the DNS records, for an error message."""
+        commands: tuple[Callable[[], str], ...] = (
+            lambda: self.kubectl("get", "clusters"),
+            lambda: self.kubectl("describe", "pods", "-l", "app=web"),
+            lambda: self.federate("dns", "status", f"--federation={self.name}"),
+        )
+        parts = []
+        for command in commands:
+            try:
+                parts.append(command())
+            except TrialError as error:
+                parts.append(str(error))
+        return "\n".join(parts)
 
     def name_servers(self) -> list[tuple[str, int]]:
         if not self.hosts:

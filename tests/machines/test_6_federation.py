@@ -53,6 +53,15 @@ def trial(operator: Operator) -> Iterator[Trial]:
             found.destroy()
 
 
+@pytest.fixture(autouse=True)
+def describe_after_failure(trial: Trial, request: pytest.FixtureRequest) -> Iterator[None]:
+    """Print the federation's state after a failed test, because the clusters are destroyed at the end."""
+    failed = request.session.testsfailed
+    yield
+    if request.session.testsfailed > failed:
+        print(trial.describe())
+
+
 class Answers:
     """Records the changing DNS responses for the application from one name server."""
 
