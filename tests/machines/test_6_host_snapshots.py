@@ -1,6 +1,7 @@
 """Automatic etcd snapshots: scheduled in turns, encrypted, listed, collected and test-restored."""
 
 import json
+from pathlib import Path
 from typing import Any
 
 from tests.machines.conftest import NAME, Operator, on_host
@@ -26,16 +27,20 @@ def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> No
     assert "MB encrypted" in message
     # The host's snapshots can be decrypted only on the operator's machine.
     assert on_host(cluster, 2, "ls -A /var/lib/hanse/etcd-snapshots").split()[0].endswith(".snapshot")
-    newest = listed(cluster)[-1]
-    assert newest["places"] == [f"{NAME}-2"]
-    assert f"on {NAME}-2" in cluster.provision("status", NAME).out
+    # The timers keep running, so another member can take a newer snapshot at any time.
+    newest = [one for one in listed(cluster) if one["places"] == [f"{NAME}-2"]][-1]
+    status, since = cluster.provision("status", NAME).out, listed(cluster)
+    names = [one["snapshot"] for one in since]
+    assert any(f"on {one['places'][0]}" in status for one in since[names.index(newest["snapshot"]) :]), status
+    on_host(cluster, 1, "systemctl start etcd-snapshot")
 
     collected = cluster.provision("etcd", "collect", NAME, "--json")
     assert collected.code == 0, collected.err + collected.out
     assert newest["snapshot"] in json.loads(collected.out.splitlines()[-1])["fetched"]
-    assert listed(cluster)[-1]["places"] == ["here", f"{NAME}-2"]
+    places = {Path(one["snapshot"]).name: one["places"] for one in listed(cluster)}
+    assert places[newest["snapshot"]] == ["here", f"{NAME}-2"]
     again = cluster.provision("etcd", "collect", NAME, "--json")
-    assert json.loads(again.out.splitlines()[-1])["fetched"] == []
+    assert not any("here" in places.get(name, ()) for name in json.loads(again.out.splitlines()[-1])["fetched"])
 
     verified = cluster.provision("etcd", "snapshots", NAME, "--verify", "--json")
     assert verified.code == 0, verified.err + verified.out
@@ -45,8 +50,12 @@ def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> No
 
 def test_failed_snapshot_is_reported(cluster: Operator) -> None:
     key = "/etc/kubernetes/pki/etcd/snapshot-public.key"
-    on_host(cluster, 3, f"mv {key} {key}.away; ! systemctl start etcd-snapshot; mv {key}.away {key}")
-    assert f"{NAME}-3 could not take its last snapshot" in cluster.provision("etcd", "status", NAME).out
+    on_host(cluster, 3, f"mv {key} {key}.away")
+    try:  # a scheduled snapshot fails too, so it cannot clear the error
+        on_host(cluster, 3, "systemctl stop etcd-snapshot; ! systemctl start etcd-snapshot")
+        assert f"{NAME}-3 could not take its last snapshot" in cluster.provision("etcd", "status", NAME).out
+    finally:
+        on_host(cluster, 3, f"mv {key}.away {key}")
 
     on_host(cluster, 3, "systemctl start etcd-snapshot")
     assert "could not take" not in cluster.provision("etcd", "status", NAME).out
