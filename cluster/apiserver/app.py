@@ -206,7 +206,7 @@ class Apiserver:
     def _prometheus_pages(self) -> PrometheusPages | None:
         targets = {
             NODES_PATH: lambda: node_targets(self.registry.list(NODES), self.kubelets.address_of),
-            PODS_PATH: lambda: pod_targets(self.registry.list_containing(PODS, SCRAPE_ANNOTATION.encode())),
+            PODS_PATH: lambda: pod_targets(self.registry.list(PODS, containing=SCRAPE_ANNOTATION.encode())),
         }
         return PrometheusPages(self.prometheus, targets) if self.prometheus is not None else None
 

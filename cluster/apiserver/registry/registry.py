@@ -116,20 +116,13 @@ class Registry:
             return None
         return entry.shared if entry.api_version == resource.api_version else kind.decode(entry)
 
-    def list(self, resource: Resource, namespace: str = "") -> Sequence[Object]:
+    def list(self, resource: Resource, namespace: str = "", *, containing: bytes = b"") -> Sequence[Object]:
+        """With `containing`, only the objects whose JSON contains that text are returned and kept decoded."""
         kind = self.kind(resource)
         return [
             entry.shared if entry.api_version == resource.api_version else kind.decode(entry)
             for entry in kind.cache.entries(namespace)
-        ]
-
-    def list_containing(self, resource: Resource, text: bytes) -> Sequence[Object]:
-        """Return the objects whose JSON contains `text`. Unlike `list`, this does not keep the others decoded."""
-        kind = self.kind(resource)
-        return [
-            entry.shared if entry.api_version == resource.api_version else kind.decode(entry)
-            for entry in kind.cache.entries()
-            if text in entry.item
+            if not containing or containing in entry.item
         ]
 
     def version(self, resource: Resource) -> int:
