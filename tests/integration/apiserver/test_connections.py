@@ -368,16 +368,26 @@ async def test_expect_100_continue_is_honored(api: Api) -> None:
         assert (await client.answer()).status == 201
 
 
-async def test_shutdown_finishes_requests_and_closes_connections(etcd_url: str, tmp_path: Path) -> None:
-    server = Apiserver(server_options(etcd_url, tmp_path, "--shutdown-delay-duration=1s"))
+async def _started(etcd_url: str, directory: Path, *flags: str):
+    """Return a running server, and a function that starts its shutdown in a task."""
+    server = Apiserver(server_options(etcd_url, directory, *flags))
     running = server.run()
     await running.__aenter__()
-    body = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "while-stopping"}}).encode()
+    return server, lambda: asyncio.create_task(running.__aexit__(None, None, None))
+
+
+def _create_namespace(name: str, *headers: str) -> bytes:
+    body = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}).encode()
+    return request("/api/v1/namespaces", *headers, method="POST", body=body)
+
+
+async def test_shutdown_finishes_requests_and_closes_connections(etcd_url: str, tmp_path: Path) -> None:
+    server, stop = await _started(etcd_url, tmp_path, "--shutdown-delay-duration=1s")
     async with wire(server) as slow, wire(server) as client:
-        whole = request("/api/v1/namespaces", method="POST", body=body)
+        whole = _create_namespace("while-stopping")
         slow.writer.write(whole[:-5])
         await asyncio.sleep(0.2)
-        stopping = asyncio.create_task(running.__aexit__(None, None, None))
+        stopping = stop()
         await asyncio.sleep(0.2)
         ready = await client.ask("/readyz")
         assert ready.status == 500
@@ -392,17 +402,14 @@ async def test_shutdown_finishes_requests_and_closes_connections(etcd_url: str, 
 
 
 async def test_shutdown_closes_idle_and_watch_connections_before_it_drains(etcd_url: str, tmp_path: Path) -> None:
-    server = Apiserver(server_options(etcd_url, tmp_path))
-    running = server.run()
-    await running.__aenter__()
-    body = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "while-draining"}}).encode()
+    server, stop = await _started(etcd_url, tmp_path)
     async with wire(server) as slow, wire(server) as idle, wire(server) as watching:
-        whole = request("/api/v1/namespaces", BYPASS_FAST_PATH, method="POST", body=body)
+        whole = _create_namespace("while-draining", BYPASS_FAST_PATH)
         slow.writer.write(whole[:-5])
         assert (await idle.ask("/readyz")).status == 200
         watching.writer.write(request(PATH.format("empty") + "?watch=true"))
         await asyncio.wait_for(watching.reader.readuntil(b"\r\n\r\n"), TIMEOUT)
-        stopping = asyncio.create_task(running.__aexit__(None, None, None))
+        stopping = stop()
         assert await idle.ends() == b""
         assert await watching.ends() == b"0\r\n\r\n"
         slow.writer.write(whole[-5:])
@@ -411,15 +418,12 @@ async def test_shutdown_closes_idle_and_watch_connections_before_it_drains(etcd_
 
 
 async def test_shutdown_waits_for_a_write_that_the_fast_path_has_partly_received(etcd_url: str, tmp_path: Path) -> None:
-    server = Apiserver(server_options(etcd_url, tmp_path))
-    running = server.run()
-    await running.__aenter__()
-    body = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "partly-received"}}).encode()
+    server, stop = await _started(etcd_url, tmp_path)
     async with wire(server) as slow, wire(server) as idle:
-        whole = request("/api/v1/namespaces", method="POST", body=body)
+        whole = _create_namespace("partly-received")
         slow.writer.write(whole[:-5])
         assert (await idle.ask("/readyz")).status == 200
-        stopping = asyncio.create_task(running.__aexit__(None, None, None))
+        stopping = stop()
         assert await idle.ends() == b""
         slow.writer.write(whole[-5:])
         assert (await slow.answer()).status == 201
