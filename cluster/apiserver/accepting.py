@@ -68,6 +68,10 @@ class Acceptor:
         self._listener.close()
         self._handshakes.close()
 
+    async def disconnect(self) -> None:
+        """Disconnect the clients that remain after the drain."""
+        await self._handshakes.disconnect()
+
     def _listen(self) -> None:
         if self._listener.fileno() >= 0:
             self._loop.add_reader(self._listener.fileno(), self._accept)

@@ -360,6 +360,7 @@ class Apiserver:
                     if not await self.in_flight.drained(self.options.request_timeout):
                         log.warning("shutting down with requests still in flight")
                     await server.shutdown(DRAIN_SECONDS)
+                    await listener.disconnect()
                     for task in running.values():
                         task.cancel()
         finally:

@@ -1,21 +1,24 @@
 """
-Schedules the TLS handshakes of accepted connections, for a single process and for each worker.
+Schedules the TLS handshakes of accepted connections and closes them at shutdown, for one process or one worker.
 
 Handshakes start with the newest connection. If more arrive than the server can handle, serving the oldest first would
 spend all its time on clients that are about to give up, and it would never recover.
 """
 
 import asyncio
+import contextlib
 import logging
 import select
 import socket
 import ssl
+import weakref
 from collections.abc import Callable
 
 log = logging.getLogger(__name__)
 
 _BATCH = 8
 """Handshakes to start in one loop iteration. Each takes several milliseconds, and delays connected clients."""
+_DISCONNECT_SECONDS = 1.0
 _HANGUP = getattr(select, "POLLRDHUP", select.POLLHUP)
 
 
@@ -32,6 +35,8 @@ class Handshakes:
         self._loop = asyncio.get_running_loop()
         self._waiting: list[socket.socket] = []
         self._running: dict[socket.socket, asyncio.Task[None]] = {}
+        self._started: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+        """The sockets that were passed to the event loop, which closes them."""
         self._next_batch: asyncio.Handle | None = None
 
     @property
@@ -47,6 +52,20 @@ class Handshakes:
         while self._waiting:
             self._waiting.pop().close()
 
+    async def disconnect(self) -> None:
+        """
+        Disconnect all remaining clients, and wait until their sockets are closed.
+
+        Closing a transport is not enough: TLS then waits up to 30 seconds for the client to confirm, which an idle
+        client never does. A connection that is still in its handshake has no transport to close.
+        """
+        for connection in self._started:
+            with contextlib.suppress(OSError):  # already closed or reset
+                connection.shutdown(socket.SHUT_RDWR)
+        deadline = self._loop.time() + _DISCONNECT_SECONDS
+        while any(connection.fileno() >= 0 for connection in self._started) and self._loop.time() < deadline:  # noqa: ASYNC110 - a socket has no event for this
+            await asyncio.sleep(0.001)
+
     def _schedule(self) -> None:
         if self._waiting and self._next_batch is None:
             self._next_batch = self._loop.call_soon(self._start_batch)
@@ -61,6 +80,7 @@ class Handshakes:
                 continue
             started += 1
             connection.setblocking(False)
+            self._started.add(connection)
             self._running[connection] = self._loop.create_task(self._shake_hands(connection))
         self._schedule()
 

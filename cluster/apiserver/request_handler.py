@@ -86,8 +86,12 @@ class RequestHandler:
             if found.verb == "watch" or found.subresource in _LONG_RUNNING:
                 response = await self._serve(request, found)
             else:
-                async with asyncio.timeout(seconds_allowed(found, self._request_timeout)):
-                    response = await self._serve(request, found)
+                ended = self._in_flight.delay_drain()  # the request takes a slot only once it is authorized
+                try:
+                    async with asyncio.timeout(seconds_allowed(found, self._request_timeout)):
+                        response = await self._serve(request, found)
+                finally:
+                    ended()
         except ApiError as error:
             response = responses.error(error)
         except web.HTTPRequestEntityTooLarge:

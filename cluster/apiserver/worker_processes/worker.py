@@ -105,6 +105,11 @@ class Worker:
             self._handshakes.close()
         self._channel.tell("closed")
 
+    async def disconnect(self) -> None:
+        """Disconnect the clients that remain after the drain."""
+        if self._handshakes is not None:
+            await self._handshakes.disconnect()
+
     def _receive(self, handshakes: Handshakes) -> None:
         while True:
             try:

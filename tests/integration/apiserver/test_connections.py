@@ -1,16 +1,12 @@
 """Tests raw connections: the fast path and the handler respond identically, and no client can block the server."""
 
 import asyncio
-import contextlib
 import json
 import os
 import re
 import ssl
 import subprocess
 import sys
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
@@ -20,70 +16,12 @@ from cluster.apiserver.fast_path import connection
 from cluster.apiserver.fast_path.reads import FastReads
 from cluster.pki.service_account_key import make_service_account_key
 from cluster.store.cacher import Cacher, CatchUpCallback
+from tests.integration.apiserver.raw_connection import BYPASS_FAST_PATH, RawConnection, leave, request, wire
 from tests.integration.conftest import TOKEN, Api, server_options
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT
 
 PATH = "/api/v1/namespaces/{}/configmaps"
-
-
-@dataclass(frozen=True, slots=True)
-class RawResponse:
-    status: int
-    head: bytes
-    body: bytes
-
-
-@dataclass(frozen=True, slots=True)
-class RawConnection:
-    """One TLS connection."""
-
-    reader: asyncio.StreamReader
-    writer: asyncio.StreamWriter
-
-    async def answer(self, *, bodyless: bool = False) -> RawResponse:
-        head = await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), TIMEOUT)
-        found = re.search(rb"content-length: (\d+)", head, re.I)
-        body = b"" if bodyless or found is None else await self.reader.readexactly(int(found[1]))
-        return RawResponse(int(head.split(b" ", 2)[1]), head, body)
-
-    async def ask(self, path: str, *headers: str, method: str = "GET", token: str = TOKEN) -> RawResponse:
-        self.writer.write(request(path, *headers, method=method, token=token))
-        return await self.answer(bodyless=method == "HEAD")
-
-    async def ends(self) -> bytes:
-        """Read until the server closes the connection."""
-        return await asyncio.wait_for(self.reader.read(), TIMEOUT)
-
-
-def request(path: str, *headers: str, method: str = "GET", token: str = TOKEN, body: bytes = b"") -> bytes:
-    lines = [f"{method} {path} HTTP/1.1", "Host: 127.0.0.1", f"Authorization: Bearer {token}", *headers]
-    if body:
-        lines += ["Content-Type: application/json", f"Content-Length: {len(body)}"]
-    return "\r\n".join([*lines, "", ""]).encode() + body
-
-
-BYPASS_FAST_PATH = "TE: trailers"
-"""A header that makes a request bypass the fast path."""
-
-
-@asynccontextmanager
-async def wire(server: Apiserver) -> AsyncIterator[RawConnection]:
-    context = ssl.create_default_context(cafile=server.serving[0])
-    reader, writer = await asyncio.open_connection("127.0.0.1", server.port, ssl=context, limit=1 << 26)
-    try:
-        # The handler's task starts with the first request, so that request never takes the fast path.
-        connected = RawConnection(reader, writer)
-        assert (await connected.ask("/version")).status == 200
-        yield connected
-    finally:
-        await leave(writer)
-
-
-async def leave(writer: asyncio.StreamWriter) -> None:
-    writer.transport.abort()
-    with contextlib.suppress(OSError):
-        await writer.wait_closed()
 
 
 @pytest.fixture
@@ -366,68 +304,6 @@ async def test_expect_100_continue_is_honored(api: Api) -> None:
         assert (await client.answer()).status == 100
         client.writer.write(body)
         assert (await client.answer()).status == 201
-
-
-async def _started(etcd_url: str, directory: Path, *flags: str):
-    """Return a running server, and a function that starts its shutdown in a task."""
-    server = Apiserver(server_options(etcd_url, directory, *flags))
-    running = server.run()
-    await running.__aenter__()
-    return server, lambda: asyncio.create_task(running.__aexit__(None, None, None))
-
-
-def _create_namespace(name: str, *headers: str) -> bytes:
-    body = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}).encode()
-    return request("/api/v1/namespaces", *headers, method="POST", body=body)
-
-
-async def test_shutdown_finishes_requests_and_closes_connections(etcd_url: str, tmp_path: Path) -> None:
-    server, stop = await _started(etcd_url, tmp_path, "--shutdown-delay-duration=1s")
-    async with wire(server) as slow, wire(server) as client:
-        whole = _create_namespace("while-stopping")
-        slow.writer.write(whole[:-5])
-        await asyncio.sleep(0.2)
-        stopping = stop()
-        await asyncio.sleep(0.2)
-        ready = await client.ask("/readyz")
-        assert ready.status == 500
-        assert b"[-]shutdown failed" in ready.body
-        assert b"Connection: close" in ready.head
-        assert await client.ends() == b""
-        await asyncio.sleep(1.3)  # the shutdown delay has passed and the listener is closed
-        assert not stopping.done()
-        slow.writer.write(whole[-5:])
-        assert (await slow.answer()).status == 201
-        await asyncio.wait_for(stopping, TIMEOUT)
-
-
-async def test_shutdown_closes_idle_and_watch_connections_before_it_drains(etcd_url: str, tmp_path: Path) -> None:
-    server, stop = await _started(etcd_url, tmp_path)
-    async with wire(server) as slow, wire(server) as idle, wire(server) as watching:
-        whole = _create_namespace("while-draining", BYPASS_FAST_PATH)
-        slow.writer.write(whole[:-5])
-        assert (await idle.ask("/readyz")).status == 200
-        watching.writer.write(request(PATH.format("empty") + "?watch=true"))
-        await asyncio.wait_for(watching.reader.readuntil(b"\r\n\r\n"), TIMEOUT)
-        stopping = stop()
-        assert await idle.ends() == b""
-        assert await watching.ends() == b"0\r\n\r\n"
-        slow.writer.write(whole[-5:])
-        assert (await slow.answer()).status == 201
-        await asyncio.wait_for(stopping, TIMEOUT)
-
-
-async def test_shutdown_waits_for_a_write_that_the_fast_path_has_partly_received(etcd_url: str, tmp_path: Path) -> None:
-    server, stop = await _started(etcd_url, tmp_path)
-    async with wire(server) as slow, wire(server) as idle:
-        whole = _create_namespace("partly-received")
-        slow.writer.write(whole[:-5])
-        assert (await idle.ask("/readyz")).status == 200
-        stopping = stop()
-        assert await idle.ends() == b""
-        slow.writer.write(whole[-5:])
-        assert (await slow.answer()).status == 201
-        await asyncio.wait_for(stopping, TIMEOUT)
 
 
 def test_server_out_of_file_descriptors_serves_open_connections_and_recovers(etcd_url: str, tmp_path: Path) -> None:

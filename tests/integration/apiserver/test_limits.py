@@ -16,7 +16,7 @@ from cluster.apiserver.limits import list_lengths, unauthenticated, watch_budget
 from cluster.client.rest import ApiClient
 from cluster.machinery.kubeconfig.client_config import ClientConfig
 from cluster.machinery.status_errors import CAUSE_LIMIT
-from tests.integration.apiserver.test_connections import BYPASS_FAST_PATH, RawConnection, leave, request, wire
+from tests.integration.apiserver.raw_connection import BYPASS_FAST_PATH, RawConnection, leave, request, wire
 from tests.integration.conftest import TOKEN, Api, serving
 from tests.waiting import TIMEOUT, until
 

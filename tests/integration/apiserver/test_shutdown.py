@@ -1,0 +1,125 @@
+"""An API server that shuts down finishes its requests and leaves no connection open."""
+
+import asyncio
+import json
+import socket
+import ssl
+from pathlib import Path
+
+import psutil
+import pytest
+
+from cluster.apiserver import app
+from cluster.apiserver.app import Apiserver
+from tests.integration.apiserver.raw_connection import BYPASS_FAST_PATH, request, wire
+from tests.integration.conftest import server_options
+from tests.waiting import TIMEOUT, until
+
+
+async def _started(etcd_url: str, directory: Path, *flags: str):
+    """Return a running server, and a function that starts its shutdown in a task."""
+    server = Apiserver(server_options(etcd_url, directory, *flags))
+    running = server.run()
+    await running.__aenter__()
+    return server, lambda: asyncio.create_task(running.__aexit__(None, None, None))
+
+
+def _create_namespace(name: str, *headers: str) -> bytes:
+    body = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}).encode()
+    return request("/api/v1/namespaces", *headers, method="POST", body=body)
+
+
+async def test_shutdown_finishes_requests_and_closes_connections(etcd_url: str, tmp_path: Path) -> None:
+    server, stop = await _started(etcd_url, tmp_path, "--shutdown-delay-duration=1s")
+    async with wire(server) as slow, wire(server) as client:
+        whole = _create_namespace("while-stopping")
+        slow.writer.write(whole[:-5])
+        await asyncio.sleep(0.2)
+        stopping = stop()
+        await asyncio.sleep(0.2)
+        ready = await client.ask("/readyz")
+        assert ready.status == 500
+        assert b"[-]shutdown failed" in ready.body
+        assert b"Connection: close" in ready.head
+        assert await client.ends() == b""
+        await asyncio.sleep(1.3)  # the shutdown delay has passed and the listener is closed
+        assert not stopping.done()
+        slow.writer.write(whole[-5:])
+        assert (await slow.answer()).status == 201
+        await asyncio.wait_for(stopping, TIMEOUT)
+
+
+async def test_shutdown_closes_idle_and_watch_connections_before_it_drains(etcd_url: str, tmp_path: Path) -> None:
+    server, stop = await _started(etcd_url, tmp_path)
+    async with wire(server) as slow, wire(server) as idle, wire(server) as watching:
+        whole = _create_namespace("while-draining", BYPASS_FAST_PATH)
+        slow.writer.write(whole[:-5])
+        assert (await idle.ask("/readyz")).status == 200
+        watching.writer.write(request("/api/v1/namespaces/empty/configmaps?watch=true"))
+        await asyncio.wait_for(watching.reader.readuntil(b"\r\n\r\n"), TIMEOUT)
+        stopping = stop()
+        assert await idle.ends() == b""
+        assert await watching.ends() == b"0\r\n\r\n"
+        slow.writer.write(whole[-5:])
+        assert (await slow.answer()).status == 201
+        await asyncio.wait_for(stopping, TIMEOUT)
+
+
+async def test_shutdown_waits_for_a_write_that_the_fast_path_has_partly_received(etcd_url: str, tmp_path: Path) -> None:
+    server, stop = await _started(etcd_url, tmp_path)
+    async with wire(server) as slow, wire(server) as idle:
+        whole = _create_namespace("partly-received")
+        slow.writer.write(whole[:-5])
+        assert (await idle.ask("/readyz")).status == 200
+        stopping = stop()
+        assert await idle.ends() == b""
+        slow.writer.write(whole[-5:])
+        assert (await slow.answer()).status == 201
+        await asyncio.wait_for(stopping, TIMEOUT)
+
+
+async def test_shutdown_waits_for_a_request_that_is_being_authenticated(
+    etcd_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(app, "DRAIN_SECONDS", 0.01)
+    server, stop = await _started(etcd_url, tmp_path)
+    authenticate, arrived = server.security.authenticate, asyncio.Event()
+
+    async def slow_webhook(*arguments):
+        arrived.set()
+        await asyncio.sleep(2.5)  # aiohttp may round each of its two timeouts up to a second
+        return await authenticate(*arguments)
+
+    async with wire(server) as client:
+        monkeypatch.setattr(type(server.security), "authenticate", staticmethod(slow_webhook))
+        client.writer.write(_create_namespace("authenticated-late", BYPASS_FAST_PATH))
+        await asyncio.wait_for(arrived.wait(), TIMEOUT)
+        stopping = stop()
+        assert (await client.answer()).status == 201
+        await asyncio.wait_for(stopping, TIMEOUT)
+
+
+def _sockets(server: Apiserver) -> list[str]:
+    """Return the state of each socket that this process has open on the server's port."""
+    return [one.status for one in psutil.Process().net_connections("tcp") if one.laddr.port == server.port]
+
+
+async def test_shutdown_closes_a_connection_that_has_not_finished_its_handshake(etcd_url: str, tmp_path: Path) -> None:
+    server, stop = await _started(etcd_url, tmp_path)
+    with socket.create_connection(("127.0.0.1", server.port)):
+        async with wire(server):  # accepted later, so the other handshake has started
+            await until(lambda: _sockets(server).count(psutil.CONN_ESTABLISHED) == 2)
+        await asyncio.wait_for(stop(), TIMEOUT)
+        assert _sockets(server) == []
+
+
+async def test_shutdown_closes_a_connection_whose_client_ignores_the_tls_close(etcd_url: str, tmp_path: Path) -> None:
+    """Browsers and connection pools do not read from an idle connection."""
+    server, stop = await _started(etcd_url, tmp_path)
+    context = ssl.create_default_context(cafile=server.serving[0])
+    with context.wrap_socket(socket.socket(), server_hostname="127.0.0.1") as idle:
+        await asyncio.to_thread(idle.connect, ("127.0.0.1", server.port))
+        idle.sendall(request("/version"))
+        assert (await asyncio.to_thread(idle.recv)).startswith(b"HTTP/1.1 200")
+        await asyncio.wait_for(stop(), TIMEOUT)
+        assert _sockets(server) == []
