@@ -13,6 +13,8 @@ import psutil
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.event_loop import LeakCheckingLoop
+
 IS_WORKER = "PYTEST_XDIST_WORKER" in os.environ
 TEARDOWN_SECONDS = 60.0  # seconds; xdist itself would kill its workers after ten
 
@@ -21,6 +23,10 @@ settings.register_profile(
 )
 settings.register_profile("searching", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile(os.environ.get("HANSE_HYPOTHESIS", "steady"))
+
+
+def pytest_asyncio_loop_factories() -> dict[str, type[LeakCheckingLoop]]:
+    return {"default": LeakCheckingLoop}
 
 
 def pytest_keyboard_interrupt() -> None:
