@@ -30,7 +30,7 @@ from tests.fakes.fake_member import FakeMember
 from tests.fakes.proxy_server import ProxyServer
 from tests.federations.world import register
 from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.waiting import TIMEOUT, until_passes
+from tests.waiting import until, until_passes
 
 
 @pytest.fixture(scope="module")
@@ -174,13 +174,18 @@ async def test_join_with_insufficient_permissions_leaves_nothing_behind(
         await federation.get(CLUSTERS, "three")
 
 
+async def _create_system_namespace(user: ApiClient, **metadata: object) -> None:
+    """The member may still be deleting the Namespace of the previous test."""
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": SYSTEM_NAMESPACE, **metadata}}
+    await until(lambda: user.create(resources.NAMESPACES, namespace), "a new Namespace", ignore=(AlreadyExists,))
+
+
 async def test_rejoin_waits_for_the_old_namespace_to_be_deleted(
     federation: ApiClient, member: ControlPlane, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = load_kubeconfig(member.kubeconfig)
     async with ApiClient(config) as user:
-        metadata = {"name": "federation-system", "finalizers": ["example.com/held"]}
-        await user.create(resources.NAMESPACES, {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+        await _create_system_namespace(user, finalizers=["example.com/held"])
         await user.delete(resources.NAMESPACES, "federation-system")
         with monkeypatch.context() as impatient:
             impatient.setattr("federation.membership.tokens.ENDING_SECONDS", 0.5)
@@ -193,13 +198,6 @@ async def test_rejoin_waits_for_the_old_namespace_to_be_deleted(
         await user.patch(resources.NAMESPACES, "federation-system", released, patch_type="merge")
         await joining
     assert await leave(federation, "again") == []
-
-
-async def _until_gone(user: ApiClient, resource: resources.Resource, name: str) -> None:
-    async with asyncio.timeout(TIMEOUT):
-        with contextlib.suppress(NotFound):
-            while await user.get(resource, name):  # noqa: ASYNC110 - polls another process
-                await asyncio.sleep(0.1)
 
 
 @pytest.mark.parametrize("ours", [True, False], ids=["its Namespace too", "a Namespace that was there"])
@@ -223,9 +221,7 @@ async def test_leave_removes_all_federation_permissions(
     }
     async with ApiClient(config) as user:
         if not ours:
-            await _until_gone(user, resources.NAMESPACES, "federation-system")  # left over from another test
-            metadata = {"name": "federation-system"}
-            await user.create(resources.NAMESPACES, {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+            await _create_system_namespace(user)
         await join(federation, "clean", config)
         await user.create(services, dead)
         try:
