@@ -37,9 +37,11 @@ from typing import Any
 
 import pytest
 
+from provisioner.actions.status.read import HOST_TIMEOUT
 from provisioner.bundle.debian.fetch import unpack_packages
 from tests.docs.guides import Terminal, guide
 from tests.long_runs import long_run as long_run
+from tests.waiting import eventually
 
 ROOT = pathlib.Path(__file__).parents[2]
 BIN = ROOT / ".venv" / "bin"
@@ -110,6 +112,16 @@ class Operator:
         env = {**self.env, "LC_ALL": "C"}
         return run([str(BIN / "provision"), *args], env=env, timeout=timeout, umask=0o077)
 
+    def status(self, *args: str) -> Done:
+        """Run `provision status`, and repeat it only if a busy host missed the command's short deadline."""
+
+        def complete() -> Done | None:
+            done = self.provision("status", NAME, *args)
+            return None if f"no response within {HOST_TIMEOUT:g} s" in done.out else done
+
+        done: Done = eventually(complete, "every host responds to `provision status` in time", timeout=120)
+        return done
+
     def try_kubectl(self, *args: str, stdin: str = "", timeout: float = 120) -> Done:
         argv = [self.kubectl_binary, f"--kubeconfig={self.kubeconfig}", *args]
         return run(argv, stdin=stdin, timeout=timeout, env={"HOME": str(self.home)})
@@ -121,6 +133,12 @@ class Operator:
 
     def get(self, *args: str) -> Any:
         return json.loads(self.kubectl("get", *args, "-o", "json"))
+
+    def create_namespace(self, name: str) -> None:
+        """Create a Namespace, and wait for the objects that controllers add to it and that Pods need."""
+        self.kubectl("create", "namespace", name)
+        query = ("get", "serviceaccount/default", "configmap/kube-root-ca.crt", "-n", name)
+        eventually(lambda: self.try_kubectl(*query).code == 0, f"the default objects of {name} exist")
 
     def terminal(self, folder: pathlib.Path, replacements: dict[str, str]) -> Terminal:
         """Return a terminal for the commands of the manual."""
@@ -283,7 +301,7 @@ def with_kubectl(request: pytest.FixtureRequest, cluster: Operator) -> Operator:
 @pytest.fixture(scope="module")
 def namespace(person: Operator) -> Iterator[str]:
     name = f"people-{uuid.uuid4().hex[:6]}"
-    person.kubectl("create", "namespace", name)
+    person.create_namespace(name)
     yield name
     # Waiting for the Namespace itself would take five seconds longer.
     person.kubectl("delete", "namespace", name, "--wait=false")

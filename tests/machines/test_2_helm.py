@@ -10,6 +10,7 @@ import pytest
 
 from tests.helm_programs import PINS, helm_program
 from tests.machines.conftest import Done, Operator, long_run, run
+from tests.waiting import eventually
 
 CHART = pathlib.Path(__file__).parents[1] / "charts" / "shop"
 Helm = Callable[..., Done]
@@ -47,9 +48,14 @@ def test_release_lifecycle_waits_for_its_pods(helm: Helm, cluster: Operator) -> 
     assert values == {"color": "green"}, "the failed upgrade is undone"
 
     helm("rollback", "shop", "1", "--wait", "--timeout=60s")
-    assert '"readyReplicas": 2' in json.dumps(json.loads(cluster.kubectl(
-        "get", "deployments", "-A", "-l", "app.kubernetes.io/instance=shop", "-o", "json"
-    )))  # fmt: skip
+
+    def ready() -> int:
+        [deployment] = cluster.get("deployments", "-A", "-l", "app.kubernetes.io/instance=shop")["items"]
+        return int(deployment["status"].get("readyReplicas", 0))
+
+    assert ready() >= 2
+    # Helm waits only for the new ReplicaSet, so the last old Pod may still be counted.
+    eventually(lambda: ready() == 2, "only the new Pods are left")
     helm("uninstall", "shop", "--wait", "--timeout=60s")
     left = cluster.kubectl("get", "deployments", "-A", "-l", "app.kubernetes.io/instance=shop", "-o", "name")
     assert left == "", "uninstall waits until all is gone"

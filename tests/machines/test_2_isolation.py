@@ -21,7 +21,7 @@ def pod(name: str, labels: dict[str, str], command: str = "") -> dict[str, objec
 
 def test_network_policy_applies_to_new_pods_immediately(cluster: Operator) -> None:
     namespace = f"walls-{uuid.uuid4().hex[:6]}"
-    cluster.kubectl("create", "namespace", namespace)
+    cluster.create_namespace(namespace)
     try:
         cluster.kubectl("apply", "-n", namespace, "-f", "-", stdin=yaml.safe_dump(pod("server", {"app": "server"})))
         cluster.kubectl("wait", "-n", namespace, "--for=condition=Ready", "pod/server", "--timeout=100s")

@@ -55,10 +55,11 @@ def test_a_deployment_of_five_spreads_over_nodes(person: Operator, namespace: st
 
 
 def test_describe_shows_pod_events(person: Operator, namespace: str, web: str) -> None:
-    text = person.kubectl("describe", "pod", pod_names(person, namespace)[0], "-n", namespace)
+    describe = ("describe", "pod", pod_names(person, namespace)[0], "-n", namespace)
 
-    assert "Successfully assigned" in text
-    assert "Container started" in text
+    # Events are written in the background, and may follow the Pod's status.
+    for message in ("Successfully assigned", "Container started"):
+        eventually(lambda message=message: message in person.kubectl(*describe), message)
 
 
 def test_watch_shows_a_change_when_it_happens(person: Operator, namespace: str) -> None:
@@ -112,13 +113,10 @@ def test_exec_gives_a_terminal(person: Operator, namespace: str, web: str) -> No
 def test_service_is_reachable_by_name_from_a_pod(person: Operator, namespace: str, web: str) -> None:
     person.kubectl("expose", "deployment", "web", "--port=80", "-n", namespace)
     pods = pod_names(person, namespace)
+    curl = ("exec", pods[0], "-n", namespace, "--", "curl", "-sS", "http://web")
 
-    def response() -> str:
-        done = person.try_kubectl("exec", pods[0], "-n", namespace, "--", "curl", "-sSm3", "http://web")
-        return done.out if done.code == 0 else ""
-
-    eventually(response, "the service answers")
-    responses = {response().splitlines()[0] for _ in range(12)}
+    eventually(lambda: person.try_kubectl(*curl, "--max-time", "3").code == 0, "the service answers")
+    responses = {person.kubectl(*curl, "--max-time", "30").splitlines()[0] for _ in range(12)}
     assert responses <= {f"hello from {pod}" for pod in pods}
     assert len(responses) >= 2, "requests are spread over Pods"
 

@@ -86,13 +86,13 @@ def test_an_autoscaler_follows_the_load_of_real_containers(cluster: Operator, au
     eventually(
         lambda: cluster.get("deployment", "web", "-n", autoscaled)["spec"]["replicas"] > 1, "more Pods", timeout=180
     )
-    message = cluster.kubectl("describe", "hpa", "web", "-n", autoscaled)
-    assert "reason: cpu resource utilization (percentage of request) above target" in message
+    reason = "reason: cpu resource utilization (percentage of request) above target"
+    eventually(lambda: reason in cluster.kubectl("describe", "hpa", "web", "-n", autoscaled), "the Event is recorded")
 
 
 def test_top_shows_what_a_metrics_server_measures(cluster: Operator, tmp_path: pathlib.Path) -> None:
     namespace = f"metrics-{uuid.uuid4().hex[:6]}"
-    cluster.kubectl("create", "namespace", namespace)
+    cluster.create_namespace(namespace)
     cluster.kubectl("run", "busy", "--image=hanse.local/web:1", "-n", namespace)
     nodes = cluster.get("nodes")["items"]
     host = address_towards(nodes[0])

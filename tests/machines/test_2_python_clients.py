@@ -23,7 +23,7 @@ ECHO = ["sh", "-c", "read line; echo heard $line; echo aside >&2; exit 7"]
 def place(cluster: Operator) -> Iterator[str]:
     """A namespace with a Pod `web` that serves HTTP."""
     name = f"python-{uuid.uuid4().hex[:6]}"
-    cluster.kubectl("create", "namespace", name)
+    cluster.create_namespace(name)
     cluster.kubectl("run", "web", f"--image={WEB}", "--port=80", "-n", name)
     cluster.kubectl("wait", "--for=condition=Ready", "pod/web", "-n", name, "--timeout=60s")
     yield name

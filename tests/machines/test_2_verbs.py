@@ -61,7 +61,8 @@ def test_a_copy_of_a_pod_is_debugged(person: Operator, namespace: str, pod: str)
                    "--profile=general", "--", "sh", "-c", "echo copied; sleep 60")  # fmt: skip
     person.kubectl("wait", "--for=condition=Ready", "pod/copied", "-n", namespace, "--timeout=30s")
 
-    assert person.kubectl("logs", "copied", "-n", namespace, "-c", "ticker") == "copied\n"
+    logs = ("logs", "copied", "-n", namespace, "-c", "ticker")
+    assert eventually(lambda: person.kubectl(*logs), "the shell has written its line") == "copied\n"
     person.kubectl("delete", "pod", "copied", "-n", namespace, "--grace-period=1")
 
 
@@ -102,9 +103,10 @@ def test_permissions_are_listed_and_reconciled(person: Operator, namespace: str)
     person.kubectl("create", "rolebinding", "reader", "--role=reader", f"--serviceaccount={namespace}:default",
                    "-n", namespace)  # fmt: skip
 
+    can_get = ("auth", "can-i", "get", "pods", "-n", namespace, "--as", account)
+    eventually(lambda: person.try_kubectl(*can_get).out.strip() == "yes", "the authorizer has seen the RoleBinding")
     listed = person.kubectl("auth", "can-i", "--list", "-n", namespace, "--as", account).splitlines()
     assert any(line.split()[0] == "pods/log" and "[get list]" in line for line in listed), listed
-    assert person.kubectl("auth", "can-i", "get", "pods", "-n", namespace, "--as", account).strip() == "yes"
 
 
 def test_the_api_is_explained_and_listed(person: Operator) -> None:

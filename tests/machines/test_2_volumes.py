@@ -51,6 +51,8 @@ def test_data_outlives_its_pod(database: Operator) -> None:
 
 
 def test_container_is_visible_with_its_user_and_to_ctr(database: Operator) -> None:
+    # The previous test replaced the Pod, and exec works before the kubelet reports the container.
+    database.kubectl("wait", "--for=condition=Ready", "pod/database-0", "--timeout=90s")
     pod = database.get("pod", "database-0")
     (status,) = pod["status"]["containerStatuses"]
     number = int(pod["spec"]["nodeName"].rpartition("-")[2])

@@ -13,7 +13,6 @@ import os
 import pathlib
 import shutil
 import subprocess
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -157,7 +156,8 @@ def test_changed_host_key_aborts_before_login(person: Operator, hosts: Hosts, in
     home.make()
     stranger = nspawn.ensure_key(person.home / "stranger")
     home.known_hosts.write_text("".join(f"{host.address} {stranger}\n" for host in hosts.spec.hosts))
-    logins = "journalctl -u ssh -o cat | grep -c -e Accepted -e Failed -e 'authenticating user' || true"
+    count = "grep -c -e Accepted -e Failed -e 'authenticating user' || true"
+    logins = f"journalctl --sync; journalctl -u ssh -o cat | {count}"
     before = hosts.sh(0, logins)
     try:
         done = static(person, inventory, "--accept-new-host-keys")
@@ -185,8 +185,10 @@ def test_wrong_key_and_unreachable_host_are_reported_together(
 
 def test_all_preflight_errors_are_reported_before_any_change(person: Operator, hosts: Hosts, inventory: str) -> None:
     hosts.sh(0, "mkdir -p /opt/hanse/releases && mount -t tmpfs -o size=8m none /opt/hanse/releases")
-    hosts.sh(1, "nohup python3 -m http.server 10250 >/dev/null 2>&1 & echo $! > /run/stranger; sleep 1")
+    hosts.sh(1, "nohup python3 -m http.server 10250 >/dev/null 2>&1 & echo $! > /run/stranger")
     try:
+        listening = f"grep -hs ':{10250:04X} 0*:0000 0A ' /proc/net/tcp /proc/net/tcp6 || true"
+        eventually(lambda: hosts.sh(1, listening), "the port is in use")
         done = static(person, inventory, "--accept-new-host-keys")
         planned = static(person, inventory, "--accept-new-host-keys", "--dry-run")
     finally:
@@ -219,7 +221,7 @@ def test_hosts_of_kubeadm_and_k3s_are_rejected(person: Operator, hosts: Hosts, i
 def test_wrong_sudo_password_is_reported_and_tried_once(
     person: Operator, hosts: Hosts, password: Password, roundabout: str
 ) -> None:
-    tries = "journalctl -t sudo -o cat | grep -c 'authentication failure' || true"
+    tries = "journalctl --sync; journalctl -t sudo -o cat | grep -c 'authentication failure' || true"
     before = int(hosts.sh(0, tries))
     password.file.write_text("another\n")
     try:
@@ -271,7 +273,8 @@ def test_a_run_is_killed_while_the_bundle_is_sent(
     with subprocess.Popen(argv, env=environment, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True) as cut:
         assert cut.stderr is not None
         assert any("Check the hosts (" in line for line in cut.stderr)
-        time.sleep(0.5)
+        releases = hosts.root(0) / "opt/hanse/releases"
+        eventually(lambda: any(releases.glob("*.partial/[!.]*")), "the first file is unpacked")
         cut.kill()
 
     left = eventually(lambda: hosts.sh(0, "ls /opt/hanse/releases"), "the stream has ended there")
@@ -363,9 +366,10 @@ def test_second_operator_is_rejected_while_a_host_is_locked(person: Operator, ho
     holder = (
         "import fcntl,time; f=open('/run/hanse-provision.lock','w'); fcntl.flock(f,2); f.write('eve@desk'); f.flush()"
     )
-    hosts.sh(1, f'nohup python3 -c "{holder}; time.sleep(60)" >/dev/null 2>&1 & echo $! > /run/holder; sleep 0.5')
+    hosts.sh(1, f'nohup python3 -c "{holder}; time.sleep(600)" >/dev/null 2>&1 & echo $! > /run/holder')
     hosts.sh(1, "systemctl stop cluster-dns")
     try:
+        eventually(lambda: hosts.sh(1, "grep -s eve@desk /run/hanse-provision.lock || true"), "the lock is held")
         done = person.provision("cluster", OTHER, "--provider", "static")
     finally:
         hosts.sh(1, "kill $(cat /run/holder); rm /run/holder")

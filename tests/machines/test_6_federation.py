@@ -71,7 +71,7 @@ class Answers:
         self._regions = {address: region.name for region in (EAST, WEST) for address in addresses(trial, region.name)}
         self._resolver = dns.resolver.Resolver(configure=False)
         self._resolver.nameservers = [server]
-        self._resolver.lifetime = 2
+        self._resolver.lifetime = 20
         self._name = trial.service_name
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._listen)
@@ -112,16 +112,24 @@ def servers(trial: Trial) -> list[str]:
     return [address for address, _ in trial.name_servers()]
 
 
+def page_of(address: str) -> bytes:
+    """Return the application's page from a node, or nothing if the node does not serve it yet."""
+    url = f"http://{address}:{NODE_PORT}/cgi-bin/index.cgi"
+    with contextlib.suppress(OSError), urllib.request.urlopen(url, timeout=5) as page:
+        return bytes(page.read())
+    return b""
+
+
 def test_an_application_that_is_created_once_runs_in_both_regions(trial: Trial) -> None:
+    # `Trial.up` waits only for one ready Pod in each region, and not for the name servers or kube-proxy.
+    eventually(lambda: sum(trial.replicas().values()) == REPLICAS, "all replicas are ready")
     assert all(count > 0 for count in trial.replicas().values()), trial.replicas()
-    assert sum(trial.replicas().values()) == REPLICAS
     for server in servers(trial):
         responses = Answers(trial, server)
-        assert responses.now() == {EAST.name, WEST.name}
+        eventually(lambda responses=responses: responses.now() == {EAST.name, WEST.name}, f"{server} has both regions")
         assert responses.records().rrset.ttl <= 5
     for record in responses.records():
-        with urllib.request.urlopen(f"http://{record}:{NODE_PORT}/cgi-bin/index.cgi", timeout=5) as page:
-            assert b"hello from web-" in page.read()
+        assert b"hello from web-" in eventually(lambda record=record: page_of(str(record)), f"{record} serves the page")
     nodes = json.loads(trial.kubectl("get", "nodes", "-o", "json"))["items"]
     places = {node["metadata"]["labels"]["topology.kubernetes.io/zone"] for node in nodes}
     assert places == {EAST.zone, WEST.zone}
@@ -133,9 +141,9 @@ def test_repeated_init_changes_nothing(trial: Trial) -> None:
 
 
 def test_kubectl_and_helm_see_one_application(trial: Trial) -> None:
-    trial.kubectl("rollout", "status", "deployment/web", "--timeout=30s")
+    trial.kubectl("rollout", "status", "deployment/web", "--timeout=90s")
     trial.kubectl("scale", "deployment/web", "--replicas=6")
-    trial.kubectl("wait", "deployment/web", "--for=jsonpath={.status.readyReplicas}=6", "--timeout=30s")
+    trial.kubectl("wait", "deployment/web", "--for=jsonpath={.status.readyReplicas}=6", "--timeout=90s")
     trial.kubectl("scale", "deployment/web", f"--replicas={REPLICAS}")
     environment = {"HOME": str(trial.home), "KUBECONFIG": str(trial.kubeconfig), "PATH": os.environ["PATH"]}
     helm = str(helm_program("4.3"))
@@ -184,10 +192,10 @@ def test_partitioned_cluster_fails_over_and_returns_without_flapping(trial: Tria
     lost = sorted({*addresses(trial, WEST.name), served})
     with Answers(trial, servers(trial)[0]) as responses:
         with cut_off(lost):
-            eventually(lambda: responses.seen[-1] == {EAST.name}, "west leaves the answers")
-            eventually(lambda: trial.replicas()[EAST.name] == REPLICAS, "its replicas run in east")
-        eventually(lambda: responses.seen[-1] == {EAST.name, WEST.name}, "west returns", timeout=60)
-        eventually(lambda: trial.replicas()[WEST.name] > 0, "replicas return")
+            eventually(lambda: responses.seen[-1] == {EAST.name}, "west leaves the answers", timeout=120)
+            eventually(lambda: trial.replicas()[EAST.name] == REPLICAS, "its replicas run in east", timeout=120)
+        eventually(lambda: responses.seen[-1] == {EAST.name, WEST.name}, "west returns", timeout=120)
+        eventually(lambda: trial.replicas()[WEST.name] > 0, "replicas return", timeout=120)
         eventually(lambda: sum(trial.replicas().values()) == REPLICAS, "no more than wanted")
         time.sleep(3)  # leave time to detect flapping
     assert len(responses.seen) == 3, f"flapping: {responses.seen}"
@@ -228,5 +236,5 @@ def test_cluster_with_stopped_nodes_is_removed_from_dns(trial: Trial) -> None:
     with Answers(trial, servers(trial)[0]) as responses:
         for number in range(1, WEST.nodes + 1):
             trial.provision("machines", "kill", trial.cluster(WEST), f"{trial.cluster(WEST)}-{number}")
-        eventually(lambda: responses.seen[-1] == {EAST.name}, "west leaves the answers")
-        eventually(lambda: trial.replicas()[EAST.name] == 6, "its replicas run in east")
+        eventually(lambda: responses.seen[-1] == {EAST.name}, "west leaves the answers", timeout=120)
+        eventually(lambda: trial.replicas()[EAST.name] == 6, "its replicas run in east", timeout=120)

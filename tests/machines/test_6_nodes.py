@@ -38,7 +38,7 @@ def starts(cluster: Operator) -> dict[str, str]:
 
 def logins(cluster: Operator) -> list[int]:
     """Count the SSH logins on each of the five hosts, including this one."""
-    script = "journalctl --unit=ssh --output=cat | grep --count Accepted"
+    script = "journalctl --sync; journalctl --unit=ssh --output=cat | grep --count Accepted"
     return [int(on_host(cluster, number, script)) for number in range(1, 6)]
 
 

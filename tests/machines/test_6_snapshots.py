@@ -34,7 +34,7 @@ def test_status_reports_every_member(cluster: Operator) -> None:
 
 
 def test_restore_reverts_objects_but_not_resource_versions(cluster: Operator) -> None:
-    cluster.kubectl("create", "namespace", "kept")
+    cluster.create_namespace("kept")
     cluster.kubectl("-n", "kept", "create", "-f", "-", stdin=a_list(OBJECTS))
     before = {
         one["metadata"]["name"]: one["metadata"]["uid"] for one in cluster.get("-n", "kept", "configmaps")["items"]

@@ -3,7 +3,7 @@
 import json
 import time
 
-from tests.machines.conftest import NAME, Operator, address_of, long_run, on_host, run_runbook
+from tests.machines.conftest import ETCDCTL, NAME, Operator, address_of, long_run, on_host, run_runbook
 from tests.waiting import eventually
 
 
@@ -57,7 +57,9 @@ def test_etcd_loses_its_quorum(cluster: Operator) -> None:
     cluster.kubectl("create", "configmap", "before-the-loss", "--from-literal=kept=yes")
     uid = cluster.get("configmap", "before-the-loss")["metadata"]["uid"]
     newest = served_version(cluster)
-    time.sleep(0.5)  # all members learn the commit index one heartbeat later
+    # A linearizable read returns only after the surviving member has applied these writes.
+    on_host(cluster, 1, f"{ETCDCTL} --dial-timeout=30s --command-timeout=30s get any-key")
+    time.sleep(0.5)  # the member writes them to its database in the background
     addresses = addresses_of(cluster)
     for number in (2, 3):
         lose = "systemctl kill -s KILL etcd; systemctl stop etcd; rm -rf /var/lib/etcd/member"
