@@ -58,7 +58,7 @@ async def install(api: "Api", *objects: dict[str, Any]) -> None:
         )
         status, body = await api.call("POST", f"{GROUP}/{plural}", obj)
         assert status == 201, body
-    await asyncio.sleep(0.05)  # wait for the cache; a create returns as soon as etcd has the object
+    await api.server.cache.catch_up()  # a create returns as soon as etcd has the object
 
 
 def config_map(name: str, **data: str) -> dict[str, Any]:
@@ -165,7 +165,7 @@ async def test_policy_params_come_from_a_custom_resource(api: "Api", world: tupl
         "spec": {"max": 3},
     }
     assert (await api.call("POST", limits, limit))[0] == 201
-    await asyncio.sleep(0.05)
+    await api.server.cache.catch_up()
     status, body = await api.call("POST", deployments, deployment("web", 4))
     assert body["message"].endswith("denied request: failed expression: object.spec.replicas <= params.spec.max")
     assert (await api.call("POST", deployments, deployment("web", 3)))[0] == 201

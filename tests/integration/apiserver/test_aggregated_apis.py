@@ -144,6 +144,7 @@ async def let(api: Api, user: str, name: str, rules: list[dict[str, Any]]) -> No
         "roleRef": {"kind": "ClusterRole", "name": name, "apiGroup": "rbac.authorization.k8s.io"},
     }
     assert (await api.call("POST", f"{base}/clusterrolebindings", binding))[0] == 201
+    await api.server.cache.catch_up()
 
 
 async def test_unauthorized_requests_are_not_proxied(ready: Extended) -> None:
@@ -300,6 +301,7 @@ async def test_stopped_server_is_unavailable_and_its_discovery_is_stale(ready: E
     (_, _), (_, slice_) = service_objects(ready.namespace, own_address(), 1)
 
     assert (await ready.api.call("PUT", path, slice_))[0] == 200
+    await ready.api.server.cache.catch_up()
 
     status, text = await ready.api.call("GET", f"{ready.server.root}/ships")
     assert (status, text.rstrip().rpartition(": ")[2]) in ((503, "connection refused"), (503, "service unavailable"))
@@ -313,11 +315,11 @@ async def test_stopped_server_is_unavailable_and_its_discovery_is_stale(ready: E
 async def test_slow_server_times_out_and_does_not_block_other_requests(
     extended: Extended, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(remote, "DISCOVERY_SECONDS", 0.3)
-    monkeypatch.setattr(remote, "REQUEST_SECONDS", 0.3)
     await extended.connect(own_address(), extended.server.port)
     await extended.register()
     await extended.until("Passed")
+    monkeypatch.setattr(remote, "DISCOVERY_SECONDS", 0.3)
+    monkeypatch.setattr(remote, "REQUEST_SECONDS", 0.3)
     extended.server.slow = True
 
     for path in (extended.server.root, f"{extended.server.root}/ships"):

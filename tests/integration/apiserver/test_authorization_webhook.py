@@ -15,7 +15,7 @@ def flags(directory: Path, hook: WebhookServer, **change: Any) -> list[str]:
     tokens, path = directory / "users.csv", directory / "authorization.yaml"
     tokens.write_text(USERS)
     given = {
-        "timeout": "1s", "subjectAccessReviewVersion": "v1", "failurePolicy": "NoOpinion",
+        "timeout": "20s", "subjectAccessReviewVersion": "v1", "failurePolicy": "NoOpinion",
         "connectionInfo": {"type": "KubeConfigFile", "kubeConfigFile": str(hook.kubeconfig(directory / "hook.conf"))},
     }  # fmt: skip
     authorizers = [{"type": "Webhook", "name": "hook", "webhook": given | change}, {"type": "RBAC", "name": "rbac"}]
@@ -99,10 +99,11 @@ async def test_changed_authorizer_chain_is_reloaded(etcd_url: str, tmp_path: Pat
         }  # fmt: skip
         path = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
         assert (await api.call("POST", path, binding))[0] == 201
+        await api.server.cache.catch_up()
         for _ in range(3):
             assert (await get(api, "/api/v1/services"))[0] == 200
         hook.answer = lambda asked: {**asked, "status": {"denied": True}}
-        flags(tmp_path, hook, timeout="2s")
+        flags(tmp_path, hook, timeout="25s")
         api.server.files.poll()
         assert (await get(api, "/api/v1/services"))[0] == 403
         await api.call("DELETE", f"{path}/alice")

@@ -12,6 +12,7 @@ import pytest
 from cluster.apiserver.app import Apiserver
 from tests.integration.apiserver.webhook_server import ReviewResponse, WebhookServer, webhook_server
 from tests.integration.conftest import server_options
+from tests.ports import free_port
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -161,7 +162,7 @@ async def test_watches_see_converted_events_in_order(api: "Api", hook: WebhookSe
     await define(api, definition(group, hook))
     v1, v2 = base(group, "v1"), base(group, "v2")
     await api.call("POST", v1, gate(group, "first", hostPort="web:0"))
-    query = "watch=1&timeoutSeconds=5&fieldSelector=spec.host%3Dweb"
+    query = "watch=1&timeoutSeconds=50&fieldSelector=spec.host%3Dweb"
 
     async def slow(asked: dict[str, Any]) -> ReviewResponse:
         await asyncio.sleep(0.02)
@@ -208,6 +209,7 @@ async def test_storage_version_can_change_while_old_objects_remain(
             break
         await asyncio.sleep(0.02)
     await api.call("POST", v1, gate(group, "new", hostPort="db:1"))
+    await api.server.cache.catch_up()
     assert kind is not None
     assert [entry.api_version for entry in kind.cache.entries()] == [f"{group}/v2", f"{group}/v1"]
     for path, shown in ((v1, ["db:1", "web:80"]), (v2, ["db", "web"])):
@@ -234,12 +236,12 @@ async def test_storage_version_can_change_while_old_objects_remain(
 
 async def test_unreachable_webhook_fails_only_requests_that_need_conversion(api: "Api", tmp_path: Path) -> None:
     group = "down.gates.example.com"
-    async with webhook_server(tmp_path) as hook:
+    port = free_port()  # an ephemeral port could be taken while the webhook is down
+    async with webhook_server(tmp_path, port) as hook:
         hook.handlers["/convert"] = convert
         await define(api, definition(group, hook))
         v1, v2 = base(group, "v1"), base(group, "v2")
         await api.call("POST", v1, gate(group, "a", hostPort="web:80"))
-        port = hook.port
     why = (
         f'conversion webhook for {group}/v1, Kind=Gate failed: Post "https://127.0.0.1:{port}/convert?timeout=30s": '
         f"dial tcp 127.0.0.1:{port}: connect: connection refused"
@@ -249,7 +251,7 @@ async def test_unreachable_webhook_fails_only_requests_that_need_conversion(api:
         assert (status, rejected["message"]) == (500, why)
     status, rejected = await api.call("POST", v2, gate(group, "b", "v2", host="db", port="1"))
     assert (status, rejected["message"]) == (500, why.replace("/v1, Kind", "/v2, Kind"))
-    async with api.session.get(f"{api.url}{v2}?watch=1&timeoutSeconds=3") as response:
+    async with api.session.get(f"{api.url}{v2}?watch=1&timeoutSeconds=50") as response:
         event = json.loads(await response.content.readline())
     assert (event["type"], event["object"]["code"], event["object"]["message"]) == ("ERROR", 500, why)
     assert (await api.call("GET", f"{v1}/a"))[0] == 200

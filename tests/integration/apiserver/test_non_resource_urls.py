@@ -9,6 +9,7 @@ import pytest
 
 from tests.integration.apiserver.test_kubectl_discovery import KUBECTL
 from tests.integration.conftest import TOKEN
+from tests.waiting import until_equal
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -67,11 +68,15 @@ async def test_openapi_tracks_crd_creation_update_and_deletion(api: "Api") -> No
     path = f"{DEFINITIONS}/ships.{GROUP}"
 
     async def wait_for_documents(wanted: dict[str, str]) -> dict[str, str]:
-        for _ in range(200):
+        digests: dict[str, str] = {}
+
+        async def descriptions() -> dict[str, str]:
             found = {version: await described(api, version) for version in ("v1", "v2")}
-            if {version: reported for version, (_, reported) in found.items()} == wanted:
-                return {version: digest for version, (digest, _) in found.items()}
-        pytest.fail(f"the documents describe {found}, expected {wanted}")
+            digests.update({version: digest for version, (digest, _) in found.items()})
+            return {version: reported for version, (_, reported) in found.items()}
+
+        await until_equal(descriptions, wanted)
+        return digests
 
     assert (await api.call("POST", DEFINITIONS, definition("v1", "v2")))[0] == 201
     first = await wait_for_documents({"v1": "first", "v2": "first"})

@@ -95,6 +95,7 @@ async def test_watch_resumes_from_a_version_and_sends_each_change_once(api: "Api
     _, made = await api.call("POST", f"{base}/configmaps", config_map("a", k="1"))
     await api.call("PATCH", f"{base}/configmaps/a", {"data": {"k": "2"}}, MERGE)
     await api.call("DELETE", f"{base}/configmaps/a")
+    await api.server.cache.catch_up()
     version = made["metadata"]["resourceVersion"]
     path = f"{base}/configmaps?watch=1&timeoutSeconds=1&resourceVersion={version}"
     async with api.session.get(api.url + path) as response:
@@ -106,13 +107,15 @@ async def test_watch_resumes_from_a_version_and_sends_each_change_once(api: "Api
 
 async def test_filtered_watch_sends_added_and_deleted_as_objects_match_and_stop_matching(api: "Api") -> None:
     base = await api.namespace("t-select")
-    path = f"{base}/configmaps?watch=1&timeoutSeconds=2&labelSelector=on%3D1"
+    path = f"{base}/configmaps?watch=1&timeoutSeconds=50&labelSelector=on%3D1"
     async with api.session.get(api.url + path) as response:
         await api.call("POST", f"{base}/configmaps", config_map("a"))
         await api.call("PATCH", f"{base}/configmaps/a", {"metadata": {"labels": {"on": "1"}}}, MERGE)
         await api.call("PATCH", f"{base}/configmaps/a", {"metadata": {"labels": {"on": "0"}}}, MERGE)
-        events = [json.loads(line) async for line in response.content]
-    assert [event["type"] for event in events] == ["ADDED", "DELETED"]
+        await api.call("POST", f"{base}/configmaps", {"metadata": {"name": "last", "labels": {"on": "1"}}})
+        events = [json.loads(await response.content.readline()) for _ in range(3)]
+    seen = [(event["type"], event["object"]["metadata"]["name"]) for event in events]
+    assert seen == [("ADDED", "a"), ("DELETED", "a"), ("ADDED", "last")]
 
 
 async def test_watch_list_ends_initial_events_with_a_bookmark(api: "Api") -> None:

@@ -28,6 +28,7 @@ async def three_maps(api: "Api", namespace: str) -> tuple[str, list[str]]:
         status, made = await api.call("POST", path, config_map(name, first=str(name == "a").lower()))
         assert status == 201
         versions.append(made["metadata"]["resourceVersion"])
+    await api.server.cache.catch_up()
     return path, versions
 
 
