@@ -19,7 +19,7 @@ from cluster.store.cacher import Cacher, CatchUpCallback
 from tests.integration.apiserver.raw_connection import BYPASS_FAST_PATH, RawConnection, leave, request, wire
 from tests.integration.conftest import TOKEN, Api, server_options
 from tests.ports import free_ports
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until
 
 PATH = "/api/v1/namespaces/{}/configmaps"
 
@@ -52,6 +52,7 @@ async def fill(api: Api, namespace: str, number: int, size: int = 10) -> str:
             "data": {"text": "x" * size},
         }
         assert (await api.call("POST", path, obj))[0] == 201
+    await api.server.cache.catch_up()
     return path
 
 
@@ -117,11 +118,6 @@ async def test_fragmented_and_pipelined_requests_are_served_in_order(
     api: Api, fast_path_calls: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = await fill(api, "pieces", 4)
-    when_current = Cacher.when_current
-
-    def late(cache: Cacher, told: CatchUpCallback) -> None:
-        asyncio.get_running_loop().call_later(0.2, when_current, cache, told)
-
     async with wire(api.server) as client:
         for byte in request(f"{path}/c0"):
             client.writer.write(bytes([byte]))
@@ -134,10 +130,14 @@ async def test_fragmented_and_pipelined_requests_are_served_in_order(
         ]  # fmt: skip
     async with wire(api.server) as client:
         # A consistent read waits for the store, and later requests wait for that read.
-        monkeypatch.setattr(Cacher, "when_current", late)
-        for at in (3, 1, 2, 0):
-            client.writer.write(request(f"{path}/c{at}"))
-            await asyncio.sleep(0.02)
+        waiting: list[CatchUpCallback] = []
+        with monkeypatch.context() as patch:
+            patch.setattr(Cacher, "when_current", lambda _, callback: waiting.append(callback))
+            for at in (3, 1, 2, 0):
+                client.writer.write(request(f"{path}/c{at}"))
+                await asyncio.sleep(0.02)
+        (first,) = waiting
+        api.server.cache.when_current(first)
         assert [json.loads((await client.answer()).body)["metadata"]["name"] for _ in range(4)] == [
             "c3", "c1", "c2", "c0",
         ]  # fmt: skip
@@ -227,6 +227,7 @@ async def test_fast_path_accepts_service_account_token_until_the_account_is_dele
         assert [(await client.ask(accounts, token=token)).status for _ in range(3)] == [200] * 3
         assert len(fast_path_calls) == 2
         assert (await client.ask(f"{accounts}/cached", method="DELETE")).status == 200
+        await server.cache.catch_up()
         assert (await client.ask(accounts, token=token)).status == 401
 
 
@@ -341,12 +342,11 @@ async def _exhaust(port: int, certificate: Path, pid: int) -> None:
     held: list[asyncio.StreamWriter] = []
     for _ in range(150):
         try:
-            _, writer = await asyncio.wait_for(asyncio.open_connection("127.0.0.1", port), 1)
+            _, writer = await asyncio.wait_for(asyncio.open_connection("127.0.0.1", port), TIMEOUT)
             held.append(writer)
         except (OSError, TimeoutError):
             break
-    await asyncio.sleep(0.3)
-    assert len(os.listdir(f"/proc/{pid}/fd")) >= 78
+    await until(lambda: len(os.listdir(f"/proc/{pid}/fd")) >= 78, "the server to run out of file descriptors")
     assert (await first.ask("/version")).status == 200
     for writer in held:
         await leave(writer)

@@ -11,6 +11,7 @@ from cluster.apiserver.fast_path.writes import FastWrites, WriteRequest
 from tests.integration.apiserver.raw_connection import BYPASS_FAST_PATH, RawConnection, RawResponse, wire
 from tests.integration.apiserver.test_connections import PATH, fill
 from tests.integration.conftest import TOKEN, Api
+from tests.waiting import TIMEOUT
 
 MERGE = "application/merge-patch+json"
 
@@ -137,6 +138,7 @@ async def test_fast_path_and_handler_write_bindings_and_statuses_identically(
 async def test_write_with_a_delayed_body_runs_once(
     api: Api, fast_path_calls: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(connection, "BODY_SECONDS", TIMEOUT)
     path = await fill(api, "late-writes", 1)
     fast_path_calls.clear()
 
@@ -150,7 +152,7 @@ async def test_write_with_a_delayed_body_runs_once(
         assert fast_path_calls == ["create"]
         # The body is too late for the fast path, so the handler takes over.
         with monkeypatch.context() as impatient:
-            impatient.setattr(connection, "BODY_SECONDS", 0.01)
+            impatient.setattr(connection, "BODY_SECONDS", 0)
             assert (await send(client, *parts("two"))).status == 201
         assert fast_path_calls == ["create"]
         # A second request is pipelined in the same packet.

@@ -4,6 +4,7 @@ import asyncio
 import json
 import socket
 import ssl
+import time
 from pathlib import Path
 
 import psutil
@@ -29,20 +30,27 @@ def _create_namespace(name: str, *headers: str) -> bytes:
     return request("/api/v1/namespaces", *headers, method="POST", body=body)
 
 
-async def test_shutdown_finishes_requests_and_closes_connections(etcd_url: str, tmp_path: Path) -> None:
+async def test_shutdown_finishes_requests_and_closes_connections(
+    etcd_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     server, stop = await _started(etcd_url, tmp_path, "--shutdown-delay-duration=1s")
-    async with wire(server) as slow, wire(server) as client:
+    checked = asyncio.Event()
+    monkeypatch.setattr(type(server.background), "leave", lambda *_: checked.wait())  # the step before the delay
+    async with wire(server) as slow, wire(server) as client, wire(server) as idle:
         whole = _create_namespace("while-stopping")
         slow.writer.write(whole[:-5])
-        await asyncio.sleep(0.2)
+        assert (await idle.ask("/version")).status == 200
         stopping = stop()
-        await asyncio.sleep(0.2)
+        await until(lambda: server.in_flight.draining, "the start of the shutdown")
         ready = await client.ask("/readyz")
         assert ready.status == 500
         assert b"[-]shutdown failed" in ready.body
         assert b"Connection: close" in ready.head
         assert await client.ends() == b""
-        await asyncio.sleep(1.3)  # the shutdown delay has passed and the listener is closed
+        began = time.monotonic()
+        checked.set()
+        assert await idle.ends() == b""
+        assert time.monotonic() - began >= 1, "the server did not wait for the shutdown delay"
         assert not stopping.done()
         slow.writer.write(whole[-5:])
         assert (await slow.answer()).status == 201

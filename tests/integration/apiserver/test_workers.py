@@ -7,6 +7,7 @@ import json
 import signal
 import socket
 import ssl
+import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -63,7 +64,9 @@ def server(etcd_url: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 
 def test_connections_are_spread_evenly(server: Supervised) -> None:
-    connections = [server.connect() for _ in range(6)]
+    first = server.connect()
+    eventually(lambda: first.total(READY) == 2, "both workers to respond")  # one that is still busy is passed over
+    connections = [first, *(server.connect() for _ in range(5))]
     assert sorted(Counter(server.worker_of(one).pid for one in connections).values()) == [3, 3]
     assert all(one.call("GET", "/readyz") == (200, "ok") for one in connections)
 
@@ -165,19 +168,29 @@ def test_workers_end_with_the_supervisor(server: Supervised) -> None:
 
 
 def test_shutdown_serves_during_the_delay_and_then_ends_watches(etcd_url: str, tmp_path: Path) -> None:
-    with supervised(etcd_url, tmp_path, "--shutdown-delay-duration=2s") as server:
-        watches = []
-        for connection in server.one_to_each():
-            connection.request("GET", f"{CONFIG_MAPS}?watch=1", headers={"Authorization": f"Bearer {TOKEN}"})
-            watches.append(connection.getresponse())
-        for process in (*server.workers(), server.process):  # as systemd does
-            process.send_signal(signal.SIGTERM)
-        assert server.systemd.recv(100) == b"STOPPING=1"
-        eventually(lambda: server.connect().call("GET", "/readyz")[0] == 500, "the failing readiness check")
-        assert server.connect().call("GET", CONFIG_MAPS)[0] == 200
-        assert [watch.read() for watch in watches] == [b"", b""]  # raises if a stream is cut off
-        assert server.process.wait(TIMEOUT) == 0
-        assert "ERROR" not in server.log()
+    def check_shutdown() -> bool:
+        """Return False if the machine was so slow that the delay ended before the requests."""
+        with supervised(etcd_url, tmp_path, "--shutdown-delay-duration=2s") as server:
+            watches = []
+            for connection in server.one_to_each():
+                connection.request("GET", f"{CONFIG_MAPS}?watch=1", headers={"Authorization": f"Bearer {TOKEN}"})
+                watches.append(connection.getresponse())
+            began = time.monotonic()
+            for process in (*server.workers(), server.process):  # as systemd does
+                process.send_signal(signal.SIGTERM)
+            assert server.systemd.recv(100) == b"STOPPING=1"
+            try:
+                eventually(lambda: server.connect().call("GET", "/readyz")[0] == 500, "the failing readiness check")
+                assert server.connect().call("GET", CONFIG_MAPS)[0] == 200
+            except OSError:
+                assert time.monotonic() - began >= 2, "the server stopped serving during the delay"
+                return False
+            assert [watch.read() for watch in watches] == [b"", b""]  # raises if a stream is cut off
+            assert server.process.wait(TIMEOUT) == 0
+            assert "ERROR" not in server.log()
+            return True
+
+    eventually(check_shutdown, "requests within the shutdown delay")
 
 
 @long_run
