@@ -38,7 +38,7 @@ async def test_each_member_can_crash_and_restart_during_writes_and_a_watch(etcd:
     async with serving(server_options(etcd.urls, tmp_path)) as server, client(server) as session:
         traffic = Traffic(session)
         await traffic.begin()
-        await traffic.wait_for_event(time.monotonic(), 5)
+        await traffic.wait_for_event(time.monotonic(), TIMEOUT)
         for member in etcd.members:
             await asyncio.sleep(0.5)
             led = await etcd.leader(session) is member
@@ -69,7 +69,7 @@ async def test_etcd_is_upgraded_member_by_member_under_load(etcd: Etcd, tmp_path
         assert await etcd.versions(session) == {"3.4.23"}
         traffic = Traffic(session)
         await traffic.begin()
-        await traffic.wait_for_event(time.monotonic(), 5)
+        await traffic.wait_for_event(time.monotonic(), TIMEOUT)
         for member in etcd.members:
             await member.kill()
             member.argv[0] = newer
@@ -97,7 +97,7 @@ async def test_server_fails_over_from_a_hung_leader(etcd: Etcd, tmp_path: Path) 
         async with serving(server_options(",".join(ordered), tmp_path)) as second, client(second) as direct:
             traffic = Traffic(direct)
             await traffic.begin()
-            await traffic.wait_for_event(time.monotonic(), 5)
+            await traffic.wait_for_event(time.monotonic(), TIMEOUT)
             leader.signal(signal.SIGSTOP)
             began = time.monotonic()
             await asyncio.sleep(1)
@@ -114,7 +114,7 @@ async def test_an_open_watch_survives_compaction(etcd: Etcd, tmp_path: Path) -> 
         traffic = Traffic(session)
         await traffic.begin()
         for _ in range(3):
-            await traffic.wait_for_event(time.monotonic(), 5)
+            await traffic.wait_for_event(time.monotonic(), TIMEOUT)
             await server.backend.compact(await server.backend.current_revision())
         await traffic.end_and_check()
         assert traffic.ended == 0
@@ -125,7 +125,7 @@ async def test_etcd_client_certificate_rotates_without_failed_requests(etcd: Etc
         traffic = Traffic(session)
         await traffic.begin()
         for _ in range(5):
-            await traffic.wait_for_event(time.monotonic(), 5)
+            await traffic.wait_for_event(time.monotonic(), TIMEOUT)
             await server.backend.use_new_certificate()
         await traffic.end_and_check()
         assert traffic.attempted == len(traffic.acknowledged)

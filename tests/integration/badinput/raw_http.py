@@ -31,9 +31,9 @@ def expand(text: str) -> bytes:
     return _REPEATED.sub(lambda found: found[1] * int(found[2]), text).encode("latin-1")
 
 
-def connect(plane: ControlPlane, timeout: float = 5.0) -> ssl.SSLSocket:
+def connect(plane: ControlPlane) -> ssl.SSLSocket:
     context = ssl.create_default_context(cafile=plane.certificate)
-    plain = socket.create_connection(("127.0.0.1", plane.port), timeout=timeout)
+    plain = socket.create_connection(("127.0.0.1", plane.port), timeout=TIMEOUT)
     return context.wrap_socket(plain, server_hostname="127.0.0.1")
 
 
@@ -90,7 +90,7 @@ class Connection:
         self._connection.close()
 
     def ask(self, method: str, path: str, body: object = None, content_type: str = "application/json") -> Response:
-        """`body` is sent as JSON unless it is bytes. Raises TimeoutError after 10 s."""
+        """`body` is sent as JSON unless it is bytes. Raises TimeoutError."""
         headers = {**self._login, "Content-Type": content_type}
         data = body if isinstance(body, bytes) or body is None else json.dumps(body).encode()
         worked = self._plane.cpu_seconds()

@@ -33,7 +33,7 @@ def test_malformed_request_sent_byte_by_byte_gets_same_status(under_test: Server
 
 def test_thousand_pipelined_requests_are_answered_in_order(under_test: ServerUnderTest) -> None:
     paths = [f"/api/v1/namespaces/no-{number}" for number in range(1000)]
-    with under_test.stays_healthy(), connect(under_test.plane, timeout=20) as channel:
+    with under_test.stays_healthy(), connect(under_test.plane) as channel:
         channel.sendall("".join(f"GET {path} HTTP/1.1\r\n{HEAD}\r\n" for path in paths).encode())
         received = b""
         while received.count(b'"code":404}') < len(paths):

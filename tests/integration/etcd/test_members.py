@@ -58,10 +58,10 @@ async def test_original_endpoint_can_be_removed_after_endpoint_list_update(etcd:
     async with serving(options) as server, client(server) as session:
         traffic = Traffic(session)
         await traffic.begin()
-        await traffic.wait_for_event(time.monotonic(), 5)
+        await traffic.wait_for_event(time.monotonic(), TIMEOUT)
         file.write_text("ETCD_SERVERS=\n")
         server.files.poll()
-        await traffic.wait_for_event(time.monotonic(), 5)
+        await traffic.wait_for_event(time.monotonic(), TIMEOUT)
         write_list(file, *(member.url for member in others))
 
         server.files.poll()
@@ -120,7 +120,7 @@ async def health(pki: Path, host: str, port: int) -> bool:
     stem = pki / "hosts" / host / "apiserver-etcd-client"
     context.load_cert_chain(f"{stem}.crt", f"{stem}.key")
     try:
-        async with asyncio.timeout(3):
+        async with asyncio.timeout(TIMEOUT):
             reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
             writer.write(b"GET /health HTTP/1.0\r\n\r\n")
             response = await reader.read()

@@ -23,8 +23,7 @@ from tests.fakes.fake_transport import FakeTransport
 from tests.integration.conftest import etcd_program
 from tests.integration.etcd.older import older_etcd
 from tests.ports import free_ports
-
-TIMEOUT = 20.0  # seconds
+from tests.waiting import TIMEOUT, eventually
 
 
 class Members:
@@ -63,8 +62,9 @@ class Members:
             process.kill()
             process.wait()
 
-    def ctl(self, number: int, *arguments: str) -> str:
-        argv = [str(self.tools / "etcdctl"), f"--endpoints={self.urls[number]}", "--command-timeout=2s", *arguments]
+    def ctl(self, number: int, *arguments: str, seconds: float = TIMEOUT) -> str:
+        timeout = f"--command-timeout={seconds}s"
+        argv = [str(self.tools / "etcdctl"), f"--endpoints={self.urls[number]}", timeout, *arguments]
         return subprocess.run(argv, capture_output=True, text=True, check=True).stdout
 
     def wait_healthy(self, *numbers: int) -> None:
@@ -72,7 +72,7 @@ class Members:
         for number in numbers:
             while True:
                 try:
-                    self.ctl(number, "endpoint", "health")
+                    self.ctl(number, "endpoint", "health", seconds=2)
                     break
                 except subprocess.CalledProcessError:
                     assert time.monotonic() < deadline, (self.folder / f"m{number}.log").read_text()[-2000:]
@@ -133,7 +133,7 @@ def test_members_can_be_downgraded_while_one_runs_older_version(three: Members) 
         three.run(number, older)
         three.wait_healthy(number)
 
-    assert three.cluster_version() == "3.4.0"
+    eventually(lambda: three.cluster_version() == "3.4.0", "the leader to set the cluster version")
     assert three.ctl(0, "get", "with-", "--prefix", "--keys-only").split() == ["with-0", "with-1"]
 
 
