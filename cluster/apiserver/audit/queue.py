@@ -57,6 +57,9 @@ class AuditQueue:
         self._full = asyncio.Event()
         self._tokens, self._refilled = float(share.of(settings.throttle_burst)), time.monotonic()
         self._last_logged = 0.0
+        self._sending: asyncio.Task[None] | None = None
+        self._unconfirmed = 0
+        """The number of events in the batch that is being delivered."""
         self.delivered = 0
         self.lost = 0
 
@@ -81,18 +84,25 @@ class AuditQueue:
         return done
 
     async def run(self) -> None:
-        """Deliver events until cancelled."""
+        """Deliver events until cancelled. A batch that is being delivered is left for `drain` to finish."""
         while True:
             await self._filled.wait()
             if self._settings.mode == BATCH and self._settings.max_wait:
                 await self._until_full()
             await self._until_allowed()
-            await self._send(self._take())
+            self._sending = asyncio.create_task(self._send(self._take()), name=f"audit batch for {self._name}")
+            await asyncio.shield(self._sending)
 
     async def drain(self) -> None:
         """Deliver the remaining events without waiting for full batches. Call this after cancelling `run`."""
-        while self._waiting:
-            await self._send(self._take())
+        try:
+            if self._sending is not None and not self._sending.done():
+                await self._sending
+            while self._waiting:
+                await self._send(self._take())
+        except asyncio.CancelledError:
+            log.error("audit backend %s lost %d events at shutdown", self._name, self._unconfirmed + len(self._waiting))
+            raise
 
     async def _until_full(self) -> None:
         try:
@@ -129,6 +139,7 @@ class AuditQueue:
         return batch
 
     async def _send(self, batch: list[tuple[bytes, asyncio.Future[bool] | None]]) -> None:
+        self._unconfirmed = len(batch)
         try:
             await self._deliver([data for data, _ in batch])
         except OSError as error:

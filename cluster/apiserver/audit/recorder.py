@@ -159,8 +159,7 @@ class Recorder:
         """Deliver the remaining events and close the webhook."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_SECONDS):
-                for queue in self._queues:
-                    await queue.drain()
+                await asyncio.gather(*(queue.drain() for queue in self._queues))
         if self._hook is not None:
             await self._hook.close()
 

@@ -25,9 +25,11 @@ class Backend:
         self.batches: list[list[bytes]] = []
         self.open = asyncio.Event()
         self.open.set()
+        self.called = asyncio.Event()
         self.broken = False
 
     async def deliver(self, events: Sequence[bytes]) -> None:
+        self.called.set()
         await self.open.wait()
         if self.broken:
             raise OSError("no space left on device")
@@ -77,6 +79,32 @@ async def test_full_buffer_drops_events_without_blocking() -> None:
         backend.open.set()
     await queue.drain()
     assert [json.loads(event)["n"] for batch in backend.batches for event in batch] == [0, 1, 2]
+
+
+async def _cancelled_while_sending(backend: Backend) -> AuditQueue:
+    """Return a queue whose task was cancelled while it delivered one event, with another one waiting."""
+    backend.open.clear()
+    async with running(backend, settings(BATCH)) as queue:
+        queue.put({"n": 1})
+        await backend.called.wait()
+        queue.put({"n": 2})
+    return queue
+
+
+async def test_shutdown_finishes_the_batch_that_is_being_delivered() -> None:
+    backend = Backend()
+    queue = await _cancelled_while_sending(backend)
+    backend.open.set()
+    await queue.drain()
+    assert backend.batches == [[b'{"n":1}'], [b'{"n":2}']]
+
+
+async def test_events_that_shutdown_cannot_deliver_in_time_are_reported(caplog: pytest.LogCaptureFixture) -> None:
+    queue = await _cancelled_while_sending(Backend())
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0):
+            await queue.drain()
+    assert "audit backend test lost 2 events" in caplog.text
 
 
 async def test_batches_are_limited_in_number_and_bytes() -> None:
