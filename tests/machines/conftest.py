@@ -37,7 +37,6 @@ from typing import Any
 
 import pytest
 
-from provisioner.actions.status.read import HOST_TIMEOUT
 from provisioner.bundle.debian.fetch import unpack_packages
 from tests.docs.guides import Terminal, guide
 from tests.long_runs import long_run as long_run
@@ -111,16 +110,6 @@ class Operator:
         """Run `provision` as on a hardened machine: with umask 077 and the C locale."""
         env = {**self.env, "LC_ALL": "C"}
         return run([str(BIN / "provision"), *args], env=env, timeout=timeout, umask=0o077)
-
-    def status(self, *args: str) -> Done:
-        """Run `provision status`, and repeat it only if a busy host missed the command's short deadline."""
-
-        def complete() -> Done | None:
-            done = self.provision("status", NAME, *args)
-            return None if f"no response within {HOST_TIMEOUT:g} s" in done.out else done
-
-        done: Done = eventually(complete, "every host responds to `provision status` in time", timeout=120)
-        return done
 
     def try_kubectl(self, *args: str, stdin: str = "", timeout: float = 120) -> Done:
         argv = [self.kubectl_binary, f"--kubeconfig={self.kubeconfig}", *args]

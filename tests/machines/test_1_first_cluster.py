@@ -40,7 +40,7 @@ def test_verify_passes_and_leaves_nothing_behind(cluster: Operator) -> None:
 
 
 def test_status_reads_and_reports_every_part(cluster: Operator) -> None:
-    done = cluster.status("--json")
+    done = cluster.provision("status", NAME, "--json")
 
     assert done.code == 0, done.err
     assert json.loads(done.out)

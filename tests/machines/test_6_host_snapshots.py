@@ -30,7 +30,7 @@ def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> No
     assert on_host(cluster, 2, "ls -A /var/lib/hanse/etcd-snapshots").split()[0].endswith(".snapshot")
     # The timers keep running, so another member can take a newer snapshot at any time.
     newest = [one for one in listed(cluster) if one["places"] == [f"{NAME}-2"]][-1]
-    status, since = cluster.status().out, listed(cluster)
+    status, since = cluster.provision("status", NAME).out, listed(cluster)
     names = [one["snapshot"] for one in since]
     assert any(f"on {one['places'][0]}" in status for one in since[names.index(newest["snapshot"]) :]), status
     on_host(cluster, 1, "systemctl start etcd-snapshot")

@@ -20,7 +20,7 @@ OTHER = {"site-packages/cluster/other.txt": "another release\n"}
 
 
 def releases(cluster: Operator) -> set[str]:
-    done = cluster.status("--json")
+    done = cluster.provision("status", NAME, "--json")
     return {host["release"] for host in json.loads(done.out.splitlines()[-1])["hosts"]}
 
 
@@ -61,7 +61,7 @@ def test_upgrade_pauses_and_blocks_other_changes(cluster: Operator, work: pathli
 
     assert done.code == 0, done.err
     assert f"is paused after {NAME}-1. Done: {NAME}-1; remaining: {NAME}-2" in done.out
-    status = cluster.status("--json")
+    status = cluster.provision("status", NAME, "--json")
     told = json.loads(status.out.splitlines()[-1])
     assert status.code == 0, "it serves"
     assert [host["release"] for host in told["hosts"]] == [digest] + [now] * 4

@@ -31,6 +31,7 @@ from provisioner.run import Run
 from provisioner.transports.ssh import connect
 
 HOST_TIMEOUT = 8.0  # seconds until a host counts as unreachable
+CHECKS_TIMEOUT = 30.0  # seconds for the checks of a host or an API server that has responded, and may be busy
 
 
 @dataclass(slots=True)
@@ -99,7 +100,7 @@ async def read_status(run: Run) -> ClusterStatus:
     hosts = await asyncio.gather(*(_host_status(run, host, machines[host.name], taken) for host in run.spec.hosts))
     members = await _etcd_members(run)
     monitored = await _monitoring(run, hosts)
-    nodes, sandbox_failures = await _nodes(run)
+    nodes, sandbox_failures = await _nodes(run, hosts)
     why = (
         {host.name: "the API does not respond" for host in run.spec.hosts}
         if nodes is None
@@ -141,9 +142,12 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
     if machine is not MachineState.RUNNING:
         status.reachable = f"the machine is {machine.value}"
     else:
+        timed_out = f"no response within {HOST_TIMEOUT:g} s"
         try:
             async with asyncio.timeout(HOST_TIMEOUT):
                 run.transports[host.name] = transport = await connect(host, run.access)
+            timed_out = f"SSH login succeeds, but the checks take more than {CHECKS_TIMEOUT:g} s"
+            async with asyncio.timeout(CHECKS_TIMEOUT):
                 facts = await read_facts(transport, host)
                 status.release, status.components = facts.release, _components(facts)
                 record_served_certificates(run.home.pki, host.name, facts.certificates)
@@ -158,7 +162,7 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
         except ProvisionError as error:
             status.reachable = f"{error.what}: {error.why}"
         except TimeoutError:
-            status.reachable = f"no response within {HOST_TIMEOUT:g} s"
+            status.reachable = timed_out
     if host.has(Role.ETCD) and not status.etcd:
         status.etcd = "unhealthy"
     add_certificate_status(status, run.home.pki / "hosts" / host.name, dt.datetime.now(dt.UTC))
@@ -195,14 +199,14 @@ async def _etcd_members(run: Run) -> list[str]:
     return []
 
 
-async def _nodes(run: Run) -> tuple[list[Object] | None, dict[str, str]]:
+async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | None, dict[str, str]]:
     """Return the Nodes, or None if the API does not respond, and their sandbox failures."""
     path = run.home.path / "admin.conf"
     if not run.spec.with_role(Role.NODE) or not path.exists():
         return None, {}
     try:
         async with (
-            asyncio.timeout(HOST_TIMEOUT),
+            asyncio.timeout(CHECKS_TIMEOUT if any(one.apiserver == "ready" for one in hosts) else HOST_TIMEOUT),
             ApiClient.from_kubeconfig(str(path), user_agent="provision") as client,
         ):
             return list((await client.list(resources.NODES))["items"]), await read_sandbox_failures(client)
