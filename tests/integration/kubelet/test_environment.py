@@ -2,13 +2,13 @@
 
 import asyncio
 import base64
-import time
+from datetime import datetime
 from typing import Any
 
 from cluster.api import resources
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE
 from tests.integration.kubelet.node import NodeUnderTest, is_running, state, statuses, waits_for
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until, until_equal
 
 
 async def config_map(node: NodeUnderTest, name: str, **data: str) -> None:
@@ -30,7 +30,7 @@ async def test_variables_from_all_sources(node: NodeUnderTest) -> None:
         """
         containers:
         - name: main
-          command: [sh, -c, "env; sleep 1000"]
+          command: [sh, -c, "env; echo END; sleep 1000"]
           resources: {limits: {memory: 64Mi}, requests: {cpu: 150m}}
           envFrom:
           - {prefix: C_, configMapRef: {name: conf}}
@@ -50,7 +50,11 @@ async def test_variables_from_all_sources(node: NodeUnderTest) -> None:
         labels={"app": "demo"},
     )
     pod = await node.until("vars", is_running)
-    await asyncio.sleep(0.3)
+
+    async def is_printed() -> bool:
+        return (await node.log("vars")).endswith("END\n")
+
+    await until(is_printed, "the whole environment is in the log")
     found = dict(line.partition("=")[::2] for line in (await node.log("vars")).splitlines())
     wanted = {
         "C_color": "blue", "C_size": "XL", "A_NAME": "vars", "A_IP": pod["status"]["podIP"], "A_LABEL": "demo",
@@ -100,8 +104,7 @@ async def test_pod_waits_for_missing_volume_source(node: NodeUnderTest) -> None:
     assert (await node.get("mounts"))["status"]["phase"] == "Pending"
     await config_map(node, "later", k="here")
     await node.until("mounts", is_running)
-    await asyncio.sleep(0.3)
-    assert await node.log("mounts") == "here\n"
+    await until_equal(lambda: node.log("mounts"), "here\n")
 
 
 async def test_label_change_updates_downward_api_file(node: NodeUnderTest) -> None:
@@ -161,9 +164,10 @@ async def test_restart_backoff_increases(node: NodeUnderTest) -> None:
     assert statuses(pod)[0]["restartCount"] == 1  # the first restart is immediate
     assert (pod["status"]["phase"], statuses(pod)[0]["lastState"]["terminated"]["exitCode"]) == ("Running", 5)
     await node.until_event("crash", "BackOff", "Back-off restarting failed container main in pod")
-    began = time.monotonic()
+    ended = datetime.fromisoformat(statuses(pod)[0]["lastState"]["terminated"]["finishedAt"])
     pod = await node.until("crash", lambda p: "back-off 20s" in state(p).get("waiting", {}).get("message", ""))
-    assert time.monotonic() - began > 8
+    restarted = datetime.fromisoformat(statuses(pod)[0]["lastState"]["terminated"]["startedAt"])
+    assert (restarted - ended).total_seconds() > 8
     assert statuses(pod)[0]["restartCount"] == 2
     assert await node.log("crash", query="previous=true") == "run\n"
     pod = await node.until("nothing", lambda p: statuses(p) and statuses(p)[0]["restartCount"] >= 1)

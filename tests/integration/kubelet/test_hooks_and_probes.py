@@ -14,7 +14,7 @@ async def test_hooks_run_after_the_start_and_before_the_stop(node: NodeUnderTest
     await node.create(
         "hooked",
         f"""
-        terminationGracePeriodSeconds: 5
+        terminationGracePeriodSeconds: 30
         volumes: [{{name: v, hostPath: {{path: {shared}, type: DirectoryOrCreate}}}}]
         containers:
         - name: main
@@ -24,7 +24,10 @@ async def test_hooks_run_after_the_start_and_before_the_stop(node: NodeUnderTest
             postStart: {{exec: {{command: [sh, -c, "echo started >> /v/log"]}}}}
             preStop: {{exec: {{command: [sh, -c, "echo stopping >> /v/log; sleep 1; echo slept >> /v/log"]}}}}
         - name: web
-          command: [sh, -c, "mkdir -p /tmp/w; echo hi > /tmp/w/x; exec httpd -f -v -p 8080 -h /tmp/w 2> /v/web"]
+          command:
+          - sh
+          - -c
+          - trap 'exit 0' TERM; mkdir /tmp/w; echo hi > /tmp/w/x; httpd -f -v -p 8080 -h /tmp/w 2> /v/web & wait
           volumeMounts: [{{name: v, mountPath: /v}}]
           ports: [{{name: http, containerPort: 8080}}]
           lifecycle:
@@ -68,20 +71,28 @@ async def test_startup_probe_delays_other_probes(node: NodeUnderTest) -> None:
         """
         containers:
         - name: main
-          command: [sh, -c, "sleep 3; touch /tmp/up; mkdir /tmp/w; echo ok > /tmp/w/ok; httpd -f -p 8080 -h /tmp/w"]
+          command:
+          - sh
+          - -c
+          - |
+            sleep 3; until test -e /tmp/go; do sleep 0.1; done
+            mkdir /tmp/w; echo ok > /tmp/w/ok
+            httpd -p 8080 -h /tmp/w  # returns once it listens
+            touch /tmp/up; sleep 1000
           ports: [{name: http, containerPort: 8080}]
-          startupProbe: {exec: {command: [test, -e, /tmp/up]}, periodSeconds: 1, failureThreshold: 10}
-          livenessProbe: {tcpSocket: {port: http}, periodSeconds: 1, failureThreshold: 2}
+          startupProbe: {exec: {command: [test, -e, /tmp/up]}, periodSeconds: 1, failureThreshold: 60}
+          livenessProbe: {tcpSocket: {port: http}, periodSeconds: 1, timeoutSeconds: 30, failureThreshold: 2}
           readinessProbe: {httpGet: {path: /ok, port: 8080}, periodSeconds: 1}
         """,
     )
     pod = await node.until("slow", lambda p: state(p).get("running"))
     assert (statuses(pod)[0]["started"], statuses(pod)[0]["ready"]) == (False, False)
+    await node.until_event("slow", "Unhealthy", "Startup probe failed")
+    await node.run("slow", ["touch", "/tmp/go"])
     pod = await node.until("slow", is_ready)
     assert statuses(pod)[0]["restartCount"] == 0
     messages = [e["message"] for e in await node.events("slow")]
     assert not [m for m in messages if m.startswith("Liveness")]
-    assert [m for m in messages if m.startswith("Startup probe failed")]
 
 
 @pytest.mark.timing_sensitive(reason="the restart must take less than the Pod's grace period")

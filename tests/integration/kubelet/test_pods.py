@@ -14,7 +14,7 @@ from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.runtime.cri import CriRuntime
 from cluster.kubelet.server.app import serving
 from tests.integration.kubelet.containerd_host import ContainerdHost
-from tests.waiting import until
+from tests.waiting import until, until_equal
 
 PORT = 31787
 POD = """
@@ -115,8 +115,12 @@ async def _ask(kubelet: Kubelet) -> None:
     context.verify_mode = ssl.CERT_NONE
     connector = aiohttp.TCPConnector(ssl=context)
     async with aiohttp.ClientSession(connector=connector) as session:
-        async with session.get(f"https://127.0.0.1:{PORT}/containerLogs/default/web-n1/main") as response:
-            assert await response.text() == "prepared\n"
+
+        async def log() -> str:
+            async with session.get(f"https://127.0.0.1:{PORT}/containerLogs/default/web-n1/main") as response:
+                return await response.text()
+
+        await until_equal(log, "prepared\n")
         found = await run_command(session, "web-n1", "command=sh&command=-c&command=echo+e+>%262;exit+7", b"")
         assert found[2] == b"e\n"
         verdict = json.loads(found[3])

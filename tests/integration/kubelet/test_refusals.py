@@ -11,6 +11,7 @@ from cluster.machinery.status_errors import BadRequest
 from tests.integration.conftest import TOKEN
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE
 from tests.integration.kubelet.node import NodeUnderTest, is_ready, state, statuses, waits_for
+from tests.waiting import until_equal
 
 
 async def test_unavailable_isolation_is_rejected(node: NodeUnderTest) -> None:
@@ -61,7 +62,7 @@ async def test_restarted_container_sees_changed_file(node: NodeUnderTest) -> Non
     await asyncio.sleep(5.1)  # ConfigMaps are cached for 5 s
     await node.run("reads", ["touch", "/tmp/end"])
     await node.until("reads", lambda p: is_ready(p) and statuses(p)[0]["restartCount"] == 1)
-    assert await node.log("reads") == "new\n"
+    await until_equal(lambda: node.log("reads"), "new\n")
     assert await node.log("reads", query="previous=true") == "old\n"
 
 
@@ -73,6 +74,7 @@ async def test_apiserver_explains_missing_log_and_serves_logs_over_websocket(nod
     await node.create("talks", "containers: [{name: main, command: [sh, -c, 'echo alive; sleep 1000']}]")
     pod = await node.until("talks", is_ready)
     assert "running" in state(pod)
+    await until_equal(lambda: node.log("talks"), "alive\n")
     url = f"{node.client.server}/api/v1/namespaces/{node.namespace}/pods/talks"
     headers = {"Authorization": f"Bearer {TOKEN}"}
     async with node.session.ws_connect(f"{url}/log?container=main", headers=headers) as socket:

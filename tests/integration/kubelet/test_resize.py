@@ -78,8 +78,8 @@ async def test_cpu_resizes_in_place_memory_by_restart_and_excess_is_deferred(nod
     await node.delete("neighbour", gracePeriodSeconds=0)
     pod = await node.until("grows", is_settled(patched["metadata"]["generation"]))
     assert in_cgroup(pod, "cpu.shares") == 1024 * cpus
-    reasons = {event["reason"] for event in await node.events("grows")}
-    assert {"ResizeStarted", "ResizeCompleted", "ResizeDeferred"} <= reasons
+    for reason in ("ResizeStarted", "ResizeCompleted", "ResizeDeferred"):
+        await node.until_event("grows", reason)
 
 
 @pytest.mark.skipif((os.cpu_count() or 1) < 2, reason="needs a CPU in addition to the reserved one")

@@ -24,7 +24,7 @@ from tests.integration.conftest import TOKEN
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE, ContainerdHost
 from tests.integration.kubelet.node import condition, is_running, running_node, trusting
 from tests.ports import free_ports
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -39,6 +39,8 @@ async def test_only_the_pod_with_highest_usage_is_evicted(
     name = f"evict-{resource}"
     await api.namespace(name)
     left = {"memory": GIB, "disk": GIB}
+    # A periodic check would evict a second Pod, or clear the pressure condition before "late" is admitted.
+    monkeypatch.setattr(eviction, "CHECK_INTERVAL", 3600.0)
     monkeypatch.setattr(eviction, "read_pressure", lambda _: Pressure(left["memory"], left["disk"], 10 * GIB, 1, 1000))
     async with running_node(api, host, name, eviction_memory="100Mi", eviction_disk="100Mi") as node:
         await node.create("modest", "containers: [{name: main, command: [sleep, '1000']}]")
@@ -64,7 +66,13 @@ async def test_only_the_pod_with_highest_usage_is_evicted(
         async with asyncio.timeout(TIMEOUT):
             while (await node.run("greedy", ["test", "-e", "/done"]))[0]:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
-        await asyncio.sleep(0 if resource == "memory" else 10.5)  # the runtime measures disk every ten seconds
+
+        async def is_measured() -> bool:
+            written = {one.container_id: one.writable_layer_bytes for one in await node.kubelet.runtime.usage()}
+            return written.get(node.worker("greedy").observed.latest("main").id, 0) >= 40 << 20
+
+        if resource == "disk":  # the runtime measures it every ten seconds
+            await until(is_measured, "the disk usage is measured", interval=0.2)
         assert await node.kubelet.eviction.check() is None
         left[resource] = 50 << 20
         chosen = await node.kubelet.eviction.check()

@@ -17,7 +17,7 @@ from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.garbage_collection import old_logs, rotate_logs
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE
 from tests.integration.kubelet.node import NodeUnderTest, is_running
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until
 
 STDIN, STDOUT, ERROR, RESIZE = b"\x00", 1, 3, b"\x04"
 
@@ -44,6 +44,11 @@ class Terminal:
                 elif message.data[0] == ERROR:
                     self.verdict += message.data[1:].decode()
 
+    async def until_size(self, columns: int, rows: int) -> None:
+        """Wait until the shell sees this size. The runtime applies it independently of the input."""
+        await self.type(f"until stty size | grep '^{rows}.{columns}$'; do sleep 0.1; done\n")
+        await self.until(f"{rows} {columns}")
+
     async def end(self) -> str:
         async with asyncio.timeout(TIMEOUT):
             async for message in self.socket:
@@ -65,13 +70,10 @@ async def test_terminal_resize_reaches_shell(node: NodeUnderTest) -> None:
     query = "command=sh&input=1&output=1&tty=1"
     async with terminal(node, f"exec/{node.namespace}/box/main", query) as shell:
         await shell.resize(101, 42)
-        await asyncio.sleep(0.2)
-        await shell.type("stty size\n")
-        await shell.until("42 101")
+        await shell.until_size(101, 42)
         await shell.resize(77, 33)
-        await asyncio.sleep(0.2)
-        await shell.type("stty size; test -t 0 && echo is-a-$((40+2))\n")
-        await shell.until("33 77")
+        await shell.until_size(77, 33)
+        await shell.type("test -t 0 && echo is-a-$((40+2))\n")
         await shell.until("is-a-42")
         await shell.type("exit 0\n")
         assert await shell.end() == "Success"
@@ -97,11 +99,9 @@ async def test_attach_joins_the_first_process(node: NodeUnderTest) -> None:
         await joined.until("over\n")
     async with terminal(node, f"attach/{node.namespace}/talk/term", "input=1&output=1&tty=1") as joined:
         await joined.resize(66, 22)
-        await asyncio.sleep(0.2)
-        await joined.type("stty size\n")
-        await joined.until("22 66")
+        await joined.until_size(66, 22)
         await joined.type("exit 7\n")
-    pod = await node.until("talk", lambda p: p["status"]["phase"] == "Failed")
+        pod = await node.until("talk", lambda p: p["status"]["phase"] == "Failed")
     codes = {s["name"]: s["state"]["terminated"]["exitCode"] for s in pod["status"]["containerStatuses"]}
     assert codes == {"main": 0, "term": 7}
 
@@ -115,6 +115,7 @@ async def test_an_ephemeral_container_sees_the_processes_of_its_target(node: Nod
         "command": ["sh", "-c", "cat /proc/1/cmdline | tr '\\0' ' '; echo; exit 9"],
         "targetContainerName": "main",
     }
+    del pod["metadata"]["resourceVersion"]  # the kubelet may write the status again
     await node.client.update(
         resources.PODS,
         {**pod, "spec": {**pod["spec"], "ephemeralContainers": [debugger]}},
@@ -145,6 +146,7 @@ async def test_followed_log_continues_across_rotations(node: NodeUnderTest) -> N
           - sh
           - -c
           - |
+            until test -e /go; do sleep 0.1; done
             i=0
             while [ $i -lt {count} ]; do i=$((i+1)); echo line $i; [ $((i % 3000)) = 0 ] && sleep 1.2; done
             sleep 1
@@ -158,6 +160,7 @@ async def test_followed_log_continues_across_rotations(node: NodeUnderTest) -> N
     run = worker.observed.latest("main")
     # A follower that starts after a rotation reads only the newest file, so wait until it has started.
     await _is_read(str(worker.observed.latest("main").log_path))
+    await node.run("chatty", ["touch", "/go"])
     while not following.done():
         before = await asyncio.to_thread(_names, worker)
         await rotate_logs(node.kubelet.runtime, worker.observed.containers, small)
@@ -233,6 +236,11 @@ async def test_a_log_over_ten_megabytes_is_rotated_and_five_files_are_kept(
 async def test_a_port_is_forwarded_as_channels_of_a_websocket(node: NodeUnderTest) -> None:
     await node.create("echo", "containers: [{name: main, command: [nc, -ll, -p, '7777', -e, cat]}]")
     await node.until("echo", is_running)
+
+    async def is_listening() -> bool:
+        return ":1E61 " in (await node.run("echo", ["cat", "/proc/net/tcp", "/proc/net/tcp6"]))[1]
+
+    await until(is_listening, "nc listens on port 7777")
     url = f"{node.url}/portForward/{node.namespace}/echo?port=7777"
     async with node.session.ws_connect(url, protocols=["v4.channel.k8s.io"]) as socket, asyncio.timeout(TIMEOUT):
         assert [await socket.receive_bytes() for _ in range(2)] == [b"\x00\x61\x1e", b"\x01\x61\x1e"]

@@ -114,6 +114,6 @@ async def test_symlink_swapped_in_after_check_is_not_followed(node: NodeUnderTes
         worker._retry_at.clear()
         worker.wake()
     assert starts > 5
-    code, output = await node.run("race", ["ls", "/v"], "swap")
-    assert (code, "escaped" in output) == (0, False)
+    # `ls /v` would fail if an entry were renamed while it runs.
+    assert await node.run("race", ["sh", "-c", "test -d /v && test ! -e /v/escaped"], "swap") == (0, "")
     await node.delete("race", gracePeriodSeconds=0)

@@ -12,7 +12,7 @@ from cluster.api import resources
 from tests.integration.conftest import TOKEN, serving
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
 from tests.integration.kubelet.claims import bound_claim, local
-from tests.integration.kubelet.node import NodeUnderTest, is_running
+from tests.integration.kubelet.node import NodeUnderTest, is_running, statuses
 from tests.integration.web_page import (
     IS_SHOWN,
     browser as browser,
@@ -83,13 +83,14 @@ async def test_terminal_works_and_reports_server_disconnect(
         await on_screen(page, "\nwide")
         before = [line for line in (await screen(page)).splitlines() if line.replace(" ", "").isdigit()][-1]
         await page.size(800, 500)
-        await asyncio.sleep(0.5)
-        await command(page, "busybox clear; stty size; echo narrow")
-        await on_screen(page, "\nnarrow")
+        resized = f"while stty size | grep -qx '{before.strip()}'; do sleep 0.1; done"
+        await command(page, f"{resized}; busybox clear; stty size; echo narrow-$((40 + 2))")
+        await on_screen(page, "\nnarrow-42")
         after = [line for line in (await screen(page)).splitlines() if line.replace(" ", "").isdigit()][-1]
         assert [int(one) for one in after.split()] < [int(one) for one in before.split()]
 
-        await command(page, "sleep 1000")
+        await command(page, "(echo asleep-$((40 + 2)); exec sleep 1000)")
+        await on_screen(page, "asleep-42")  # while the shell reads the line, Ctrl-C sends no signal
         await page.press("c", control=True)
         await command(page, "echo ended-with-$?")
         await on_screen(page, "ended-with-130")
@@ -175,7 +176,7 @@ async def test_common_tasks_work_with_keyboard_only(api: "Api", node: NodeUnderT
     deployment = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "shop"}, "spec": spec}
     await node.client.create(resources.DEPLOYMENTS, deployment, namespace=space)
     await node.until("shop-1", is_running)
-    await node.until("crashing", lambda pod: pod["status"]["containerStatuses"][0].get("restartCount"))
+    await node.until("crashing", lambda pod: any(one["restartCount"] for one in statuses(pod)))
 
     await sign_in(page, api.url, TOKEN)
     # Find the failing Pod, its previous log and its Events.
