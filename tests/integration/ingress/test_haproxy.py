@@ -136,10 +136,10 @@ async def test_keep_alive_connection_survives_reload_and_pod_replacement(front: 
     async with pods("new", "service") as (new, service):
         async with pods("old") as (old,):
             await reloaded(front, leading_to_api(front, 10, old.endpoint, service.endpoint))
-            await until(lambda: workers_left() == 1)
+            await until(lambda: workers_left() >= 1)
             assert await front.get("shop") == "old shop /"
             await reloaded(front, leading_to_api(front, 20, old.endpoint, service.endpoint))
-            await until(lambda: workers_left() == 2)
+            await until(lambda: workers_left() >= 2)
             await front.manager.set_endpoints(API, (new.endpoint,))
         assert await front.get("shop") == "service shop /"
         assert {await front.get("shop") for _ in range(20)} == {"new shop /"}

@@ -14,7 +14,7 @@ from typing import Any
 from tests.integration.conftest import TOKEN, etcd_program
 from tests.integration.network.namespaces import program
 from tests.ports import free_ports
-from tests.waiting import eventually
+from tests.waiting import TIMEOUT, eventually
 
 KUBECONFIG = """
 apiVersion: v1
@@ -44,7 +44,7 @@ class ClusterApi:
         )
         context = ssl._create_unverified_context()
         try:
-            with urllib.request.urlopen(request, context=context, timeout=10) as response:
+            with urllib.request.urlopen(request, context=context, timeout=TIMEOUT) as response:
                 return json.load(response)
         except urllib.error.HTTPError as error:
             with error:

@@ -290,12 +290,17 @@ class Relay(Threaded):
 
 
 def ask_tcp(where: Namespace, address: str, port: int, *, source: str = "", timeout: float = 2.0) -> tuple[str, str]:
-    """Return (server name, client address that it saw). Raises ConnectionRefusedError or TimeoutError."""
+    """
+    Return (server name, client address that it saw). Raises ConnectionRefusedError or TimeoutError.
+
+    `timeout` limits the handshake, which the kernel does. The response comes from a thread, which may be delayed.
+    """
     with where.socket(address=address) as client:
         client.settimeout(timeout)
         if source:
             client.bind((source, 0))
         client.connect((address, port))
+        client.settimeout(max(timeout, 10))
         name, _, seen = client.recv(1000).decode().partition(" ")
         return name, seen
 

@@ -29,7 +29,8 @@ ROUTER = """
 log stderr all;
 router id 192.0.2.9;
 protocol device {}
-protocol bfd {}
+# With the default timers, a pause of half a second in either BIRD withdraws the routes.
+protocol bfd { interface "*" { interval 2 s; multiplier 10; }; }
 protocol kernel { merge paths on; ipv4 { export all; }; }
 template bgp node {
   local as 64500;

@@ -35,7 +35,7 @@ from tests.integration.network.namespaces import (
     service,
 )
 from tests.scenario_files import read_yaml
-from tests.waiting import eventually
+from tests.waiting import TIMEOUT, eventually
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
@@ -106,15 +106,17 @@ class Lab:
         query = dns.message.make_query(name, kind, use_edns=0 if payload else False, payload=payload or 1232)
         return self.exchange(query, where or self.pod, tcp=tcp)
 
-    def exchange(self, query: dns.message.Message, where: Namespace, *, tcp: bool = False) -> dns.message.Message:
+    def exchange(
+        self, query: dns.message.Message, where: Namespace, *, tcp: bool = False, timeout: float = TIMEOUT
+    ) -> dns.message.Message:
         with where.socket(socket.SOCK_STREAM if tcp else socket.SOCK_DGRAM) as client:
             if tcp:
-                client.settimeout(5)
+                client.settimeout(timeout)
                 client.connect((DNS, 53))
                 client.setblocking(False)
-                return dns.query.tcp(query, DNS, timeout=5, sock=client)
+                return dns.query.tcp(query, DNS, timeout=timeout, sock=client)
             client.setblocking(False)
-            return dns.query.udp(query, DNS, timeout=5, sock=client)
+            return dns.query.udp(query, DNS, timeout=timeout, sock=client)
 
     def texts(self, name: str, kind: str = "A", *, tcp: bool = False) -> list[str]:
         """Every rdata of the answer section, sorted."""
@@ -409,14 +411,14 @@ def test_spoofed_resolver_replies_are_ignored(lab: Lab) -> None:
 
 def _ask_quietly(lab: Lab, name: str) -> None:
     with contextlib.suppress(dns.exception.DNSException, OSError):
-        lab.ask(name)
+        lab.exchange(dns.message.make_query(name, "A", use_edns=False, payload=1232), lab.pod, timeout=5)
 
 
 def test_all_pipelined_queries_on_one_connection_get_responses(lab: Lab) -> None:
     names = ["web.default.svc.cluster.local.", "www.example.test.", "missing.default.svc.cluster.local."]
     queries = [dns.message.make_query(names[number % 3], "A") for number in range(60)]
     with lab.pod.socket() as client:
-        client.settimeout(5)
+        client.settimeout(TIMEOUT)
         client.connect((DNS, 53))
         wire = b"".join(len(raw := query.to_wire()).to_bytes(2, "big") + raw for query in queries)
         for start in range(0, len(wire), 7):
@@ -434,10 +436,9 @@ def test_all_pipelined_queries_on_one_connection_get_responses(lab: Lab) -> None
 def test_server_handles_thousands_of_queries_per_second(lab: Lab, name: str) -> None:
     """The threshold is far below the real rate, so that a slow machine passes but a serious regression fails."""
     packet = dns.message.make_query(name, "A", use_edns=0, payload=1232).to_wire()
-    count = 0
-    with lab.host.socket(socket.SOCK_DGRAM) as client:
-        client.settimeout(1)
-        client.connect((DNS, 53))
+
+    def responses_in_one_second(client: socket.socket) -> int:
+        count = 0
         until = time.monotonic() + 1.0
         while time.monotonic() < until:
             for _ in range(32):
@@ -445,4 +446,10 @@ def test_server_handles_thousands_of_queries_per_second(lab: Lab, name: str) -> 
             for _ in range(32):
                 client.recv(2048)
             count += 32
-    assert count > 1000, count
+        return count
+
+    with lab.host.socket(socket.SOCK_DGRAM) as client:
+        client.settimeout(TIMEOUT)
+        client.connect((DNS, 53))
+        # The server may get no CPU during any one second.
+        eventually(lambda: responses_in_one_second(client) > 1000, "more than 1,000 responses in one second")

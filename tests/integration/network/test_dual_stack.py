@@ -153,8 +153,9 @@ def test_host_routes_mode_works_on_shared_link(lab: Lab) -> None:
     for node in lab.nodes:
         node.running.close()
         node.start("host-routes", *FLAGS)
+    direct = "fd00:10:244:2::/64 via fd00:2::2"
+    eventually(lambda: direct in lab.nodes[0].where.ip("-6 route show proto 142"), "the route is direct")
     eventually(lambda: answered(lab.pods[0], lab.addresses[1])[0] == "pod2", "the pods reach each other")
-    assert "fd00:10:244:2::/64 via fd00:2::2" in lab.nodes[0].where.ip("-6 route show proto 142")
 
 
 def test_cleanup_removes_both_tables(lab: Lab) -> None:

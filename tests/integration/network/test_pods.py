@@ -307,8 +307,9 @@ def test_node_removal_and_addition_update_routes(lab: Lab) -> None:
     assert "10.244.2.0/24" in node.routes()
     lab.api.call("DELETE", "/api/v1/nodes/n2")
     eventually(lambda: "10.244.2.0/24" not in node.routes(), "the route is gone")
-    assert "192.0.2.2" not in node.where.run("bridge", "fdb", "show", "dev", "hanse-vxlan")
-    assert node.where.ip("neighbour show dev hanse-vxlan nud permanent") == ""
+    forwarding = ("bridge", "fdb", "show", "dev", "hanse-vxlan")
+    eventually(lambda: "192.0.2.2" not in node.where.run(*forwarding), "the forwarding entry is gone")
+    eventually(lambda: node.where.ip("neighbour show dev hanse-vxlan nud permanent") == "", "the neighbour is gone")
     lab.api.node("n2", "192.0.2.2", "10.244.2.0/24")
     eventually(lambda: talks(lab.pods[0], lab.addresses[1]), "the pods reach each other again")
 

@@ -219,7 +219,7 @@ def test_health_check_node_port_reports_local_endpoints(lab: Lab) -> None:
 
     def count() -> tuple[int, str]:
         with lab.node.socket() as client:
-            client.settimeout(1)
+            client.settimeout(TIMEOUT)
             client.connect((NODE, port))
             client.sendall(b"GET / HTTP/1.0\r\n\r\n")
             response = b"".join(iter(lambda: client.recv(4096), b"")).decode()
@@ -247,6 +247,8 @@ def test_health_check_node_port_reports_local_endpoints(lab: Lab) -> None:
             count()
         except ConnectionRefusedError:
             return True
+        except (ConnectionError, IndexError):  # the port closed during this request, which got no response
+            pass
         return False
 
     eventually(closed, "the health port is closed")
@@ -411,7 +413,7 @@ def test_removed_table_is_restored_on_next_change(lab: Lab) -> None:
 
 def test_proxy_reports_its_health(lab: Lab) -> None:
     def get() -> bytes:
-        with urllib.request.urlopen("http://127.0.0.1:10256/healthz", timeout=3) as response:
+        with urllib.request.urlopen("http://127.0.0.1:10256/healthz", timeout=TIMEOUT) as response:
             return bytes(response.read())
 
     assert b'"nodeEligible":true' in lab.node.inside(get)
