@@ -14,6 +14,7 @@ import psutil
 from inventory.model import HostSpec, SshSettings
 from provisioner.machines.nspawn import ensure_key
 from provisioner.transports.login import SshAccess
+from tests.ports import free_port
 
 SSHD = shutil.which("sshd") or ("/usr/sbin/sshd" if pathlib.Path("/usr/sbin/sshd").exists() else "")
 
@@ -48,9 +49,7 @@ def running_sshd(folder: pathlib.Path, *more: str) -> Iterator[Sshd]:
     host_key = ensure_key(folder / "host")
     (folder / "authorized").write_text(ensure_key(folder / "client") + "\n")
     ensure_key(folder / "stranger")
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
+    port = free_port()
     pathlib.Path("/run/sshd").mkdir(exist_ok=True)
     settings = [
         f"Port={port}", "ListenAddress=127.0.0.1", f"HostKey={folder}/host", f"AuthorizedKeysFile={folder}/authorized",

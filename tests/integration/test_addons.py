@@ -104,7 +104,8 @@ async def _story(world: World) -> None:
     await until(has_things, "a kind and its object come together", timeout=60)
 
     # An invalid file prunes nothing. A removed file prunes its objects, except EnsureExists ones.
-    (world.folder / "kept.yaml").write_text("a: [")
+    (invalid := world.folder.with_name("invalid")).write_text("a: [")
+    invalid.replace(world.folder / "kept.yaml")  # a scan during a write would see an empty file, which is valid
     (world.folder / "made.yaml").unlink()
     (world.folder / "things.yaml").unlink()
 

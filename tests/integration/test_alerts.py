@@ -1,5 +1,6 @@
 """Check with promtool that each Prometheus alert fires in one scenario and not in another."""
 
+import fcntl
 import os
 import pathlib
 import subprocess
@@ -186,8 +187,11 @@ def promtool(tmp_path_factory: pytest.TempPathFactory) -> str:
     """Unpack Debian's promtool, which releases do not include."""
     home = pathlib.Path(os.environ.get("HANSE_TEST_HOME", "/var/tmp/hanse-test-home"))
     folder = home / "cache" / "promtool"
-    if not (folder / "usr/bin/promtool").exists():
-        unpack_packages({"bookworm": ("prometheus",)}, tmp_path_factory.mktemp("apt"), folder)
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with folder.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # another worker may be writing the program
+        if not (folder / "usr/bin/promtool").exists():
+            unpack_packages({"bookworm": ("prometheus",)}, tmp_path_factory.mktemp("apt"), folder)
     return str(folder / "usr/bin/promtool")
 
 

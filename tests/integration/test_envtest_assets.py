@@ -4,7 +4,6 @@ import contextlib
 import datetime as dt
 import http.client
 import json
-import socket
 import ssl
 import subprocess
 import sys
@@ -17,14 +16,10 @@ from cluster.apiserver.flags import options
 from cluster.apiserver.flags.upstream_defaults import is_from_envtest, with_upstream_defaults
 from cluster.pki.authority import make_authority
 from cluster.single_process.envtest import assets
+from tests.ports import free_port
 from tests.waiting import eventually
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return free.getsockname()[1]
 
 
 def ask(port: int, path: str, body: object = None, *, token: str = "", tls: bool = True) -> int | None:

@@ -18,7 +18,7 @@ from cluster.log_shipper.outputs.gelf import GelfOutput
 from cluster.log_shipper.outputs.http import HttpOutput
 from cluster.log_shipper.record import Record, Source
 from cluster.machinery.log_receiver import read_receiver
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, eventually
 
 TSHARK = shutil.which("tshark")
 pytestmark = pytest.mark.skipif(TSHARK is None, reason="tshark is not installed: apt-get install tshark")
@@ -53,10 +53,13 @@ def captured(file: Path, port: int) -> Iterator[None]:
             probe.sendto(b'{"short_message": "are you there?"}', ("127.0.0.1", port))
             time.sleep(0.1)
         yield
-        size = -1
-        while size != file.stat().st_size:
-            size = file.stat().st_size
-            time.sleep(1)
+        last = b'{"short_message": "that is all"}'
+
+        def is_complete() -> bool:
+            probe.sendto(last, ("127.0.0.1", port))
+            return last in file.read_bytes()
+
+        eventually(is_complete, "tshark has written every packet")
         process.terminate()
 
 
@@ -127,9 +130,11 @@ def test_tcp(tmp_path: Path) -> None:
 
     with socket.create_server(("127.0.0.1", 0)) as listening:
         port = listening.getsockname()[1]
-        threading.Thread(target=take, daemon=True).start()
+        receiver = threading.Thread(target=take, daemon=True)
+        receiver.start()
         with captured(tmp_path / "tcp.pcap", port):
             send(GelfOutput(read_receiver(f"gelf://127.0.0.1:{port}")))
+            receiver.join(TIMEOUT)  # until then, data may remain in the sender's buffer
     reported = read(tmp_path / "tcp.pcap", "-q", "-z", "follow,tcp,raw,0")
     stream = b"".join(bytes.fromhex(line.strip()) for line in reported.splitlines() if line.strip().isalnum())
     *texts, rest = stream.split(b"\0")

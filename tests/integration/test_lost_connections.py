@@ -120,16 +120,10 @@ async def test_stalled_connection_kills_old_commands_and_keeps_locks(
         with pytest.raises(LockedError):
             async with other.hold_lock(lock):
                 pass
-        assert (
-            len(
-                [
-                    line
-                    for line in (await quiet.run(["ps", "-eo", "args"])).stdout.splitlines()
-                    if f"{tmp_path}/runs" in line
-                ]
-            )
-            == 1
-        )
+        listed = (await quiet.run(["ps", "-eo", "pid,ppid,args"])).stdout.splitlines()
+        parents = dict(line.split()[:2] for line in listed if f"{tmp_path}/runs" in line)
+        # Between fork and exec, the script's `sleep` has the same arguments as the script.
+        assert len([parent for parent in parents.values() if parent not in parents]) == 1
         (tmp_path / "go").touch()
         assert (await running).exit_code == 0
     async with other.hold_lock(lock):

@@ -23,6 +23,7 @@ from cluster.pki.catalogue import CERTIFICATES, ClusterFacts, HostFacts
 from cluster.pki.issue import issue_key_pair
 from tests.integration.conftest import TOKEN, Api, release_program, serving
 from tests.ports import free_ports
+from tests.waiting import until, until_equal
 
 TEMPLATES = pathlib.Path(playbooks.__path__[0]) / "roles" / "monitoring" / "templates"
 HOST = HostFacts("m1", ("127.0.0.1",), is_control_plane=True, monitors=True)
@@ -105,7 +106,7 @@ async def test_prometheus_scrapes_the_api_server_and_is_proxied_by_it(etcd_url: 
             async with asyncio.timeout(60):
                 while await value_of(api, 'up{job="apiserver"}') != "1":  # noqa: ASYNC110  # the other side is a server
                     await asyncio.sleep(0.2)
-            assert await value_of(api, "apiserver_request_total")
+            await until(lambda: value_of(api, "apiserver_request_total"), "the API server's series")
             body = b"query=up"
             posted = await api.call("POST", "/prometheus/api/v1/query", body, "application/x-www-form-urlencoded")
             assert posted[1]["data"]["result"]
@@ -152,16 +153,19 @@ async def autoscalers_read_its_series(api: Api) -> None:
     async with ApiClient(ClientConfig(servers=(api.url,), ca_file=authority, token=TOKEN)) as client:
         sources = MetricSources(client)
         metric = {"name": "process_resident_memory_bytes"}
-        samples = await sources.of_pods(metric, "shop", Selector.parse("app=web"))
+        # After a scrape that timed out, the series are stale and `up` is 0 until the next one.
+        web = Selector.parse("app=web")
+        samples = await until(lambda: sources.of_pods(metric, "shop", web), "the samples", ignore=(MetricError,))
         assert samples.keys() == {"web-1"}
         assert samples["web-1"].value > 1_000_000_000  # millibytes
         with pytest.raises(MetricError, match="could not find the metric process_resident_memory_bytes for pods"):
             await sources.of_pods(metric, "shop", Selector.parse("app=other"))
         service = {"kind": "Service", "name": "web", "apiVersion": "v1"}
-        assert await sources.of_object({"name": "up"}, "shop", service, SERVICES) == 1000
-        assert await sources.of_object({"name": "up"}, "shop", {"kind": "Namespace", "name": "shop"}, None) == 1000
+        await until_equal(lambda: sources.of_object({"name": "up"}, "shop", service, SERVICES), 1000)
+        namespace = {"kind": "Namespace", "name": "shop"}
+        await until_equal(lambda: sources.of_object({"name": "up"}, "shop", namespace, None), 1000)
         chosen = {"name": "up", "selector": {"matchLabels": {"job": "apiserver"}}}
-        assert await sources.external(chosen, "shop") == 1000
+        await until_equal(lambda: sources.external(chosen, "shop"), 1000)
         with pytest.raises(MetricError, match="could not find the metric up"):
             await sources.external(chosen, "another")
 

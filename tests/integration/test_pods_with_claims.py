@@ -88,6 +88,7 @@ def test_claim_is_deleted_after_its_last_pod_and_with_its_namespace() -> None:
         for name in names:
             call(plane, f"{home}/persistentvolumeclaims", {"metadata": {"name": name}, "spec": spec})
         volumes = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in names]
+        eventually(lambda: call(plane, f"{home}/serviceaccounts")["items"], "the default ServiceAccount is there")
         call(plane, f"{home}/pods", pod("all", volumes=volumes))
         eventually(lambda: len(call(plane, VOLUMES)["items"]) == len(names), "each claim has a volume of its own")
         call(plane, home, method="DELETE")

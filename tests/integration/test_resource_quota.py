@@ -26,7 +26,9 @@ def ask(talk: Connection, method: str, path: str, body: object = None) -> Any:
 
 
 def wait_for_object(talk: Connection, path: str, holds: Callable[[Any], bool]) -> Any:
-    return eventually(lambda: holds(found := ask(talk, "GET", path)) and found, path)
+    result = eventually(lambda: holds(found := ask(talk, "GET", path)) and found, path)
+    ask(talk, "GET", f"{NAMESPACE}/resourcequotas")  # a list waits for the cache, which admission reads
+    return result
 
 
 def pod(name: str) -> dict[str, Any]:

@@ -64,8 +64,8 @@ def test_higher_priority_pod_preempts_for_a_device_and_others_wait_for_claims() 
         eventually(lambda: node_of(plane, "greater") == "node-1", "the more important one has it")
         names = [one["metadata"]["name"] for one in call(plane, PODS)["items"]]
         assert names == ["greater"]
-        events = call(plane, "/api/v1/namespaces/default/events")["items"]
-        assert any(event["reason"] == "Preempted" for event in events)
+        events = "/api/v1/namespaces/default/events"
+        eventually(lambda: any(one["reason"] == "Preempted" for one in call(plane, events)["items"]), "the Event")
 
         claim: dict[str, Any] = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
         claim["storageClassName"] = ""  # static binding, with no matching volume

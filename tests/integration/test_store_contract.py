@@ -303,6 +303,8 @@ async def test_watch_reports_progress_on_request(
     store: Backend, prefix: bytes, follow: Callable[[int], Following]
 ) -> None:
     watch = follow(await store.current_revision() + 1)
+    # A watch that is created after the write starts behind, and etcd ignores its requests until it has caught up.
+    assert (await watch.next()).created
     await asyncio.wait_for(watch.opened.wait(), TIMEOUT)
     revision = await put(store, b"/contract/elsewhere", b"1")
     assert watch.control is not None
@@ -312,7 +314,7 @@ async def test_watch_reports_progress_on_request(
         await watch.control.ask_progress()
         response = await watch.next()
         assert not response.events
-        reached = response.header.revision if not response.created else 0
+        reached = response.header.revision
 
 
 async def test_aborted_watch_ends_with_an_error(
@@ -328,12 +330,17 @@ async def test_aborted_watch_ends_with_an_error(
 
 
 async def test_expired_lease_deletes_its_keys_and_notifies_watches(store: Backend, prefix: bytes) -> None:
-    lease = await store.grant_lease(1)
-    first = await put(store, prefix + b"a", b"1", lease)
-    await put(store, prefix + b"kept", b"1", lease)
-    await put(store, prefix + b"kept", b"2")
-    await put(store, prefix + b"b", b"1", lease)
-    assert (await store.range(prefix + b"a")).kvs[0].lease == lease
+    for seconds in (1, 5, 25):  # on a busy machine, a short lease expires before the keys are written
+        lease = await store.grant_lease(seconds)
+        with contextlib.suppress(StoreError):
+            first = await put(store, prefix + b"a", b"1", lease)
+            await put(store, prefix + b"kept", b"1", lease)
+            await put(store, prefix + b"kept", b"2")
+            await put(store, prefix + b"b", b"1", lease)
+            if [kv.lease for kv in (await store.range(prefix + b"a")).kvs] == [lease]:
+                break
+    else:
+        pytest.fail("no key was stored with its lease")
     events = await seen(store, prefix, first, 6)
     assert sorted(key for kind, key, _, _ in events if kind == DELETE) == [b"a", b"b"]
     assert await values(store, prefix) == {b"kept": b"2"}

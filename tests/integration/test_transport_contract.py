@@ -25,7 +25,7 @@ from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.ssh import connect
 from tests.fakes.fake_transport import FakeTransport
 from tests.integration.loopback_sshd import SSHD, Sshd, running_sshd
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, cancel_and_wait, until
 
 pytestmark = pytest.mark.skipif(not SSHD, reason="sshd is not installed (apt-get install openssh-server)")
 
@@ -124,15 +124,16 @@ async def test_cancelling_ends_the_remote_command(sshd: Sshd, tmp_path: pathlib.
     marker = tmp_path / "alive"
     script = f"while :; do touch {marker}; sleep 0.05; done"
 
-    with pytest.raises(TimeoutError):
-        async with asyncio.timeout(0.5):
-            await transport.run(["sh", "-c", script])
+    running = asyncio.create_task(transport.run(["sh", "-c", script]))
+    await until(marker.exists, "the command runs")
+    await cancel_and_wait(running)
+    assert running.cancelled()
 
-    await transport.run(["true"])
-    await asyncio.sleep(0.2)
-    marker.unlink(missing_ok=True)
-    await asyncio.sleep(0.3)
-    assert not marker.exists()
+    async def has_ended() -> bool:
+        listed = await transport.run(["ps", "-ww", "-eo", "args"])
+        return listed.exit_code == 0 and str(marker) not in listed.stdout
+
+    await until(has_ended, "the command has ended")
     await transport.close()
 
 
