@@ -49,11 +49,15 @@ class Federation:
     kubeconfig: pathlib.Path
     folder: pathlib.Path
 
-    def federate(self, *arguments: str, code: int = 0) -> Any:
-        """Run `federate`, check its exit code and return its JSON output."""
+    def run(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
+        """Run `federate` with JSON output."""
         argv = [sys.executable, "-m", "federation", *arguments, "--json"]
         environment = {**os.environ, "HANSE_HOME": str(self.home)}
-        done = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=60, check=False)
+        return subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=60, check=False)
+
+    def federate(self, *arguments: str, code: int = 0) -> Any:
+        """Run `federate`, check its exit code and return its JSON output."""
+        done = self.run(*arguments)
         assert done.returncode == code, (arguments, done.stdout, done.stderr)
         return json.loads(done.stdout.splitlines()[-1])
 

@@ -5,8 +5,8 @@ import pathlib
 
 import pytest
 
-from tests.docs.guides import Terminal
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.docs.guides import Terminal, guide
+from tests.integration.federation.processes import LATE_MEMBER, NEEDS_KUBECTL, Endpoint
 from tests.integration.federation.test_runbooks import member, operator as operator
 from tests.waiting import eventually
 
@@ -23,8 +23,14 @@ def test_two_clusters_are_registered_and_share_a_deployment(operator: Endpoint, 
         joined = terminal.follow(PAGE, "Create the federation", "Register the clusters")
         assert [line.split()[:2] for line in joined.splitlines()[-2:]] == [["east", "Ready"], ["west", "Ready"]]
 
-        deployed = terminal.follow(PAGE, "Deploy to both clusters")
-        rows = [line.split()[:3] for line in deployed.splitlines()[-2:]]
+        deploy, show = guide(PAGE)["Deploy to both clusters"]
+        terminal.run(deploy)
+
+        def listed() -> str:
+            output = terminal.run(f"{show.rstrip()} || echo failed\n")
+            return "" if LATE_MEMBER.search(output) else output
+
+        rows = [line.split()[:3] for line in eventually(listed, "the members respond in time").splitlines()[-2:]]
         assert rows == [["web", "east", "2/2"], ["web", "west", "2/2"]]
         eventually(lambda: "4 applied" in terminal.follow(PAGE, "Check the federation"), "both objects are applied")
 

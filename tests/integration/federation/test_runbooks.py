@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 import psutil
@@ -20,21 +20,18 @@ from provisioner.progress import PlainProgress
 from provisioner.runbooks.execute import execute_runbook
 from provisioner.runbooks.library import runbook
 from tests.integration.control_plane_processes import ROOT, process
-from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL, Endpoint, answered
+from tests.ports import free_ports
 from tests.waiting import eventually
 
 pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(240)]
 FEDERATION = {"FEDERATION": "prod"}
 # A `federate` wrapper that creates the federation on free ports.
-PORTS = 'import socket; one, two = [socket.create_server(("127.0.0.1", 0)) for _ in "12"]; ' + (
-    "print(one.getsockname()[1], two.getsockname()[1])"
-)
-FEDERATE = f"""#!/bin/bash
+FEDERATE = """#!/bin/bash
 if [ "$1" = init ]; then
-  read -r port dns < <({sys.executable} -c '{PORTS}')
-  set -- "$@" --secure-port=$port --dns-port=$dns
+  set -- "$@" --secure-port={port} --dns-port={dns}
 fi
-PYTHONPATH={ROOT} exec {sys.executable} -m federation "$@"
+PYTHONPATH={root} exec {python} -m federation "$@"
 """
 
 
@@ -68,7 +65,8 @@ def operator(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
     programs = tmp_path / "bin"
     programs.mkdir()
     federate = programs / "federate"
-    federate.write_text(FEDERATE)
+    port, dns = free_ports(2)
+    federate.write_text(FEDERATE.format(port=port, dns=dns, root=ROOT, python=sys.executable))
     federate.chmod(0o755)
     (programs / "kubectl").symlink_to(str(KUBECTL))
     monkeypatch.setenv("PATH", f"{programs}{os.pathsep}{os.environ['PATH']}")
@@ -90,9 +88,10 @@ def wait_for_output(endpoint: Endpoint, expected: str, *arguments: str) -> None:
     eventually(lambda: endpoint.kubectl(*arguments).stdout.strip() == expected, f"{arguments} prints {expected!r}")
 
 
-def run(*arguments: str, code: int = 0) -> str:
-    """Run `federate` and return its output."""
-    done = subprocess.run(["federate", *arguments], capture_output=True, text=True, timeout=60, check=False)
+def run(*arguments: str, code: int = 0, silent: Collection[str] = ()) -> str:
+    """Run a `federate` command that only reads, and return its output. The `silent` members need not respond."""
+    argv = ["federate", *arguments]
+    done = answered(lambda: subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False), silent)
     assert done.returncode == code, (arguments, done.stdout, done.stderr)
     return done.stdout or done.stderr
 
@@ -150,7 +149,7 @@ async def test_federation_lifecycle_from_init_to_member_removal(operator: Endpoi
             await run_runbook_to_end("federation_region_lost", CLUSTER="east")
         east.running.send_signal(signal.SIGSTOP)
         wait_for_output(operator, "Unreachable", "get", "clusters.federation", "east", "-o", "jsonpath={.status.phase}")
-        part = json.loads(run("get", "deployments", "-A", "--json"))
+        part = json.loads(run("get", "deployments", "-A", "--json", silent=["east"]))
         found = {one["metadata"]["labels"]["federation.hanse.io/cluster"] for one in part["items"]}
         assert "west" in found
         assert "east" not in found

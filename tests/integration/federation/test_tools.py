@@ -1,6 +1,7 @@
 """kubectl and Helm behave as they do on a single cluster: rollouts finish and waits return."""
 
 import asyncio
+import json
 import os
 import subprocess
 from collections.abc import Iterator
@@ -12,9 +13,11 @@ from cluster.client.rest import ApiClient
 from cluster.testing import control_plane
 from tests.helm_programs import PINS, helm_program
 from tests.integration.federation.members import controllers, join_members
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
+from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, answered, federation_apiserver
+from tests.waiting import TIMEOUT
 
 CHART = Path(__file__).parents[2] / "charts" / "shop"
+WAIT = f"--timeout={TIMEOUT:g}s"
 
 
 @pytest.fixture(scope="module")
@@ -37,16 +40,17 @@ async def _join(endpoint: Endpoint, members: dict[str, Path]) -> None:
 @NEEDS_KUBECTL
 def test_rollout_status_wait_and_delete_complete(endpoint: Endpoint) -> None:
     endpoint.did("create", "deployment", "web", "--image=registry.test/web:1", "--replicas=4")
-    assert "successfully rolled out" in endpoint.did("rollout", "status", "deployment/web", "--timeout=30s")
-    endpoint.did("wait", "deployment/web", "--for=condition=Available", "--timeout=10s")
+    assert "successfully rolled out" in endpoint.did("rollout", "status", "deployment/web", WAIT)
+    endpoint.did("wait", "deployment/web", "--for=condition=Available", WAIT)
     assert "4/4" in endpoint.did("get", "deployment", "web")
     endpoint.did("set", "image", "deployment/web", "web=registry.test/web:2")
-    endpoint.did("rollout", "status", "deployment/web", "--timeout=30s")
-    images = endpoint.did("get", "pods", "-l", "app=web", "-o", "jsonpath={.items[*].spec.containers[0].image}")
-    assert set(images.split()) == {"registry.test/web:2"}
+    endpoint.did("rollout", "status", "deployment/web", WAIT)
+    pods = json.loads(answered(lambda: endpoint.kubectl("get", "pods", "-l", "app=web", "-o", "json")).stdout)["items"]
+    staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+    assert [pod["spec"]["containers"][0]["image"] for pod in staying] == ["registry.test/web:2"] * 4
     endpoint.did("create", "job", "once", "--image=registry.test/once:1")
-    endpoint.did("delete", "deployment", "web", "--timeout=20s")
-    endpoint.did("wait", "placement/deployment.apps-web", "--for=delete", "--timeout=20s")
+    endpoint.did("delete", "deployment", "web", WAIT)
+    endpoint.did("wait", "placement/deployment.apps-web", "--for=delete", WAIT)
 
 
 @pytest.mark.parametrize("version", PINS)

@@ -6,7 +6,6 @@ import json
 import socket
 import ssl
 import subprocess
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -23,9 +22,9 @@ from federation.agent.credentials import load
 from federation.api.resources import DNS_RECORD_SETS
 from federation.multicluster.kinds import EXPORTS
 from tests.integration.federation.agents import Federation, agent, call, federation
-from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL
+from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL, answered
 from tests.integration.federation.working_member import LINES, working_member
-from tests.waiting import eventually
+from tests.waiting import TIMEOUT, eventually
 
 pytestmark = NEEDS_KUBECTL
 
@@ -60,7 +59,7 @@ def edge(world: Federation, member: ControlPlane, tmp_path_factory: pytest.TempP
 
 def kubectl(world: Federation, *arguments: str) -> "subprocess.CompletedProcess[str]":
     argv = [str(KUBECTL), f"--kubeconfig={world.kubeconfig}", *arguments]
-    return subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
+    return answered(lambda: subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False))
 
 
 def refused(login: ClientConfig, path: str, method: str = "GET", **headers: str) -> int:
@@ -111,28 +110,21 @@ def test_top_shows_metrics_of_a_pull_mode_member(edge: Federation) -> None:
 
 
 def test_session_carries_data_both_ways_without_blocking_lists(edge: Federation) -> None:
-    piece, most = bytes(range(256)) * 4096, 512  # 1 MiB; the sockets of all hops together hold less than `most`
-    begun, enough = [0], threading.Event()
-
-    def write() -> None:
-        while begun[0] < most and not enough.is_set():
-            begun[0] += 1
-            way.sendall(piece)
-
+    piece, most = bytes(range(256)) * 64, 512 << 20  # the sockets of all hops together hold less than `most` bytes
+    sent = 0
     with session(edge, "/api/v1/namespaces/default/pods/web/exec?command=cat&stdin=1") as (response, way):
         assert response.startswith(b"HTTP/1.1 101")
-        writing, before = threading.Thread(target=write), -1
-        writing.start()
-        while before < (before := begun[0]):
-            writing.join(1.5)
-        enough.set()
-        assert before < most, "who does not read is not read from"
+        way.settimeout(1.5)
+        with contextlib.suppress(TimeoutError):
+            while sent < most:
+                sent += way.send(piece[sent % len(piece) :])
+        way.settimeout(TIMEOUT)
+        assert 0 < sent < most, "who does not read is not read from"
         assert "web" in kubectl(edge, "get", "pods").stdout  # a stalled stream does not block other streams
         got = bytearray()
-        while len(got) < begun[0] * len(piece):
-            got += way.recv(1 << 16)
-        writing.join()
-        assert got == piece * begun[0]
+        while len(got) < sent and (data := way.recv(1 << 16)):
+            got += data
+        assert got == (piece * (sent // len(piece) + 1))[:sent]
 
 
 @contextlib.contextmanager
@@ -144,7 +136,7 @@ def session(world: Federation, path: str) -> Iterator[tuple[bytes, ssl.SSLSocket
     plain = socket.socket()
     plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 14)
     plain.connect((host, int(port)))
-    plain.settimeout(30)
+    plain.settimeout(TIMEOUT)
     with TlsFiles(login).context().wrap_socket(plain, server_hostname=host) as way:
         headers = {**UPGRADE, **ApiClient(login).credentials()}
         head = [f"GET {path} HTTP/1.1", f"Host: {host}", *(f"{name}: {value}" for name, value in headers.items())]
@@ -164,7 +156,7 @@ def test_proxy_serves_the_full_api_of_a_member(edge: Federation, member: Control
         lambda it: it.get(resources.CONFIG_MAPS, "by-proxy", namespace="default"),
     )
     assert got["data"] == {"color": "blue"}
-    assert edge.federate("get", "configmaps")["items"]
+    assert json.loads(answered(lambda: edge.run("get", "configmaps")).stdout)["items"]
     assert kubectl(edge, server, "delete", "configmap", "by-proxy").returncode == 0
     login = load_kubeconfig(edge.kubeconfig)
     assert refused(login, "/apis/federation/v1beta1/clusters/missing/proxy/api") == 404

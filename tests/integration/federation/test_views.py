@@ -5,19 +5,23 @@ import http.server
 import json
 import socket
 import ssl
+import subprocess
 import threading
 import time
+import urllib.request
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 import pytest
 
+from cluster.client.kubeconfig import load_kubeconfig
+from cluster.client.tls import TlsFiles
 from cluster.single_process.identity import ensure_identity
 from cluster.testing import ControlPlane, control_plane
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
-from tests.waiting import TIMEOUT
+from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, answered, federation_apiserver
+from tests.waiting import TIMEOUT, eventually
 
 pytestmark = NEEDS_KUBECTL
 
@@ -28,6 +32,13 @@ POD: dict[str, Any] = {
     "spec": {"containers": [{"name": "main", "image": "nginx"}]},
 }
 LABEL = "federation.hanse.io/cluster"
+
+
+class Views(Endpoint):
+    """A federation API server for which kubectl is repeated if a working member responds too late."""
+
+    def kubectl(self, *arguments: str, stdin: str = "") -> "subprocess.CompletedProcess[str]":
+        return answered(lambda: Endpoint.kubectl(self, *arguments, stdin=stdin), silent=["hole"])
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +85,7 @@ def federated(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federated]:
     ):
         planes = {"east": east, "west": west}
         members = {name: Endpoint(home, plane.url, plane.kubeconfig) for name, plane in planes.items()}
-        found = Federated(api, members)
+        found = Federated(Views(api.home, api.url, api.kubeconfig), members)
         for name, plane in planes.items():
             found.join(name, plane)
         for name, member in members.items():
@@ -82,7 +93,7 @@ def federated(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federated]:
                 wait_for_account(member)
                 member.did("create", "-f", "-", stdin=json.dumps({**POD, "metadata": {**POD["metadata"], "name": pod}}))
         for member in members.values():
-            member.did("wait", "--for=condition=Ready", "pod", "--all", "--timeout=30s")
+            member.did("wait", "--for=condition=Ready", "pod", "--all", f"--timeout={TIMEOUT:g}s")
         yield found
 
 
@@ -169,6 +180,25 @@ def items(text: str) -> list[dict[str, Any]]:
 
 def places(text: str) -> list[tuple[str, str]]:
     return sorted((one["metadata"]["labels"][LABEL], one["metadata"]["name"]) for one in items(text))
+
+
+def watched(api: Endpoint, path: str, count: int) -> list[dict[str, Any]]:
+    """Repeat a short watch until it returns at least `count` events before its timeout, and return them."""
+
+    def events() -> list[dict[str, Any]]:
+        found = [json.loads(line) for line in api.did("get", "--raw", path).splitlines()]
+        return found if len(found) >= count else []
+
+    enough: list[dict[str, Any]] = eventually(events, f"{count} events from {path}")
+    return enough
+
+
+def open_watch(api: Endpoint, path: str) -> IO[bytes]:
+    """Return the response once the server has started the watch."""
+    login = load_kubeconfig(api.kubeconfig)
+    request = urllib.request.Request(api.url + path, headers={"Authorization": f"Bearer {login.token}"})
+    response: IO[bytes] = urllib.request.urlopen(request, timeout=TIMEOUT, context=TlsFiles(login).context())
+    return response
 
 
 ALL = [("east", "only-east"), ("east", "same"), ("west", "only-west"), ("west", "same")]
@@ -304,7 +334,7 @@ def test_watch_merges_events_from_all_members(federated: Federated) -> None:
     for name, member in federated.members.items():
         member.did("label", "pod", f"only-{name}", "seen=yes", "--overwrite")
     path = f"/api/v1/namespaces/default/pods?watch=1&resourceVersion={version}&timeoutSeconds=2"
-    events = [json.loads(line) for line in federated.api.did("get", "--raw", path).splitlines()]
+    events = watched(federated.api, path, 2)
     seen = {(e["type"], e["object"]["metadata"]["labels"][LABEL], e["object"]["metadata"]["name"]) for e in events}
     assert seen == {("MODIFIED", "east", "only-east"), ("MODIFIED", "west", "only-west")}
     # A watch from the last event returns nothing.
@@ -318,38 +348,36 @@ def test_watch_without_a_version_sends_initial_events_and_a_bookmark(federated: 
         "/api/v1/namespaces/default/pods?watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
         "&allowWatchBookmarks=true&timeoutSeconds=1"
     )
-    events = [json.loads(line) for line in federated.api.did("get", "--raw", path).splitlines()]
+    events = watched(federated.api, path, 5)
     assert [event["type"] for event in events[:5]] == ["ADDED"] * 4 + ["BOOKMARK"]
     assert events[4]["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
-    federated.api.did("wait", "--for=condition=Ready", "pod/only-east", "--timeout=10s")
+    federated.api.did("wait", "--for=condition=Ready", "pod/only-east", f"--timeout={TIMEOUT:g}s")
 
 
 def test_watch_with_an_unknown_version_or_changed_membership_expires(federated: Federated) -> None:
-    path = "/api/v1/pods?watch=1&timeoutSeconds=20&resourceVersion="
+    path = "/api/v1/pods?watch=1&resourceVersion="
     event = json.loads(federated.api.did("get", "--raw", path + "7"))
     assert (event["type"], event["object"]["code"]) == ("ERROR", 410)
     version = json.loads(federated.api.did("get", "--raw", "/api/v1/pods"))["metadata"]["resourceVersion"]
-    message: list[str] = []
-    watching = threading.Thread(target=lambda: message.append(federated.api.did("get", "--raw", path + version)))
-    watching.start()
-    time.sleep(0.5)
-    federated.join("late", "https://127.0.0.1:1")
-    watching.join(20)
+    with open_watch(federated.api, path + version) as watch:
+        federated.join("late", "https://127.0.0.1:1")
+        message = watch.read()
     federated.api.did("delete", "cluster", "late")
-    assert json.loads(message[0])["object"]["reason"] == "Expired"
+    assert json.loads(message)["object"]["reason"] == "Expired"
 
 
 def test_watch_ends_with_410_when_a_member_disconnects_and_resumes_without_it(federated: Federated) -> None:
-    path = "/api/v1/pods?watch=1&timeoutSeconds=30&resourceVersion="
-    message: list[str] = []
+    path = "/api/v1/pods?watch=1&resourceVersion="
     with control_plane() as north:
         federated.join("north", north)
         version = json.loads(federated.api.did("get", "--raw", "/api/v1/pods"))["metadata"]["resourceVersion"]
-        watching = threading.Thread(target=lambda: message.append(federated.api.did("get", "--raw", path + version)))
-        watching.start()
-        time.sleep(1)
-    watching.join(30)
-    last = json.loads(message[0].splitlines()[-1])
+        watch = open_watch(federated.api, path + version)
+        member = Endpoint(federated.api.home, north.url, north.kubeconfig)
+        wait_for_account(member)
+        member.did("run", "first", "--image=nginx")
+        assert json.loads(watch.readline())["object"]["metadata"]["labels"][LABEL] == "north"  # its stream is open
+    with watch:
+        last = json.loads(watch.read().splitlines()[-1])
     assert (last["type"], last["object"]["code"]) == ("ERROR", 410)
     assert "cluster north broke" in last["object"]["message"]
     # A new list shows the remaining members, and a watch from that version ignores the lost one.
