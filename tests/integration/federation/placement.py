@@ -39,6 +39,7 @@ from federation.controllers.status.controller import StatusController
 from federation.controllers.status.kind_rules import KindRuleStatuses
 from federation.controllers.templates import Templates
 from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.waiting import until
 
 SECONDS = 50
 TLS_FAREWELL = 0.25
@@ -125,6 +126,7 @@ class Federation:
     isolated: bool = False
     placer: PlacementController | None = None
     templates: Templates | None = None
+    _clusters: Informer | None = None
     _tasks: list[asyncio.Task[None]] = field(default_factory=list)
 
     async def start(self, **options: Any) -> None:
@@ -144,7 +146,7 @@ class Federation:
         }
         policies = PolicyInformers(*[made[name] for name in list(made)[3:7]])
         rules = KindRuleIndex(made["rules"])
-        self.templates = Templates(self.client)
+        self.templates, self._clusters = Templates(self.client), made["clusters"]
         sources = PlacerSources(
             self.templates, made["placements"], made["cluster_placements"], made["clusters"], policies, rules
         )
@@ -184,7 +186,14 @@ class Federation:
         await self.set_status(name, phase=phase, apis=APIS if apis is None else apis)
 
     async def set_status(self, name: str, **status: Any) -> None:
-        await self.client.patch(CLUSTERS, name, {"status": status}, subresource="status")
+        await self.patch_cluster(name, {"status": status}, subresource="status")
+
+    async def patch_cluster(self, name: str, patch: Object, subresource: str = "") -> None:
+        """Patch a Cluster and wait until the controller sees it. Watches of different kinds have no common order."""
+        patched = await self.client.patch(CLUSTERS, name, patch, subresource=subresource)
+        if self._tasks and (clusters := self._clusters) is not None:
+            version = int(patched["metadata"]["resourceVersion"])
+            await until(lambda: int(clusters.last_version or 0) >= version, f"the controller sees the change of {name}")
 
     async def lose(self, name: str, since: str) -> None:
         offline = {"type": "Offline", "status": "True", "lastTransitionTime": since}

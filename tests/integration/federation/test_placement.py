@@ -552,12 +552,12 @@ async def test_rebalance_annotation_reschedules_once(federation: Federation) -> 
     await federation.placed(
         ref, lambda found: any(one["cluster"] == "west" for one in found["spec"].get("passedOver") or ())
     )
-    [done] = await rebalance(federation.client, [(resources.DEPLOYMENTS, "web")], "default", 20)
+    [done] = await rebalance(federation.client, [(resources.DEPLOYMENTS, "web")], "default", TIMEOUT)
     assert (done.before, done.after) == ("east (4)", "east (2), west (2)")
-    await federation.client.patch(CLUSTERS, "west", {"spec": {"unschedulable": True}})
+    await federation.patch_cluster("west", {"spec": {"unschedulable": True}})
     await federation.client.patch(resources.DEPLOYMENTS, "web", {"spec": {"replicas": 6}}, namespace="default")
     await federation.placed(ref, lambda found: parts(found) == {"east": 4, "west": 2})
-    await federation.client.patch(CLUSTERS, "west", {"spec": {"unschedulable": False}})
+    await federation.patch_cluster("west", {"spec": {"unschedulable": False}})
     await federation.quiet()
     assert parts(await federation.placed(ref)) == {"east": 4, "west": 2}
 

@@ -86,6 +86,7 @@ async def test_listener_receives_user_changes_but_not_status_updates(templates: 
     spoken = {"status": {"currentHealthy": 1, "desiredHealthy": 1, "disruptionsAllowed": 0, "expectedPods": 1}}
     await client.patch(budgets, "b", spoken, namespace="default", subresource="status")
     await client.delete(budgets, "b", namespace="default")
+    await until(lambda: len(events) >= 3)  # watches of different kinds have no common order
     labels = {"metadata": {"labels": {"federation.hanse.io/local": "true"}}}
     await client.patch(resources.CONFIG_MAPS, "before", labels, namespace="default")
     await until(lambda: len(events) == 4)
