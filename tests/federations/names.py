@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import sys
+import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -41,10 +42,14 @@ class Names:
 
     async def ask(self, name: str = WEB, rtype: str = "A", *, client: str = "") -> list[str]:
         """Return the addresses, the rcode name, or NODATA. `client` is an ECS subnet."""
-        return (await self.reply(name, rtype, client=client))[0]
+        deadline = time.monotonic() + TIMEOUT
+        while True:  # a resolver also repeats a query that gets no response
+            found, _ = await self.reply(name, rtype, client=client)
+            if found != ["TIMEOUT"] or time.monotonic() > deadline:
+                return found
 
     async def reply(self, name: str = WEB, rtype: str = "A", *, client: str = "") -> tuple[list[str], int]:
-        """Return the result of `ask` and the TTL."""
+        """Send one query, and return the result as `ask` does and the TTL."""
         query = dns.message.make_query(name, rtype)
         if client:
             network, _, length = client.partition("/")

@@ -23,6 +23,7 @@ from federation.dns.providers.provider import ProviderError
 from federation.dns.providers.rfc2136 import Rfc2136Provider, Rfc2136Settings
 from federation.dns.recordsets import Group, RecordSet, Target
 from tests.integration.federation.name_servers import SECRET, ZONE
+from tests.waiting import TIMEOUT
 
 NETWORKS = {"a": "192.0.2", "b": "198.51.100", "person": "203.0.113"}
 """The address prefix of each writer."""
@@ -133,14 +134,18 @@ async def _look(port: int, counted: Counted) -> None:
 
 
 async def _values(port: int, name: str, rtype: str) -> list[str]:
-    response = await dns.asyncquery.tcp(dns.message.make_query(name, rtype), "127.0.0.1", 5, port)
+    response = await dns.asyncquery.tcp(dns.message.make_query(name, rtype), "127.0.0.1", TIMEOUT, port)
     return sorted(rdata.to_text().strip('"') for rrset in response.answer for rdata in rrset)
 
 
 async def _faults(port: int, name: str, must_be: str) -> list[str]:
     """Check that a settled name has one owner and only that owner's values."""
-    owners = [owner for text in await _values(port, owner_name(name), "TXT") if (owner := read_owner(text))]
-    values = await _values(port, name, "A")
+    while True:  # the server may commit a crashed controller's last update between two queries
+        texts = await _values(port, owner_name(name), "TXT")
+        values = await _values(port, name, "A")
+        if await _values(port, owner_name(name), "TXT") == texts:
+            break
+    owners = [owner for text in texts if (owner := read_owner(text))]
     if len(owners) > 1:
         return [f"{name} has {len(owners)} owners"]
     holder = owners[0].federation if owners else ""
@@ -155,6 +160,6 @@ async def _by_hand(port: int, value: str) -> None:
     key = dns.tsig.Key(dns.name.from_text("fed-a"), SECRET, dns.tsig.HMAC_SHA256)
     message = dns.update.UpdateMessage(ZONE, keyring=key)
     message.replace(dns.name.from_text(HAND), 5, "A", value)
-    response = await dns.asyncquery.tcp(message, "127.0.0.1", 5, port)
+    response = await dns.asyncquery.tcp(message, "127.0.0.1", TIMEOUT, port)
     if response.rcode() != dns.rcode.NOERROR:
         raise ProviderError(f"the person could not change {HAND}: {dns.rcode.to_text(response.rcode())}")

@@ -15,8 +15,7 @@ from federation.api.refs import placement_key, placement_resource, ref_of
 from federation.membership.join import join, wait_ready
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import Endpoint
-
-READY_TIMEOUT = 20.0  # seconds
+from tests.waiting import TIMEOUT
 
 
 @contextlib.contextmanager
@@ -39,7 +38,7 @@ async def join_members(federation: ApiClient, kubeconfigs: dict[str, Path]) -> N
     for name, kubeconfig in kubeconfigs.items():
         await join(federation, name, load_kubeconfig(kubeconfig))
     for name in kubeconfigs:
-        cluster = await wait_ready(federation, name, READY_TIMEOUT)
+        cluster = await wait_ready(federation, name, TIMEOUT)
         assert (cluster.get("status") or {}).get("phase") == "Ready", cluster
 
 

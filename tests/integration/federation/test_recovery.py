@@ -121,6 +121,7 @@ def change(api, *members):
     api.delete(DEPLOYMENTS, "old")
     api.create(deployment("new", replicas=1))
     eventually(lambda: runs(*members) == CHANGED and {word_in(one) for one in members} == {"second"}, "the changes")
+    eventually(lambda: sum(len(one.pods()) for one in members) == 6, "the deleted Deployment's Pod is collected")
 
 
 CHANGED = {"web": ("2", 5), "new": ("1", 1)}
@@ -154,7 +155,8 @@ def test_restored_store_writes_nothing_and_adopts_what_runs(prod, east, tmp_path
     missing = dict.fromkeys(("old", "later"), "OnlyInStore")
     assert states == {"web": "Changed", "password": "Changed", "new": "OnlyInMember", **missing}
     eventually(lambda: is_settled(prod.api) and east.get(CONFIG_MAPS, "later"), "writes resume")
-    assert (runs(east), word_in(east), east.pods()) == (CHANGED, "second", pods)
+    eventually(lambda: runs(east) == CHANGED, "the member observes the generations of the adopted copies")
+    assert (word_in(east), east.pods()) == ("second", pods)
     assert word_in(prod.api) == "second"
     assert {one["metadata"]["name"]: one["spec"]["replicas"] for one in prod.api.items(DEPLOYMENTS)} == {
         "web": 5,
@@ -218,7 +220,8 @@ def test_empty_store_starts_from_what_runs(prod, east, west, choice):
     prod.run("recover", choice)
 
     eventually(lambda: is_settled(prod.api), "writes resume")
-    assert (runs(east, west), (east.pods(), west.pods()), word_in(west)) == (everything, pods, "first")
+    eventually(lambda: runs(east, west) == everything, "the members observe the generations of the adopted copies")
+    assert ((east.pods(), west.pods()), word_in(west)) == (pods, "first")
     assert prod.api.get(DEPLOYMENTS, "web")["spec"]["replicas"] == 4
     assert (prod.api.get(SECRETS, "password") is not None) == (choice == "--adopt")
     prod.run("stop", "prod")

@@ -7,7 +7,7 @@ import pytest
 from tests.federations.hollow import exists, hollow_federation
 from tests.integration.federation.members import deployment
 from tests.integration.federation.processes import NEEDS_KUBECTL
-from tests.waiting import eventually
+from tests.waiting import TIMEOUT, eventually
 
 pytestmark = NEEDS_KUBECTL
 GROUP = "federation.hanse.io"
@@ -123,7 +123,8 @@ def test_team_neither_outranks_the_administrator_nor_leaves_its_clusters(federat
     api.did("annotate", "namespace/fenced", f"{GROUP}/allowed-clusters=east")
     eventually(lambda: not exists(west, team.here, "deployment/web"), "the Deployment to leave west")
     eventually(lambda: not exists(west, team.here, "rolebinding/team"), "the RoleBinding to leave west")
-    assert team.pods(east) == 2
+    assert team.pods(east) >= 2
+    eventually(lambda: team.pods(east) == 2, "the Pods of the earlier copy in east to be collected")
     views = team.kubectl("get", "pods", f"-l{GROUP}/cluster=west", "-o=name")
     assert (views.returncode, views.stdout) == (0, "")
 
@@ -144,7 +145,7 @@ def test_one_quota_limits_all_members_together_and_follows_the_workloads(federat
     assert team.kubectl("delete", "deployment/web").returncode == 0
     team.apply(policy("PropagationPolicy", "west", DEPLOYMENTS, placement=only("west")))
     team.apply(deployment("other", "budget", replicas=3))
-    api.did(team.here, "rollout", "status", "deployment/other", "--timeout=35s")
+    api.did(team.here, "rollout", "status", "deployment/other", f"--timeout={TIMEOUT:g}s")
 
     team.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "first"}})
     second = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "second"}}

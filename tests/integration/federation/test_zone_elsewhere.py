@@ -22,7 +22,7 @@ from tests.integration.federation.test_members import federate
 from tests.integration.federation.test_names import World, apply, balance, obj, serve, template
 from tests.long_runs import long_run
 from tests.ports import free_ports
-from tests.waiting import eventually
+from tests.waiting import TIMEOUT, eventually
 
 KEY = 'key "{name}" {{ algorithm hmac-sha256; secret "{secret}"; }};'
 SERVERS = [
@@ -37,7 +37,7 @@ def key_file(path: Path, name: str, secret: bytes = SECRET) -> Path:
 
 
 async def answer(port: int, name: str, rtype: str = "A") -> list[str]:
-    reply = await dns.asyncquery.udp(dns.message.make_query(name, rtype), "127.0.0.1", 2, port)
+    reply = await dns.asyncquery.udp(dns.message.make_query(name, rtype), "127.0.0.1", TIMEOUT, port)
     found = sorted(one.to_text().strip('"') for rrset in reply.answer for one in rrset)
     return found or [dns.rcode.to_text(reply.rcode())]
 
@@ -47,12 +47,16 @@ def steps(home: Path) -> list[dict[str, str]]:
     return found
 
 
+def faults(home: Path) -> dict[str, list[str]]:
+    return {one["name"]: one["faults"] for one in federate(home, "dns", "status")["records"]}
+
+
 async def add_manually(port: int, name: str, address: str) -> None:
     """Add a record manually, as an administrator with the key would."""
     key = dns.tsig.Key(dns.name.from_text("fed-a"), SECRET, dns.tsig.HMAC_SHA256)
     message = dns.update.UpdateMessage(ZONE, keyring=key)
     message.replace(dns.name.from_text(name), 5, "A", address)
-    assert (await dns.asyncquery.tcp(message, "127.0.0.1", 5, port)).rcode() == dns.rcode.NOERROR
+    assert (await dns.asyncquery.tcp(message, "127.0.0.1", TIMEOUT, port)).rcode() == dns.rcode.NOERROR
 
 
 @pytest.fixture(params=SERVERS)
@@ -107,8 +111,8 @@ async def test_names_stay_in_the_zone_from_init_until_their_service_is_deleted(p
             apply(host, obj("federation.hanse.io/v1beta1", "DNSPolicy", "hosts", "shop", spec=policy))
             world.answers(["192.0.2.1"], f"shop.{ZONE}")
             assert await answer(port, f"foreign.{ZONE}") == ["192.0.2.99"]
-            faults = {one["name"]: one["faults"] for one in federate(home, "dns", "status")["records"]}
-            assert "belongs to an unknown owner (no owner record)" in faults[f"foreign.{ZONE}"][0]
+            reported = eventually(lambda: faults(home).get(f"foreign.{ZONE}"), "the refusal is reported")
+            assert "belongs to an unknown owner (no owner record)" in reported[0]
             assert [(one["name"], one["action"]) for one in steps(home)] == [(f"foreign.{ZONE}", "refused")]
             await add_manually(port, name, "192.0.2.66")
             [repair, _] = sorted(steps(home), key=lambda step: step["action"])

@@ -16,7 +16,7 @@ from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
 from tests.integration.federation.test_leaders import LEASE, LEASES
 from tests.integration.federation.test_names import World, balance, serve, template
 from tests.integration.federation.test_zone_elsewhere import key_file
-from tests.waiting import eventually
+from tests.waiting import TIMEOUT, eventually
 
 LEADING = ("--leader-elect-lease-duration=20s", "--leader-elect-renew-deadline=15s", "--leader-elect-retry-period=1s")
 """Long enough to keep the lease on a busy machine. A leader that loses it exits, and nothing restarts it here."""
@@ -25,7 +25,7 @@ NAME = f"web.shop.world.svc.{ZONE}"
 
 def generation(port: int) -> int:
     """Return the generation in the name's owner record."""
-    reply = dns.query.udp(dns.message.make_query(owner_name(NAME), "TXT"), "127.0.0.1", 2, port)
+    reply = dns.query.udp(dns.message.make_query(owner_name(NAME), "TXT"), "127.0.0.1", TIMEOUT, port)
     [text] = [one.to_text().strip('"') for rrset in reply.answer for one in rrset]
     owner = read_owner(text)
     assert owner is not None, text
