@@ -51,13 +51,13 @@ def test_certificate_is_renewed_and_recovered_after_expiry_without_a_token(
         Path(invited["tokenFile"]).unlink()
 
         eventually(lambda: is_ready() and len(ends) > 1, "a renewal, and ready with it")
+    is_ready()  # records a renewal just before the agent stopped
     eventually(lambda: dt.datetime.now(dt.UTC) > max(ends), "its time is over")
     last = max(ends)
     with agent(tmp_path / "second.log", member.kubeconfig, invited["arguments"]):
         eventually(lambda: is_ready() and max(ends) > last, "the member is back, alone")
-    log = (tmp_path / "second.log").read_text()
-    assert "authenticated to" in log
-    assert "BEGIN" not in log
+        eventually(lambda: "authenticated to" in (tmp_path / "second.log").read_text(), "the agent logs it")
+    assert "BEGIN" not in (tmp_path / "second.log").read_text()
 
 
 def test_one_cluster_cannot_join_under_two_names(world: Federation, member: ControlPlane, tmp_path: Path) -> None:

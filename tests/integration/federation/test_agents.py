@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import datetime as dt
 import functools
 import json
 import time
@@ -18,9 +19,10 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.testing import ControlPlane, control_plane
 from federation.agent.credentials import load
-from federation.api.kinds import VERSION
+from federation.api.kinds import SYSTEM_NAMESPACE, VERSION
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.controllers.member_sync.deletion_brake import CONFIRM
+from federation.membership.agents import lease_name
 from federation.membership.health import UNREACHABLE_AFTER
 from tests.integration.federation.agents import Federation, agent, call, federation
 from tests.waiting import eventually
@@ -100,15 +102,29 @@ def states(placement: dict[str, Any]) -> dict[str, str]:
     return {one["name"]: one["state"] for one in (placement.get("status") or {}).get("clusters") or ()}
 
 
-@pytest.fixture(scope="module")
-def agents_login(world: Federation, member: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> ClientConfig:
-    """Return the credentials that a stolen agent certificate gives."""
+def wait_for_new_agent(world: Federation, name: str) -> None:
+    """Wait for a new heartbeat. The phase alone may still be Ready because of an earlier agent."""
+    started = dt.datetime.now(dt.UTC)
+
+    def is_renewed() -> bool:
+        with contextlib.suppress(NotFound):
+            lease = world.call(lambda it: it.get(resources.LEASES, lease_name(name), namespace=SYSTEM_NAMESPACE))
+            return dt.datetime.fromisoformat(lease["spec"]["renewTime"]) > started
+        return False
+
+    eventually(is_renewed, "a heartbeat of the new agent")
+    eventually(lambda: world.cluster(name).get("phase") == "Ready", "the member is ready")
+
+
+@pytest.fixture
+def agents_login(world: Federation, member: ControlPlane, tmp_path: Path) -> Iterator[ClientConfig]:
+    """Yield the credentials that a stolen agent certificate gives. The agent runs, so the member stays Ready."""
     invited = world.federate("join", "one", "--pull")
-    with agent(tmp_path_factory.mktemp("agent") / "log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready")
-    held = call(load_kubeconfig(member.kubeconfig), lambda client: load(client, "one"))
-    assert held is not None
-    return held.config(world.url)
+    with agent(tmp_path / "agent.log", member.kubeconfig, invited["arguments"]):
+        wait_for_new_agent(world, "one")
+        held = call(load_kubeconfig(member.kubeconfig), lambda client: load(client, "one"))
+        assert held is not None
+        yield held.config(world.url)
 
 
 def test_agent_reads_templates_and_only_its_own_secrets(world: Federation, agents_login: ClientConfig) -> None:
@@ -122,7 +138,7 @@ def test_agent_reads_templates_and_only_its_own_secrets(world: Federation, agent
             return world.call(lambda client: client.get(PLACEMENTS, "configmap-shared", namespace="default"))
         return {}
 
-    eventually(placement, "it is placed")
+    eventually(lambda: states(placement()) == {"one": "Applied"}, "it is placed")
 
     def status(method: str, path: str, body: bytes | None = None, headers: dict[str, str] | None = None) -> int:
         async def requested(client: ApiClient) -> int:
@@ -205,7 +221,7 @@ def test_pull_mode_member_leaves_and_rejoins_under_another_name(
     login = load_kubeconfig(member.kubeconfig)
     invited = world.federate("join", "one", "--pull")
     with agent(tmp_path / "one.log", member.kubeconfig, invited["arguments"]) as running:
-        eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready")
+        wait_for_new_agent(world, "one")
         assert world.federate("leave", "one")["remains"] == []
         assert not Path(invited["tokenFile"]).exists()
         eventually(lambda: running.poll() == 0, "the agent ends")

@@ -112,6 +112,7 @@ def test_applied_pod_goes_to_the_cluster_in_its_label_and_passes_admission(feder
     assert "north is not a member" in apply("north").stderr
     api.did("annotate", "namespace", "guarded", "federation.hanse.io/allowed-clusters=west")
     assert "not among the clusters allowed for the namespace" in apply("east").stderr
+    eventually(lambda: exists(federation.west, "-nguarded", "serviceaccount/default"), "the namespace in the member")
     for _ in range(2):
         done = apply("west")
         assert done.stdout == "west", done.stderr

@@ -348,8 +348,8 @@ async def test_user_limited_to_one_namespace_sees_that_namespace(
     federation.did("create", "rolebinding", "viewer", "-n", "shop", "--role=viewer", "--user=viewer")
     page.expected = ("403",)
     await sign_in(page, federation.url, VIEWER)
-    await page.until("document.getElementById('notices').innerText.includes('You may not read placements')")
-    assert "You may not read clusters" in await text(page, "#notices")
+    for kind in ("placements", "clusters"):
+        await page.until(f"document.getElementById('notices').innerText.includes('You may not read {kind}')")
     assert await page.run("document.querySelectorAll('.row').length") == 0
     await page.run("document.getElementById('scope').focus()")
     await page.type("shop")

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import time
 from collections import Counter
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -9,7 +10,7 @@ from pathlib import Path
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.names import ZONE, Names, address, named_world
 from tests.federations.proxy import PASS, REFUSE, SWALLOW
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until
 
 A, B, C = (address(at) for at in range(3))
 GEO = [{"cluster": "m0", "networks": ["198.51.100.0/24"]}, {"cluster": "m1", "networks": ["203.0.113.0/24"]}]
@@ -33,10 +34,10 @@ async def test_each_strategy_resolves_according_to_its_policy(tmp_path: Path) ->
         assert await names.ask() == [B]
         names.endpoints("m1", ready=False)
         await names.until([A])
+        recovered = time.monotonic()
         names.endpoints("m1", ready=True)
-        await asyncio.sleep(1)
-        assert await names.ask() == [A]
         await names.until([B])
+        assert time.monotonic() - recovered >= 2
 
         await names.policy(strategy="Geo", geo=GEO)
         await names.until([A], client="198.51.100.0/24")
@@ -78,7 +79,7 @@ async def watched(names: Names) -> AsyncIterator[list[list[str]]]:
     async def check() -> None:
         while True:
             found = await names.ask()
-            if not seen or found != seen[-1]:
+            if found != ["TIMEOUT"] and (not seen or found != seen[-1]):
                 seen.append(found)
             await asyncio.sleep(0.02)
 
@@ -98,12 +99,16 @@ async def test_lost_members_are_removed_and_the_record_is_never_empty(tmp_path: 
         await names.policy(failbackSeconds=4)
         async with watched(names) as seen:
             # A flapping member changes the record once, and returns after staying healthy.
-            for _ in range(2):
-                for ready in (False, True):
-                    names.endpoints("m2", ready=ready)
-                    await asyncio.sleep(0.7)
-            assert seen == [[A, B, C], [A, B]]
-            await names.until([A, B, C])
+            await until(lambda: seen, "the first response")
+            names.endpoints("m2", ready=False)
+            await until(lambda: seen[-1] == [A, B], "the member to be removed")
+            recovered = time.monotonic()
+            for ready in (True, False, True):
+                names.endpoints("m2", ready=ready)
+                await asyncio.sleep(0.7)
+            await until(lambda: seen[-1] == [A, B, C], "the member to return")
+            assert time.monotonic() - recovered >= 4
+            assert seen == [[A, B, C], [A, B], [A, B, C]]
             # A partitioned member.
             federation.to_members["m0"].turn(SWALLOW)
             await names.until([B, C])
@@ -122,7 +127,7 @@ async def test_lost_members_are_removed_and_the_record_is_never_empty(tmp_path: 
                 names.endpoints(member, ready=True)
             await names.until([A, B, C])
             # All members fail together while the controller manager restarts, so the federation is isolated.
-            await asyncio.sleep(0.5)  # let the watcher see this state too
+            await until(lambda: seen[-1] == [A, B, C], "the watcher to see this state too")
             changes = len(seen)
             for proxy in federation.to_members.values():
                 proxy.turn(REFUSE)

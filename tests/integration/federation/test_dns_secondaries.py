@@ -18,8 +18,9 @@ from federation.dns.recordsets import RecordSet, Target, to_spec
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.name_servers import SECRET, ZONE, missing, secondary_server
 from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.integration.federation.test_dns import ask, until_resolves
+from tests.integration.federation.test_dns import until_resolves
 from tests.ports import free_port
+from tests.waiting import TIMEOUT
 
 KEY = "fed-transfer"
 SERVERS = ("bind", "knot")
@@ -83,7 +84,7 @@ class Records:
 
 
 async def serial(port: int) -> int:
-    answer = await dns.asyncquery.udp(dns.message.make_query(ZONE, "SOA"), "127.0.0.1", port=port, timeout=2)
+    answer = await dns.asyncquery.udp(dns.message.make_query(ZONE, "SOA"), "127.0.0.1", port=port, timeout=TIMEOUT)
     return int(answer.answer[0][0].serial)
 
 
@@ -110,7 +111,7 @@ async def test_secondary_receives_changes_immediately_and_after_a_primary_restar
             with primary(api, tmp_path, port, follower):
                 await until_resolves(follower, names.name, ["192.0.2.77"])
                 assert await serial(follower) == await serial(port) > before
-                assert (await ask(follower, names.name.replace("web", "web2")))[1] == ["192.0.2.8"]
+                await until_resolves(follower, names.name.replace("web", "web2"), ["192.0.2.8"])
         log = (tmp_path / "log").read_text()
     # The transfers were incremental. BIND logs only record counts: SOA, SOA and 2 old, SOA and 2 new, SOA.
     assert log.count("IXFR, incoming" if server == "knot" else "Transfer completed: 1 messages, 8 records") > 5

@@ -1,7 +1,9 @@
 """Members fail, recover and leave, and the placement controller restarts between any two steps."""
 
 import asyncio
+import contextlib
 import datetime as dt
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -12,6 +14,7 @@ from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref
 from federation.api.resources import CLUSTER_REMEDIES, CLUSTERS, PROPAGATION_POLICIES
 from federation.controllers.assignments import cluster_assignment
+from federation.controllers.placement.reports import reports_of
 from tests.integration.federation.placement import (
     Federation,
     config_map,
@@ -24,7 +27,7 @@ from tests.integration.federation.placement import (
     parts,
     policy,
 )
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until
 
 __all__ = ["endpoint", "federation"]
 
@@ -36,6 +39,24 @@ SETTINGS = config_map_ref("settings")
 
 def ago(seconds: float) -> str:
     return format_time(dt.datetime.now(dt.UTC) - dt.timedelta(seconds=seconds))
+
+
+class Clock:
+    """A wall clock that can be stopped, so that no toleration expires while a busy machine delays the test."""
+
+    stopped_at: dt.datetime | None = None
+
+    def __call__(self) -> dt.datetime:
+        return self.stopped_at or dt.datetime.now(dt.UTC)
+
+    def advance(self, seconds: float) -> None:
+        self.stopped_at = self() + dt.timedelta(seconds=seconds)
+
+    @contextlib.contextmanager
+    def stopped(self) -> Iterator[None]:
+        self.stopped_at = self()
+        yield
+        self.stopped_at = None
 
 
 def runs(replicas: int) -> dict[str, Any]:
@@ -93,15 +114,21 @@ async def test_replicas_fail_over_and_fail_back(federation: Federation) -> None:
 async def test_no_eviction_before_the_toleration_expires(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
-    await federation.start()
+    clock = Clock()
+    await federation.start(now=clock)
+    placer = federation.placer
+    assert placer is not None
     tolerant = policy("tolerant", "Deployment", "apps/v1", {}, failover={"tolerationSeconds": 3})
     await federation.create(PROPAGATION_POLICIES, tolerant)
     await federation.create(resources.DEPLOYMENTS, deployment("web", 4))
     await federation.placed(WEB, lambda found: found["spec"].get("policy") == "default/tolerant")
-    before = await federation.version()
-    await federation.lose("west", since=ago(0))
     await federation.quiet()
-    assert await federation.version() == before + 1
+    before = await federation.version()
+    with clock.stopped():
+        await federation.lose("west", since=format_time(clock()))
+        await until(lambda: placer.fleet.members["west"].phase == "Unreachable", "the controller to see the loss")
+        await federation.quiet()
+        assert await federation.version() == before + 1
     await federation.placed(WEB, lambda found: parts(found) == {"east": 4})
 
 
@@ -289,16 +316,24 @@ def waits(replicas: int) -> dict[str, Any]:
 async def test_unready_pods_move_from_a_healthy_cluster(federation: Federation) -> None:
     await federation.join("east")
     await federation.join("west")
-    await federation.start()
+    clock = Clock()
+    await federation.start(now=clock)
+    placer = federation.placer
+    assert placer is not None
     one_cluster: Object = {"spreadConstraints": [{"spreadByField": "cluster", "maxGroups": 1}]}
     minds = {"unreadySeconds": 1, "gracePeriodSeconds": 600}
     await federation.create(PROPAGATION_POLICIES, policy("p", "Deployment", "apps/v1", one_cluster, failover=minds))
     await federation.create(resources.DEPLOYMENTS, deployment("web", 2))
     [first] = parts(await federation.placed(WEB, lambda found: bool(parts(found))))
     [other] = {"east", "west"} - {first}
-    await federation.report(WEB, {first: waits(2)})
-    await asyncio.sleep(0.4)
-    await federation.report(WEB, {first: runs(2)})  # it was only slow
+    with clock.stopped():
+        for entry in (waits(2), runs(2)):  # it was only slow
+            await federation.report(WEB, {first: entry})
+            reported = reports_of(await federation.placed(WEB))
+            await until(lambda reported=reported: reports_of(placer.store.get(WEB) or {}) == reported, "the report")
+            await federation.quiet()
+            assert parts(await federation.placed(WEB)) == {first: 2}
+            clock.advance(0.4)
     await asyncio.sleep(1.2)
     assert parts(await federation.placed(WEB)) == {first: 2}
     await federation.report(WEB, {first: waits(2)})

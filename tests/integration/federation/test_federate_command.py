@@ -157,8 +157,9 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     assert operator.pid() == first
 
     # A killed service is restarted with its stored data.
-    os.kill(first, signal.SIGKILL)
-    psutil.wait_procs([psutil.Process(first)] if psutil.pid_exists(first) else [], timeout=10)
+    killed = psutil.Process(first)
+    killed.kill()
+    psutil.wait_procs([killed], timeout=10)
     down = operator.run("status")
     assert down.returncode == 4
     assert "is unreachable" in down.stderr

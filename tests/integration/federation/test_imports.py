@@ -24,7 +24,7 @@ from federation.membership.leave import leave
 from federation.multicluster.kinds import EXPORTS, IMPORTS, SERVICE_LABEL
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.waiting import until_equal
+from tests.waiting import until, until_equal
 
 PORT = {"name": "http", "protocol": "TCP", "port": 80, "targetPort": 8080}
 
@@ -189,8 +189,7 @@ async def test_conflicts_are_reported_on_both_exports_and_the_older_wins(lab: La
     await lab.b.serve("db", "10.2.0.2")
     for member in (lab.a, lab.b):
         await until_equal(partial(member.condition, "db", "Conflict"), ("True", "TypeConflict"))
-        found = await member.imported("db")
-        assert found is not None
+        found = await until(partial(member.imported, "db"), "the import")
         assert (found["spec"]["type"], "ips" in found["spec"]) == ("Headless", False)
         await until_equal(partial(member.addresses, "db"), ["10.1.0.2"])
     await lab.a.client.delete(EXPORTS, "db", namespace=lab.a.namespace)
@@ -214,8 +213,8 @@ async def test_endpoints_are_updated_and_removed_when_a_cluster_leaves(lab: Lab,
     for each in slices["items"]:  # deleted slices are recreated
         await lab.a.client.delete(resources.ENDPOINT_SLICES, each["metadata"]["name"], namespace=lab.a.namespace)
     await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3", "10.2.0.4"])
-    left = await lab.b.imported("api")
-    assert left is not None  # the member's garbage collector deletes it with its owner
+    left = await until(partial(lab.b.imported, "api"), "the import")
+    # The member's garbage collector deletes it with its owner.
     assert [owner["name"] for owner in left["metadata"]["ownerReferences"]] == ["federation-system"]
     await leave(lab.federation, "b")
     await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3"])

@@ -6,7 +6,7 @@ from typing import Any
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.refs import Ref
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, KIND_RULES
 from tests.integration.federation.placement import (
@@ -20,6 +20,7 @@ from tests.integration.federation.placement import (
     parts,
 )
 from tests.scenario_files import read_yaml
+from tests.waiting import until
 
 __all__ = ["endpoint", "federation"]
 
@@ -130,7 +131,8 @@ async def test_rule_dependencies_follow_and_copy_stays_until_replacement_is_heal
     await federation.create(CLUSTER_PROPAGATION_POLICIES, FOLLOW, only_maps)
     await federation.create(KIND_RULES, read_yaml(EXAMPLE))
     await federation.create(resources.CONFIG_MAPS, config_map("maps"))
-    await federation.create(DEFINITIONS, DEFINITION)
+    # The server may still be deleting the CRD of the previous test.
+    await until(lambda: federation.client.create(DEFINITIONS, DEFINITION), "a new CRD", ignore=(AlreadyExists,))
     await _create_fleet(federation)
     placed = await federation.placed(ARENA, lambda found: sum(filter(None, parts(found).values())) == 5)
     await federation.placed(config_map_ref("maps"), lambda found: set(parts(found)) == {"east", "west"})

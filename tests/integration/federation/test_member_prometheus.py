@@ -25,7 +25,7 @@ from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, fede
 from tests.integration.federation.test_views import Federated
 from tests.long_runs import long_run
 from tests.ports import free_ports
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until_passes
 
 pytestmark = NEEDS_KUBECTL
 MEMBERS = ("east", "north", "west")
@@ -108,7 +108,11 @@ async def test_members_are_queried_together_and_a_partition_leaves_no_gap(tmp_pa
             async with asyncio.timeout(TIMEOUT):
                 while clusters(await ask("query", "sum by (cluster) (up)")) != dict.fromkeys(MEMBERS, "1"):  # noqa: ASYNC110
                     await asyncio.sleep(0.2)
-            assert clusters(await ask("query", 'sum(up{cluster="west",job="prometheus"})')) == {"west": "1"}
+
+            async def is_selected() -> bool:  # a scrape can time out on a busy machine
+                return clusters(await ask("query", 'sum(up{cluster="west",job="prometheus"})')) == {"west": "1"}
+
+            await until_passes(is_selected, "the result of the selected cluster only")
             assert (await ask("label/cluster/values"))["data"] == [*MEMBERS]
 
             await check_grafana_token_permissions(api)
@@ -123,10 +127,14 @@ async def test_members_are_queried_together_and_a_partition_leaves_no_gap(tmp_pa
             ended = time.time()
 
             samples = {"query": f'up{{cluster="west"}}[{cut + 60}s]', "time": ended}
-            [series] = (await ask("query", **samples))["data"]["result"]
-            assert sum(began < at < ended for at, _ in series["values"]) > cut / 3
             link_free = Endpoint(api.home, f"http://127.0.0.1:{west}", api.kubeconfig)
-            own = link_free.did(
-                "get", "--raw", f"/prometheus/api/v1/query?query=up[{cut + 60}s]&time={ended}", f"-s={link_free.url}"
-            )
-            assert json.loads(own)["data"]["result"][0]["values"] == series["values"]
+            path = f"/prometheus/api/v1/query?query=up[{cut + 60}s]&time={ended}"
+
+            async def equal_samples() -> Any:  # a scrape in progress at `ended` can be stored between the two queries
+                [series] = (await ask("query", **samples))["data"]["result"]
+                own = link_free.did("get", "--raw", path, f"-s={link_free.url}")
+                assert json.loads(own)["data"]["result"][0]["values"] == series["values"]
+                return series["values"]
+
+            values = await until_passes(equal_samples, "the same samples as in the member")
+            assert sum(began < at < ended for at, _ in values) > cut / 3

@@ -15,9 +15,9 @@ from federation.controllers.member_sync.copies import FIELD_MANAGER
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities, old_cluster
 from tests.integration.federation.member_syncs import fresh_name, linked
-from tests.integration.federation.members import config_map, deployment
+from tests.integration.federation.members import config_map, deployment, entries
 from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.waiting import until_passes
+from tests.waiting import until, until_passes
 
 
 def kind(api_version: str, name: str) -> Resource:
@@ -212,11 +212,15 @@ async def test_repeated_drift_backs_off(endpoint: Endpoint, east: FakeMember) ->
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(template, east.name)
         await links.reported(template, east.name, "Applied")
-        for number in range(10):
+
+        async def drift() -> dict[str, Any] | None:
             copy = await links.there(east.name, CONFIG_MAPS, template)
-            east.put(CONFIG_MAPS, {**copy, "data": {"a": f"theirs {number}"}})
-            await asyncio.sleep(0.15)
-        entry = await links.reported(template, east.name, "Conflict", message="repeatedly changed")
+            if copy["data"] == template["data"]:
+                east.put(CONFIG_MAPS, {**copy, "data": {"a": "theirs"}})
+            entry = (await entries(links.federation, template))[east.name]
+            return entry if entry["state"] == "Conflict" else None
+
+        entry = await until(drift, "the corrections to back off")
         assert "data is repeatedly changed by rival" in entry["message"]
 
 
@@ -480,6 +484,7 @@ async def test_user_edit_does_not_wait_behind_a_new_members_backlog(
     endpoint: Endpoint, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("federation.controllers.member_sync.sources.PRIORITY_SECONDS", 0.5)
+    monkeypatch.setattr("federation.controllers.member_sync.member_api.REQUEST_TIMEOUT", 600.0)
     async with linked(endpoint, east, west) as links:
         made = [await links.federation.create(CONFIG_MAPS, config_map(fresh_name("many"))) for _ in range(150)]
         await asyncio.gather(*(links.place(one, west.name) for one in made))
@@ -488,11 +493,14 @@ async def test_user_edit_does_not_wait_behind_a_new_members_backlog(
         await links.place(first, east.name)  # starts the informer for this kind
         await links.reported(first, east.name, "Applied")
         await asyncio.sleep(0.5)
-        east.behaves.latency = 1.0
+        east.hang()  # keeps the backlog, however long it takes to create
         await asyncio.gather(*(links.place(one, west.name, east.name) for one in made[:-1]))
         await links.place(made[-1], west.name, east.name)
 
         await links.federation.update(CONFIG_MAPS, {**made[-1], "data": {"a": "edited"}})
+        await links.there(west.name, CONFIG_MAPS, made[-1], data__a="edited")
+        east.behaves.latency = 0.5
+        east.resume()
         await links.there(east.name, CONFIG_MAPS, made[-1], data__a="edited")
 
         assert len(east.objects(CONFIG_MAPS, "default")) < len(made) / 2

@@ -246,10 +246,13 @@ async def test_interrupted_migration_resumes_when_rerun(world: World) -> None:
             await killed_after(seconds, world.promoter().execute(plan, 40))
     with contextlib.suppress(Refused):  # expected if nothing is left to do
         await world.promoter().execute(await world.promoter().plan(WEB, "killed"), 40)
+
+    async def is_adopted() -> bool:
+        found = [await world.east.get(resource, name, namespace="killed") for resource, name in WHOLE]
+        return all(one["metadata"]["labels"][MANAGED] == "true" for one in found)
+
+    await until_passes(is_adopted, "east's objects are adopted")
     for resource, name in WHOLE:
-        found = await get(world.east, resource, name, "killed")
-        assert found is not None
-        assert found["metadata"]["labels"][MANAGED] == "true"
         assert await get(world.west, resource, name, "killed") is None
     assert await pods(world.east, "killed") == running
 
