@@ -32,7 +32,7 @@ UPGRADE ?= --upgrade
 # Always cache bytecode: every process that a test starts imports hundreds of modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup apt apt-tests fmt lint type unit integration machines story others test all cluster federation bundle bench soak lock clean
+.PHONY: help setup apt apt-tests fmt lint type unit integration machines story others test all cluster federation bundle bench compare soak lock clean
 
 help:  ## List the targets
 	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -123,6 +123,10 @@ bench: setup  ## Run the benchmarks and write bench.json (SUITES=... selects som
 	@$(call install,wrk)
 	test -x $(VENV)/release/bin/etcd || $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
 	HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(BIN)/python -m tests.bench $(SUITES)
+
+compare: setup apt-tests  ## Compare the kubelet and controllers with upstream's, which must be on the PATH (SUITES=... selects some)
+	test -x $(VENV)/release/bin/etcd || $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
+	HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(BIN)/python -m tests.compare $(SUITES)
 
 soak: setup  ## Run the long tests: operation histories, fault injection, invalid manifests, repeated machine tests (ROUNDS=5)
 	@$(call install,$(SOAK_PACKAGES))
