@@ -1,22 +1,209 @@
 """
-Remember the results of pure functions by the content of their input, such as the Pod spec that all replicas share.
+The caches of all services. Each has a name and a bound in bytes, and docs/caches.md lists what invalidates it.
 
-A key is the complete encoded input, never a digest, so different inputs cannot collide.
+Keys and results come from requests and objects, so a bound in entries would not limit the memory.
 """
 
-from typing import Any, Generic, TypeVar
+import functools
+import gc
+import threading
+import weakref
+from collections.abc import Callable, Hashable
+from enum import Enum
+from sys import getsizeof
+from types import BuiltinFunctionType, FunctionType, ModuleType
+from typing import Any, Generic, ParamSpec, TypeVar
 
 import orjson
 
-ENTRY_LIMIT = 32 << 10
-"""The size in bytes of the largest entry that is remembered."""
-_ENTRY_OVERHEAD = 128
+KIB, MIB = 1 << 10, 1 << 20
+_ENTRY_OVERHEAD = 200
+"""The bytes that an entry takes in the two dictionaries of a memo."""
+_WITHOUT_PARTS = frozenset({str, bytes, int, float})
+_PERMANENT = (type, ModuleType, BuiltinFunctionType, Enum)
+_MISSING: Any = object()
 
+_Key = TypeVar("_Key", bound=Hashable)
 _Result = TypeVar("_Result")
+_Arguments = ParamSpec("_Arguments")
+
+
+class Memo(Generic[_Key, _Result]):
+    """Results by key, within `capacity` bytes. The oldest entries are evicted first. Threads may share it."""
+
+    __slots__ = (
+        "__weakref__", "_lock", "_results", "_sizes", "_state", "capacity", "entry_limit", "get", "name", "size"
+    )  # fmt: skip
+
+    def __init__(self, name: str, capacity: int, *, entry_limit: int | None = None) -> None:
+        """
+        Create an empty memo.
+
+        Args:
+            name: Its row in docs/caches.md, and its label in the metrics.
+            entry_limit: The size in bytes of the largest entry to keep. The default is a sixteenth of the capacity.
+        """
+        self.name = name
+        self.capacity = capacity
+        self.entry_limit = capacity // 16 if entry_limit is None else entry_limit
+        self.size = 0
+        """The bytes that the entries take."""
+        self._results: dict[_Key, _Result] = {}
+        self._sizes: dict[_Key, int] = {}
+        """In the order of eviction."""
+        self._state: object = None
+        self._lock = threading.Lock()
+        self.get = self._results.get
+        """Return the remembered result, which is shared. This is as fast as a dictionary lookup."""
+        _memos.add(self)
+
+    def __len__(self) -> int:
+        return len(self._results)
+
+    def __contains__(self, key: _Key) -> bool:
+        return key in self._results
+
+    def entries(self) -> list[tuple[_Key, _Result]]:
+        with self._lock:
+            return list(self._results.items())
+
+    def put(self, key: _Key, result: _Result, size: int | None = None) -> _Result:
+        """
+        Return the result, and remember it unless the key is None or the entry is too large.
+
+        Args:
+            size: The bytes that the key and the result keep alive. By default they are measured, with everything that
+                they refer to. Pass it if they refer to long-lived objects or to memory outside Python.
+        """
+        if key is None:
+            return result
+        if size is None:
+            size = size_of(key, result, limit=self.entry_limit)
+        size += _ENTRY_OVERHEAD
+        if size > self.entry_limit:
+            self.pop(key)
+            return result
+        kept: Any = trimmed(key) if type(key) is bytes else key
+        with self._lock:
+            if replaced := self._sizes.pop(kept, 0):
+                del self._results[kept]
+            self.size += size - replaced
+            if self.size > self.capacity:
+                self._evict()
+            self._results[kept], self._sizes[kept] = result, size
+        return result
+
+    def use(self, key: _Key) -> _Result | None:
+        """Like `get`, and make the entry the last one to be evicted."""
+        with self._lock:
+            if key not in self._sizes:
+                return None
+            result = self._results.pop(key)
+            self._results[key], self._sizes[key] = result, self._sizes.pop(key)  # both keep the same key object
+            return result
+
+    def pop(self, key: _Key) -> _Result | None:
+        with self._lock:
+            self.size -= self._sizes.pop(key, 0)
+            return self._results.pop(key, None)
+
+    def clear(self) -> None:
+        with self._lock:
+            self._results.clear()
+            self._sizes.clear()
+            self.size = 0
+
+    def valid_for(self, state: object) -> None:
+        """Forget all entries if `state`, which stands for their inputs besides the key, differs from the last call."""
+        if state != self._state:
+            self._state = state
+            self.clear()
+
+    def _evict(self) -> None:
+        """Free an eighth of the capacity, because finding the oldest entry of a dictionary is slow after deletions."""
+        evicted = []
+        for key, size in self._sizes.items():
+            if self.size <= self.capacity - self.capacity // 8:
+                break
+            self.size -= size
+            evicted.append(key)
+        for key in evicted:
+            del self._results[key], self._sizes[key]
+
+
+_memos: weakref.WeakSet[Memo[Any, Any]] = weakref.WeakSet()
+
+
+def all_memos() -> list[Memo[Any, Any]]:
+    """Return the memos of this process."""
+    return list(_memos)
+
+
+def memoized(
+    name: str, capacity: int, *, entry_limit: int | None = None, size: Callable[..., int] | None = None
+) -> Callable[[Callable[_Arguments, _Result]], Callable[_Arguments, _Result]]:
+    """
+    Remember the results of a pure function in a `Memo`. Exceptions are not remembered.
+
+    Args:
+        size: Returns the size for `Memo.put`. It gets the result, followed by the function's arguments.
+    """
+
+    def decorate(function: Callable[_Arguments, _Result]) -> Callable[_Arguments, _Result]:
+        memo: Memo[Hashable, _Result] = Memo(name, capacity, entry_limit=entry_limit)
+        get = memo.get
+
+        @functools.wraps(function)
+        def remembering(*arguments: _Arguments.args, **keywords: _Arguments.kwargs) -> _Result:
+            key = (*arguments, _MISSING, *keywords.items()) if keywords else arguments
+            result: _Result = get(key, _MISSING)
+            if result is _MISSING:
+                result = function(*arguments, **keywords)
+                memo.put(key, result, None if size is None else size(result, *arguments, **keywords))
+            return result
+
+        return remembering
+
+    return decorate
+
+
+def size_of(*values: object, limit: int = 1 << 62) -> int:
+    """Return the bytes of the values and of what they refer to. Counting stops once it exceeds `limit`."""
+    total = 0
+    pending: list[Any] = list(values)
+    seen: set[int] = set()
+    for value in pending:
+        kind = type(value)
+        if kind in _WITHOUT_PARTS:
+            total += value.__sizeof__()
+        elif value is None or kind is bool:
+            continue
+        elif kind is tuple:
+            total += 40 + 8 * len(value)
+            pending += value
+        elif not isinstance(value, _PERMANENT) and id(value) not in seen:
+            seen.add(id(value))
+            total += getsizeof(value)
+            if kind is dict:
+                pending += value
+                pending += value.values()
+            elif kind is FunctionType:
+                pending += value.__closure__ or ()
+            else:
+                parts = gc.get_referents(value)
+                total += 8 * len(parts)  # getsizeof omits the attributes of an instance
+                pending += parts
+        if total > limit:
+            break
+    return total
 
 
 def content_key(value: Any) -> bytes | None:
-    """Return the key of a JSON value, or None if its encoding does not identify it."""
+    """
+    Return the key of a JSON value, or None if its encoding does not identify it.
+
+    It is the complete encoded value, not a digest, so different values cannot collide.
+    """
     try:
         key = orjson.dumps(value)
     except orjson.JSONEncodeError:
@@ -27,29 +214,3 @@ def content_key(value: Any) -> bytes | None:
 def trimmed(encoded: bytes) -> bytes:
     """Return a copy to keep, because orjson's results have spare capacity."""
     return bytes(memoryview(encoded))
-
-
-class Memo(Generic[_Result]):
-    """Results by key. It is emptied when its entries exceed `capacity` bytes. Worker threads may share it."""
-
-    __slots__ = ("_capacity", "_results", "_size")
-
-    def __init__(self, capacity: int = 512 << 10) -> None:
-        self._capacity, self._size = capacity, 0
-        self._results: dict[bytes | None, _Result] = {}
-
-    def __len__(self) -> int:
-        return len(self._results)
-
-    def get(self, key: bytes | None) -> _Result | None:
-        """Return the remembered result, which is shared and must not be modified."""
-        return self._results.get(key)
-
-    def put(self, key: bytes | None, result: _Result, size: int = 0) -> _Result:
-        """Remember and return the result. Pass its `size` in bytes if it can be much larger than the key."""
-        if key is not None and len(key) + size <= ENTRY_LIMIT:
-            if self._size >= self._capacity:
-                self._results, self._size = {}, 0
-            self._size += len(key) + size + _ENTRY_OVERHEAD
-            self._results[trimmed(key)] = result
-        return result

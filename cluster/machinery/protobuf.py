@@ -17,7 +17,7 @@ import orjson
 
 from cluster.machinery import json_document, messages, timestamps
 from cluster.machinery.json_document import DEPTH_LIMIT
-from cluster.machinery.memo import Memo, content_key, trimmed
+from cluster.machinery.memo import KIB, Memo, content_key, trimmed
 from cluster.machinery.messages import MessageField
 from cluster.machinery.objects import Object
 
@@ -32,7 +32,7 @@ _OWN_JSON_FORM = frozenset(
 _UNIONS = "apiextensions.v1.JSONSchemaPropsOr"
 _POD_SPEC = "core.v1.PodSpec"
 _ABSENT: Any = object()
-_pod_specs: Memo[bytes] = Memo()
+_pod_specs: Memo[bytes, bytes] = Memo("protobuf_pod_specs", 512 * KIB)
 
 
 class ProtobufError(ValueError):
@@ -138,7 +138,7 @@ def _pod_spec(data: bytes, depth: int) -> Object:
     else:
         spec = decode_message(_POD_SPEC, data, depth=depth)
         if encoded := content_key(spec):
-            _pod_specs.put(data, trimmed(encoded), len(encoded))
+            _pod_specs.put(data, trimmed(encoded))
     return spec
 
 

@@ -19,7 +19,7 @@ from cluster.machinery import quantity, timestamps
 from cluster.machinery.given_empty import GivenEmpty
 from cluster.machinery.go_compat.go_structs import embedding, string_type
 from cluster.machinery.json_document import go_kind
-from cluster.machinery.memo import Memo, content_key, trimmed
+from cluster.machinery.memo import KIB, Memo, content_key, trimmed
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import ALWAYS, NONNULL, NONZERO, Field, Shape, zero_value
 from cluster.machinery.status_errors import shortened
@@ -34,7 +34,7 @@ _LONG_FORM = 1e21
 """The magnitude from which Go uses exponent notation."""
 _ERROR_LIMIT = 100
 """The maximum number of strict decoding errors per object, as upstream."""
-_canonical_specs: Memo[bytes] = Memo()
+_canonical_specs: Memo[bytes | None, bytes] = Memo("canonical_pod_specs", 512 * KIB)
 """The canonical form of Pod specs that had no errors. It is empty if the spec was already canonical."""
 
 Place = tuple["Place", "str | int", "str | Shape"] | None
@@ -208,7 +208,7 @@ def _pod_spec(shape: Shape, spec: Object, place: Place, errors: _StrictErrors) -
     if key and reported == (len(errors), len(errors.empty)) and len(errors) < _ERROR_LIMIT:
         canonical = orjson.dumps(spec)
         kept = b"" if canonical == key else trimmed(canonical)
-        _canonical_specs.put(key, kept, len(kept))
+        _canonical_specs.put(key, kept)
     return spec
 
 

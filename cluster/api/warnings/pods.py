@@ -7,7 +7,7 @@ from cluster.api.warnings import node_labels
 from cluster.api.warnings.addresses import of_address
 from cluster.api.warnings.mounted_paths import overlapping
 from cluster.machinery.field_errors import quoted
-from cluster.machinery.memo import Memo
+from cluster.machinery.memo import KIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity
 
@@ -37,7 +37,7 @@ _REQUIRED, _PREFERRED = (
     "requiredDuringSchedulingIgnoredDuringExecution",
     "preferredDuringSchedulingIgnoredDuringExecution",
 )
-_specs_without_warnings: Memo[bool] = Memo()
+_specs_without_warnings: Memo[bytes | None, bool] = Memo("pod_specs_without_warnings", 512 * KIB)
 
 
 def of_pods(path: str, metadata: Object, spec: Object) -> list[str]:

@@ -9,13 +9,13 @@ from typing import Any
 
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.go_compat.go_printing import format_go_value
-from cluster.machinery.memo import Memo, content_key
+from cluster.machinery.memo import KIB, Memo, content_key
 from cluster.machinery.objects import Object
 from cluster.machinery.server_side_apply import field_sets
 from cluster.machinery.shapes import Shape, Shaped
 from cluster.machinery.status_errors import ApiError
 
-_typed_specs: Memo[bool] = Memo()
+_typed_specs: Memo[bytes | None, bool] = Memo("well_typed_pod_specs", 512 * KIB)
 
 
 def require_typed(resource: Shaped, applied: Object) -> None:

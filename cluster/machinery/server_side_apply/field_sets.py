@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from cluster.machinery.field_errors import quoted
-from cluster.machinery.memo import Memo, content_key
+from cluster.machinery.memo import KIB, MIB, Memo, content_key
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import ANY, Shape
 
@@ -23,9 +23,9 @@ Node = dict[str, Any] | None
 MEMBER = "."
 _LEAF: FieldSet = {}
 _MISSING: Any = object()
-_sorted_sets: Memo[bool] = Memo()
-_applied_specs: Memo[FieldSet] = Memo(128 << 10)
-_created_specs: Memo[Node] = Memo(128 << 10)
+_sorted_sets: Memo[bytes | None, bool] = Memo("sorted_field_sets", 512 * KIB)
+_applied_specs: Memo[bytes | None, FieldSet] = Memo("applied_pod_spec_fields", 2 * MIB, entry_limit=512 * KIB)
+_created_specs: Memo[bytes | None, Node] = Memo("created_pod_spec_fields", 2 * MIB, entry_limit=512 * KIB)
 
 
 def parse(fields: Any) -> FieldSet:
@@ -249,7 +249,12 @@ def field_set(shape: Shape, value: Any) -> FieldSet:
     if not shape.repeats:
         return _field_set(shape, value)
     key = content_key(value)
-    return _applied_specs.get(key) or _applied_specs.put(key, _field_set(shape, value))
+    return _applied_specs.get(key) or _applied_specs.put(key, _field_set(shape, value), _size_with_fields(key))
+
+
+def _size_with_fields(key: bytes | None) -> int:
+    """Estimate the bytes of a spec's key and field set. Measuring the set would take longer than computing it."""
+    return 0 if key is None else 3 * len(key) + 80 * key.count(b":") + 300 * key.count(b"{") + 80 * key.count(b",")
 
 
 def _field_set(shape: Shape, value: Any) -> FieldSet:
@@ -383,7 +388,7 @@ def created(shape: Shape, new: Object, left_out: FieldSet, prefixes: FieldSet) -
 
 def _created_pod_spec(shape: Shape, zero: Object, spec: Any) -> Node:
     key = content_key(spec)
-    return _created_specs.get(key) or _created_specs.put(key, _created_part(shape, zero, spec))
+    return _created_specs.get(key) or _created_specs.put(key, _created_part(shape, zero, spec), _size_with_fields(key))
 
 
 def _created_part(shape: Shape, zero: Any, value: Any) -> Node:

@@ -6,12 +6,12 @@ Source: structured-merge-diff, typed (merge.go), which also defines the order of
 
 from typing import Any
 
-from cluster.machinery.memo import Memo, content_key
+from cluster.machinery.memo import KIB, Memo, content_key
 from cluster.machinery.objects import Object
 from cluster.machinery.server_side_apply import field_sets
 from cluster.machinery.shapes import Shape
 
-_already_applied: Memo[bool] = Memo()
+_already_applied: Memo[bytes | None, bool] = Memo("already_applied_pod_specs", 512 * KIB)
 
 
 def merge(shape: Shape, live: Object, applied: Object) -> Object:

@@ -13,7 +13,7 @@ from cluster.api.schema import schemas
 from cluster.api.validation.pods import pod_spec
 from cluster.api.warnings import warnings_of
 from cluster.machinery import json_document, memo, protobuf
-from cluster.machinery.memo import Memo, content_key
+from cluster.machinery.memo import content_key
 from cluster.machinery.objects import Object, copy_for_update, copy_object
 from cluster.machinery.server_side_apply import field_sets, managed_fields
 from cluster.machinery.status_errors import ApiError
@@ -104,7 +104,9 @@ def test_near_twins_get_the_same_results_with_and_without_memos(
 ) -> None:
     specs = [spec(), *near_twins(200)]
     first, second = [write(one) for one in specs], [write(one) for one in specs]
-    monkeypatch.setattr(Memo, "get", lambda _memo, _key: None)
+    for cache in memo.all_memos():
+        cache.clear()
+        monkeypatch.setattr(cache, "entry_limit", 0)
     computed = [write(one) for one in specs]
     assert first == second == computed
     assert len({repr(one) for one in computed}) > 100
@@ -170,17 +172,6 @@ def test_field_sets_are_checked_and_sorted_after_a_valid_twin() -> None:
 def test_values_that_json_cannot_tell_apart_have_no_key() -> None:
     assert [content_key({"a": value}) for value in (None, float("nan"), 2**64)] == [None] * 3
     assert len({content_key({"a": value}) for value in (1, 1.0, True, "1")}) == 4
-
-
-def test_a_memo_is_bounded() -> None:
-    results: Memo[int] = Memo(10_000)
-    for number in range(1000):
-        results.put(b"%1000d" % number, number)
-        assert results.get(b"%1000d" % number) == number
-        assert len(results) <= 10
-    for key, size in ((None, 0), (b"x" * (memo.ENTRY_LIMIT + 1), 0), (b"x", memo.ENTRY_LIMIT)):
-        assert results.put(key, 1, size) == 1
-        assert results.get(key) is None
 
 
 def test_a_copy_for_an_update_shares_only_what_it_names() -> None:

@@ -21,7 +21,7 @@ from cluster.api.validation.resource_amounts import validate_pod_resources, vali
 from cluster.api.validation.rules import Errors, ip_address, listed, mapping, named, one_of, text
 from cluster.api.validation.storage.volumes import validate_volumes
 from cluster.machinery import field_errors, names
-from cluster.machinery.memo import Memo
+from cluster.machinery.memo import KIB, Memo
 from cluster.machinery.objects import Object
 
 RESTART_POLICIES = ("Always", "OnFailure", "Never")
@@ -29,8 +29,8 @@ DNS_POLICIES = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
 _SERVERS_LIMIT, _SEARCH_LIMIT, _SEARCH_CHARACTERS = 3, 32, 2048
 _HOSTNAME_LIMIT = 64
 _OWN_USERS = "when `hostUsers` is false"
-_valid_in_pods: Memo[bool] = Memo()
-_valid_in_templates: Memo[bool] = Memo()
+_valid_in_pods: Memo[bytes | None, bool] = Memo("valid_pod_specs", 512 * KIB)
+_valid_in_templates: Memo[bytes | None, bool] = Memo("valid_template_specs", 512 * KIB)
 
 
 def validate_template_metadata(path: str, template: Object) -> Errors:
