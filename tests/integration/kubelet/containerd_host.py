@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.kubelet.resources.cgroups import remove_tree
 from cluster.kubelet.volumes.mounts import mounts_below
 from tests.fakes.oci_images import busybox_image, pause_image
 from tests.waiting import TIMEOUT
@@ -53,29 +54,61 @@ class ContainerdHost:
     def endpoint(self) -> str:
         return f"unix://{self.directory}/c.sock"
 
+    @property
+    def cgroup_root(self) -> str:
+        """A name for a cgroup that is removed together with this containerd."""
+        return f"/{self.directory.name}"
+
+    @property
+    def gateway(self) -> str:
+        """The address of this machine on the Pod network."""
+        return f"{_network()}.1"
+
+    def create_bridge(self) -> None:
+        """Give this machine the gateway address now. Otherwise the CNI plugin does that for the first Pod."""
+        for command in (f"link add {_bridge()} type bridge", f"address add {self.gateway}/24 dev {_bridge()}"):
+            subprocess.run(["ip", *command.split()], check=True)
+        subprocess.run(["ip", "link", "set", _bridge(), "up"], check=True)
+
+    def import_image(self, image: bytes) -> None:
+        """Import an OCI archive."""
+        archive = self.directory / "image.tar"
+        archive.write_bytes(image)
+        _import(self.directory, archive)
+
+
+def _bridge() -> str:
+    return f"ht{os.getpid() % 100000}"
+
+
+def _network() -> str:
+    """Return the first three bytes of the Pod network."""
+    return f"10.{240 + os.getpid() % 10}.{os.getpid() % 250}"
+
 
 @contextlib.contextmanager
-def running_containerd() -> Iterator[ContainerdHost]:
+def running_containerd(shared_mounts: bool = False) -> Iterator[ContainerdHost]:
+    """With `shared_mounts`, mounts in the host's directory propagate to and from mount namespaces created later."""
     # On a real file system: overlay on overlay fails, and /tmp may be one.
     _remove_remains()
     subprocess.run(["sh", "-c", _OWN_MOUNT], check=False, capture_output=True)
     directory = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}{os.getpid()}-", dir="/var/tmp"))
-    bridge = f"ht{os.getpid() % 100000}"
-    _configure(directory, bridge)
+    if shared_mounts:
+        subprocess.run(["mount", "--bind", "--make-private", directory, directory], check=True)
+        subprocess.run(["mount", "--make-shared", directory], check=True)
+    _configure(directory)
     host = ContainerdHost(directory, _start(directory))
     try:
-        for number, image in enumerate((pause_image(), busybox_image(SHELL_IMAGE))):
-            archive = directory / f"{number}.tar"
-            archive.write_bytes(image)
-            _import(directory, archive)
+        host.import_image(pause_image())
+        host.import_image(busybox_image(SHELL_IMAGE))
         yield host
     finally:
         # Shims outlive containerd, so remove the pods while it still runs.
         command = [sys.executable, "-m", "tests.integration.kubelet.remove_pods", f"unix://{directory}/c.sock"]
-        subprocess.run(command, cwd=Path(__file__).parents[3], check=False, capture_output=True, timeout=30)
+        subprocess.run(command, cwd=Path(__file__).parents[3], check=False, capture_output=True, timeout=120)
         host.process.send_signal(signal.SIGTERM)
         host.process.wait(60)
-        subprocess.run(["ip", "link", "delete", bridge], check=False, capture_output=True)
+        subprocess.run(["ip", "link", "delete", _bridge()], check=False, capture_output=True)
         _remove_files(directory)
 
 
@@ -83,6 +116,8 @@ def _remove_files(directory: Path) -> None:
     for mount_point in mounts_below(directory):
         subprocess.run(["umount", mount_point], check=False, capture_output=True)
     _remove_cgroups(directory / "kubelet" / "pods")
+    for group in glob.glob(f"/sys/fs/cgroup/*/{directory.name}") + glob.glob(f"/sys/fs/cgroup/{directory.name}"):
+        remove_tree(Path(group))
     shutil.rmtree(directory, ignore_errors=True)
 
 
@@ -108,8 +143,8 @@ def _remove_cgroups(pods: Path) -> None:
                 Path(group).rmdir()
 
 
-def _configure(directory: Path, bridge: str) -> None:
-    subnet = f"10.{240 + os.getpid() % 10}.{os.getpid() % 250}.0/24"
+def _configure(directory: Path) -> None:
+    subnet = f"{_network()}.0/24"
     (directory / "cni").mkdir()
     (directory / "cni" / "10-test.conflist").write_text(
         json.dumps(
@@ -119,7 +154,7 @@ def _configure(directory: Path, bridge: str) -> None:
                 "plugins": [
                     {
                         "type": "bridge",
-                        "bridge": bridge,
+                        "bridge": _bridge(),
                         "isGateway": True,
                         "ipam": {
                             "type": "host-local",

@@ -42,6 +42,15 @@ users: [{{name: test, user: {{token: {token}}}}}]
 Predicate = Callable[[Object], Any]
 
 
+def pod_on_node(node_name: str, spec: str | Mapping[str, Any], **metadata: Any) -> Object:
+    """Return a Pod that is bound to the node. `spec` may be YAML. Containers without an image get the shell image."""
+    body: dict[str, Any] = dict(yaml.safe_load(spec) if isinstance(spec, str) else spec)
+    for container in [*body.get("initContainers", ()), *body["containers"]]:
+        container.setdefault("image", SHELL_IMAGE)
+    defaults = {"nodeName": node_name, "automountServiceAccountToken": False, "terminationGracePeriodSeconds": 1}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {**defaults, **body}}
+
+
 @dataclass
 class NodeUnderTest:
     client: ApiClient
@@ -52,16 +61,7 @@ class NodeUnderTest:
     url: str = field(default="")
 
     async def create(self, name: str, spec: str | Mapping[str, Any], **metadata: Any) -> Object:
-        """A pod bound to this node; `spec` is YAML. Containers without an image get the shell's."""
-        body: dict[str, Any] = dict(yaml.safe_load(spec) if isinstance(spec, str) else spec)
-        for container in [*body.get("initContainers", ()), *body["containers"]]:
-            container.setdefault("image", SHELL_IMAGE)
-        defaults = {
-            "nodeName": self.kubelet.settings.node_name,
-            "automountServiceAccountToken": False,
-            "terminationGracePeriodSeconds": 1,
-        }
-        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, **metadata}, "spec": {**defaults, **body}}
+        pod = pod_on_node(self.kubelet.settings.node_name, spec, name=name, **metadata)
         return await self.client.create(resources.PODS, pod, namespace=self.namespace)
 
     async def get(self, name: str) -> Object:
