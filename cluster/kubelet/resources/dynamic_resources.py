@@ -144,9 +144,8 @@ class DynamicResources:
         finally:
             for task in (withdrawing, *self._withdrawals.values()):
                 task.cancel()
-            for drivers in self._drivers.values():
-                for driver in drivers:
-                    await driver.close()
+            for driver in [driver for drivers in self._drivers.values() for driver in drivers]:
+                await driver.close()
 
     async def _release_quietly(self, uid: str) -> None:
         try:

@@ -67,11 +67,13 @@ class VolumeStatistics:
     async def of_pods(self, pods: Iterable[Object]) -> dict[str, list[Object]]:
         """stats.k8s.io's VolumeStats by uid."""
         found: dict[str, list[Object]] = {}
+        # A copy, because pods and volumes come and go during the measurement.
+        wanted = [(pod, dict(self._volumes_of(uid_of(pod)))) for pod in pods]
         async with self._lock:
             seen: set[Path] = set()
-            for pod in pods:
+            for pod, volumes in wanted:
                 entries = found[uid_of(pod)] = []
-                for name, volume in self._volumes_of(uid_of(pod)).items():
+                for name, volume in volumes.items():
                     if volume.is_measured:
                         seen.add(volume.path)
                         if (measured := await self._fresh(volume)) is not None:
