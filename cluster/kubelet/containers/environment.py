@@ -15,6 +15,7 @@ from types import MappingProxyType
 from cluster.kubelet.pods.accessors import find_container
 from cluster.kubelet.resources.requests_and_limits import limits_of, parse_amount, requests_of
 from cluster.kubelet.size_budget import MEBIBYTE, SizeBudget
+from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 
 MAX_EXPANDED = 6 * MEBIBYTE
@@ -108,12 +109,8 @@ def field_value(pod: Object, path: str, facts: PodFacts) -> str:
 
 
 def format_map(values: Mapping[str, str]) -> str:
-    """Format a map as sorted `key="value"` lines, escaping quotes and newlines."""
-    lines = []
-    for key in sorted(values):
-        escaped = values[key].replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\t", "\\t")
-        lines.append(f'{key}="{escaped}"')
-    return "\n".join(lines)
+    """Format a map as sorted `key="value"` lines."""
+    return "\n".join(f"{key}={quoted(values[key])}" for key in sorted(values))
 
 
 def resource_value(pod: Object, reference: Mapping[str, str], container: Object, facts: PodFacts) -> str:

@@ -8,10 +8,12 @@ are symlinks through `..data`. Programs rely on this layout, which matches upstr
 import contextlib
 import os
 import tempfile
-from collections.abc import Mapping
+import time
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster.kubelet.volumes.ownership import apply_fs_group
 from cluster.process.file_trees import discard_tree
 
 MAX_PATH_DEPTH = 100
@@ -39,14 +41,17 @@ def write_files(target: Path, files: Mapping[str, FileContent], group: int | Non
             raise ValueError(f"file name {name[:100]!r}... has more than {MAX_PATH_DEPTH} path components")
     current = target / DATA
     if current.exists() and _has_files(current, files):
+        _link_names(target, files)  # an earlier write may have been interrupted
         return False
     target.mkdir(parents=True, exist_ok=True)
-    fresh = Path(tempfile.mkdtemp(prefix="..", dir=target))
+    fresh = Path(tempfile.mkdtemp(prefix=time.strftime("..%Y_%m_%d_%H_%M_%S.", time.gmtime()), dir=target))
     try:
         # mkdtemp uses mode 0700, but other users must be able to read the files.
         fresh.chmod(0o755)
         for name, content in files.items():
-            _write_one(fresh, name, content, group)
+            _write_one(fresh, name, content)
+        if group is not None:
+            apply_fs_group(fresh, group, read_only=True)
         old = os.readlink(current) if current.is_symlink() else None
         temporary = target / _NEW_DATA
         temporary.unlink(missing_ok=True)
@@ -61,15 +66,29 @@ def write_files(target: Path, files: Mapping[str, FileContent], group: int | Non
     return True
 
 
-def _write_one(root: Path, name: str, content: FileContent, group: int | None) -> None:
+def make_mount_points(target: Path, paths: Iterable[str]) -> None:
+    """
+    Create directories for the mounts inside a volume, which the runtime cannot do in a read-only mount.
+
+    They are beside `..data`, so updates leave them in place, and they hide a file of the same name. Blocking. Raises
+    OSError.
+    """
+    for path in paths:
+        directory = target
+        for part in Path(path).parts:
+            directory /= part
+            if directory.is_symlink() or directory.name in (DATA, _NEW_DATA):
+                break  # containers may already use the link
+            directory.mkdir(0o755, exist_ok=True)
+
+
+def _write_one(root: Path, name: str, content: FileContent) -> None:
     path = root / name
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(content.data)
-    path.chmod(content.mode | 0o040 if group is not None else content.mode)
-    if group is not None or content.uid >= 0:
-        os.chown(path, content.uid, -1 if group is None else group)
-    if group is not None:
-        os.chown(root, -1, group)
+    path.chmod(content.mode)
+    if content.uid >= 0:
+        os.chown(path, content.uid, -1)
 
 
 def _has_files(current: Path, files: Mapping[str, FileContent]) -> bool:

@@ -1,6 +1,7 @@
 """emptyDir volumes on the node's disk, in memory or in huge pages. Source: upstream pkg/volume/emptydir."""
 
 import os
+import stat
 from pathlib import Path
 
 from cluster.api import quota
@@ -40,21 +41,36 @@ def huge_page_size(pod: Object, medium: str) -> int:
     return sizes.pop()
 
 
-def make_empty_dir(path: Path, pod: Object, source: Object, group: int | None, allocatable: int) -> None:
-    """Create the volume. `allocatable` is the node's memory. Blocking. Raises VolumeError, OSError or ValueError."""
+def make_empty_dir(path: Path, ready: Path, pod: Object, source: Object, group: int | None, allocatable: int) -> None:
+    """
+    Create the volume. Blocking. Raises VolumeError, OSError or ValueError.
+
+    Args:
+        ready: a file that records that the mode and group were set. Containers may change them afterwards.
+        allocatable: the node's memory.
+    """
     medium = source.get("medium") or ""
-    is_new = not path.exists()
-    if os.path.ismount(path) or not medium:
-        path.mkdir(parents=True, exist_ok=True)
-    elif medium == "Memory":
-        path.mkdir(parents=True, exist_ok=True)
-        mount_tmpfs(path, memory_size(pod, source, allocatable))
-    elif is_new or not any(path.iterdir()):  # an older kubelet used the disk, and a mount would hide the files
-        if medium.partition("-")[0] != _HUGE_PAGES:
-            raise VolumeError(f'unknown storage medium "{medium}"')
-        options = (f"pagesize={huge_page_size(pod, medium)}",)
-        path.mkdir(parents=True, exist_ok=True)
-        mount_host(HostMount("hugetlbfs", "nodev", options), path)
-    path.chmod(0o777 if group is None else 0o2777)
+    if not path.exists():
+        ready.unlink(missing_ok=True)
+        path.mkdir(parents=True)
+    # If there are files, an older kubelet used the disk, and a mount would hide them.
+    if medium and not os.path.ismount(path) and not any(path.iterdir()):
+        ready.unlink(missing_ok=True)
+        _mount(path, pod, source, allocatable)
+    if ready.exists():
+        return
     if group is not None:
         os.chown(path, -1, group)
+    path.chmod(0o777 | path.stat().st_mode & stat.S_ISVTX | (0 if group is None else stat.S_ISGID))
+    ready.parent.mkdir(parents=True, exist_ok=True)
+    ready.touch()
+
+
+def _mount(path: Path, pod: Object, source: Object, allocatable: int) -> None:
+    medium = source["medium"]
+    if medium == "Memory":
+        mount_tmpfs(path, memory_size(pod, source, allocatable))
+    elif medium.partition("-")[0] == _HUGE_PAGES:
+        mount_host(HostMount("hugetlbfs", "nodev", (f"pagesize={huge_page_size(pod, medium)}",)), path)
+    else:
+        raise VolumeError(f'unknown storage medium "{medium}"')

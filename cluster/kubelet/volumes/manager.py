@@ -7,10 +7,8 @@ The layout matches upstream: <root>/pods/<uid>/volumes/kubernetes.io~<kind>/<nam
 import asyncio
 import dataclasses
 import logging
-import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 from cluster.api import resources
 from cluster.api.storage.cloud_volumes import inline_volume_as_csi
@@ -22,13 +20,19 @@ from cluster.kubelet.pods.accessors import uid_of, used_volumes
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
 from cluster.kubelet.size_budget import SizeBudget
 from cluster.kubelet.volumes import nfs
-from cluster.kubelet.volumes.atomic_writer import write_files
+from cluster.kubelet.volumes.atomic_writer import FileContent, make_mount_points, write_files
 from cluster.kubelet.volumes.claims import BoundVolume, ClaimError, bound_volume, check_node_affinity, claim_name
 from cluster.kubelet.volumes.empty_dirs import make_empty_dir
 from cluster.kubelet.volumes.host_paths import check_host_path
-from cluster.kubelet.volumes.mounts import mount_tmpfs, mounts_below, remove_mount_points, unmount
+from cluster.kubelet.volumes.mounts import mounts_below, remove_mount_points, unmount
 from cluster.kubelet.volumes.persistent import LOCAL, PersistentVolumes
-from cluster.kubelet.volumes.projections import FileSources, files_budget, has_projected_files, volume_files
+from cluster.kubelet.volumes.projections import (
+    FileSources,
+    files_budget,
+    has_projected_files,
+    nested_mount_points,
+    volume_files,
+)
 from cluster.kubelet.volumes.volume import MountError, NodeFull, Volume, VolumeError, Warn
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import run_uninterrupted
@@ -181,9 +185,10 @@ class Volumes:
         if kind is None:
             raise VolumeError(f"volume source {', '.join(k for k in volume if k != 'name')} is not supported here")
         path = self.pod_dir(uid_of(pod)) / "volumes" / f"kubernetes.io~{_KINDS[kind]}" / volume["name"]
+        ready = self.pod_dir(uid_of(pod)) / "plugins/kubernetes.io~empty-dir" / volume["name"] / "ready"
+        memory = facts.node_allocatable.get("memory", 0)
         if kind == "emptyDir":
-            memory = facts.node_allocatable.get("memory", 0)
-            await asyncio.to_thread(make_empty_dir, path, pod, volume["emptyDir"], group, memory)
+            await asyncio.to_thread(make_empty_dir, path, ready, pod, volume["emptyDir"], group, memory)
             return Volume(path, is_own_disk=bool(volume["emptyDir"].get("medium")))
         tokens = await self._tokens(pod, volume)
         namespace = pod["metadata"]["namespace"]
@@ -195,8 +200,10 @@ class Volumes:
             budget=budget,
         )
         files = volume_files(pod, volume, sources)
-        secret = kind == "secret" or bool(tokens)
-        await asyncio.to_thread(_write_volume, path, files, group, secret)
+        mount_points = nested_mount_points(pod, volume["name"], files, budget)
+        medium = {} if kind == "configMap" else {"medium": "Memory"}
+        await asyncio.to_thread(make_empty_dir, path, ready, pod, medium, group, memory)
+        await asyncio.to_thread(_write_volume, path, mount_points, files, group)
         return Volume(path, read_only=True)
 
     async def _check_access(self, pod: Object, bound: BoundVolume) -> None:
@@ -254,8 +261,6 @@ def _remove(root: Path) -> None:
     remove_tree(root)
 
 
-def _write_volume(path: Path, files: Mapping[str, Any], group: int | None, in_memory: bool) -> None:
-    if in_memory and not os.path.ismount(path):
-        path.mkdir(parents=True, exist_ok=True)
-        mount_tmpfs(path)
+def _write_volume(path: Path, mount_points: Sequence[str], files: Mapping[str, FileContent], group: int | None) -> None:
+    make_mount_points(path, mount_points)
     write_files(path, files, group)

@@ -1,13 +1,15 @@
 """Compute the files of ConfigMap, Secret, downward API and projected volumes. No I/O."""
 
 import base64
-from collections.abc import Callable, Mapping
+import posixpath
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from cluster.kubelet.containers.environment import Lookup, MissingReference, PodFacts, field_value, resource_value
 from cluster.kubelet.pods.accessors import all_containers
 from cluster.kubelet.size_budget import MEBIBYTE, SizeBudget
 from cluster.kubelet.volumes.atomic_writer import FileContent
+from cluster.kubelet.volumes.sub_paths import MAX_PATH_LENGTH
 from cluster.machinery.objects import Object
 
 DEFAULT_MODE = 0o644
@@ -53,6 +55,34 @@ def volume_files(pod: Object, volume: Object, sources: FileSources) -> dict[str,
     return files
 
 
+def nested_mount_points(pod: Object, name: str, files: Collection[str], budget: SizeBudget) -> list[str]:
+    """
+    Return the paths in a volume at which containers mount other volumes. Raises TooLarge.
+
+    A subPath mount on one of the volume's `files` replaces that file, and needs no directory.
+    """
+    points = set()
+    for container in all_containers(pod):
+        given = container.spec.get("volumeMounts") or ()
+        if not any(mount["name"] == name for mount in given):
+            continue
+        mounts = {_absolute(m["mountPath"]): m for m in given if len(m["mountPath"]) <= MAX_PATH_LENGTH}
+        for path, mount in mounts.items():
+            outer = path.rpartition("/")[0]
+            while outer and outer not in mounts:
+                outer = outer.rpartition("/")[0]
+            point = path[len(outer) + 1 :]
+            replaces_file = point in files and (mount.get("subPath") or mount.get("subPathExpr"))
+            if outer and mounts[outer]["name"] == name and not replaces_file:
+                budget.spend((point.count("/") + 1) * FILE_OVERHEAD)
+                points.add(point)
+    return sorted(points)
+
+
+def _absolute(mount_path: str) -> str:
+    return posixpath.normpath(f"/{mount_path.lstrip('/')}")
+
+
 def has_projected_files(volume: Object) -> bool:
     return any(volume.get(kind) is not None for kind in ("configMap", "secret", "downwardAPI", "projected"))
 
@@ -62,10 +92,12 @@ def _projection(pod: Object, part: Object, mode: int, sources: FileSources) -> d
         return _config_map(source, source["name"], mode, sources)
     if source := part.get("secret"):
         return _secret(source, source["name"], mode, sources)
-    if source := part.get("downwardAPI"):
+    if (source := part.get("downwardAPI")) is not None:
         return _downward(pod, source, mode, sources)
     if source := part.get("serviceAccountToken"):
         return {source["path"]: _token_file(pod, sources.token(source), mode)}
+    if not any(part.values()):
+        return {}
     raise MissingReference(f"projected volume source is not supported on this node: {', '.join(part)}")
 
 

@@ -44,7 +44,7 @@ def test_huge_page_size_follows_the_requests():
 def test_unusable_medium_does_not_fall_back_to_the_disk(tmp_path, medium, why):
     for _ in range(2):
         with pytest.raises(VolumeError, match=why):
-            make_empty_dir(tmp_path / "volume", pod({}), {"medium": medium}, None, MIB)
+            make_empty_dir(tmp_path / "volume", tmp_path / "ready", pod({}), {"medium": medium}, None, MIB)
 
 
 def test_sub_path_expression_needs_its_variables(tmp_path):
