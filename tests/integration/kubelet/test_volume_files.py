@@ -36,9 +36,14 @@ async def test_mounts_inside_read_only_volumes_survive_updates(node):
     keys = [f"/{name}/nested/tls/key" for name in outer]
     assert await node.run("pod", ["cat", *keys]) == (0, "private" * 4)
     await node.client.patch(resources.CONFIG_MAPS, "app", {"data": {"conf": "2"}}, namespace=node.namespace)
-    await until_equal(lambda: node.run("pod", ["cat", "/config/conf", "/projected/conf"]), (0, "22"))
+
+    async def refreshed():
+        await node.worker("pod").refresh_volumes()
+        return await node.run("pod", ["cat", "/config/conf", "/projected/conf"])
+
+    await until_equal(refreshed, (0, "22"))
     assert await node.run("pod", ["cat", *keys]) == (0, "private" * 4)
-    assert await node.run("pod", ["busybox", "touch", "/config/nested/tls/deeper/file"]) == (0, "")
+    assert await node.run("pod", ["touch", "/config/nested/tls/deeper/file"]) == (0, "")
 
 
 async def test_sub_path_replaces_a_file_of_a_config_map(node):
@@ -55,6 +60,6 @@ async def test_modes_and_groups_of_volumes(node):
     }
     mounts = [{"name": name, "mountPath": f"/{name}"} for name in SOURCES]
     await start(node, mounts, securityContext={"fsGroup": 2000}, initContainers=[init])
-    _, listing = await node.run("pod", ["busybox", "stat", "-c", "%a %g", *(f"/{name}" for name in SOURCES)])
+    _, listing = await node.run("pod", ["stat", "-c", "%a %g", *(f"/{name}" for name in SOURCES)])
     assert listing.splitlines() == [f"{mode} 2000" for mode in (2777, 3777, 3777, 3777, 750, 3777)]
     assert 'a="\\r\\x01é"' in (await node.run("pod", ["cat", "/downward/notes"]))[1]
