@@ -10,6 +10,7 @@ from pathlib import Path
 from aiohttp import web
 
 from cluster.api import resources
+from cluster.api.endpoint_slices import service_of
 from cluster.client.events import EventRecorder
 from cluster.client.health_server import HealthServer, serving
 from cluster.client.informer import Informer
@@ -28,14 +29,13 @@ from cluster.kube_proxy.pod_network.plan import Mode, pod_cidr
 from cluster.kube_proxy.proxy import HOST_PORTS, ServiceProxy
 from cluster.kube_proxy.rules import ProxySettings
 from cluster.kube_proxy.services import NodeContext, ProxiedService
-from cluster.kube_proxy.virtual_address import hold_virtual_address
+from cluster.kube_proxy.virtual_address import hold_virtual_address, is_only_master
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.net.node_prober import NodeProber, addresses_of_others
 from cluster.process.systemd import notify, notify_ready
 
 log = logging.getLogger(__name__)
 
-SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 ZONE_LABEL = "topology.kubernetes.io/zone"
 TO_BE_DELETED_TAINT = "ToBeDeletedByClusterAutoscaler"
 # systemd stops a unit that is not ready in time, and a host may boot while no apiserver is reachable.
@@ -81,7 +81,7 @@ class Informers:
         self.slices = Informer(client, resources.ENDPOINT_SLICES, share=True)
         self.nodes = Informer(client, resources.NODES, share=True)
         self.pods = Informer(client, resources.PODS, field_selector=f"spec.nodeName={node_name}")
-        self.slices.add_index("by-service", lambda obj: [str(_service_of(obj))])
+        self.slices.add_index("by-service", lambda obj: [str(service_of(obj))])
 
     def slices_of(self, key: Key) -> Iterable[Object]:
         return self.slices.by_index("by-service", str(key))
@@ -89,7 +89,7 @@ class Informers:
     def services_on(self, nodes: Collection[str]) -> set[Key]:
         """Return the Services with Pods on these nodes."""
         return {
-            _service_of(each)
+            service_of(each)
             for each in self.slices.list()
             if any(endpoint.get("nodeName") in nodes for endpoint in each.get("endpoints") or ())
         }
@@ -101,11 +101,11 @@ class Informers:
             proxy.touch(key_of(obj))
 
         def slice_changed(obj: Object) -> None:
-            proxy.touch(_service_of(obj))
+            proxy.touch(service_of(obj))
 
         def slice_updated(old: Object, new: Object) -> None:
-            proxy.touch(_service_of(old))
-            proxy.touch(_service_of(new))
+            proxy.touch(service_of(old))
+            proxy.touch(service_of(new))
 
         def pod_changed(obj: Object) -> None:
             if _has_host_ports(obj):
@@ -120,11 +120,6 @@ def _has_host_ports(pod: Object) -> bool:
     spec = pod.get("spec") or {}
     containers = (*(spec.get("containers") or ()), *(spec.get("initContainers") or ()))
     return any(port.get("hostPort") for container in containers for port in container.get("ports") or ())
-
-
-def _service_of(each: Object) -> Key:
-    metadata = each.get("metadata") or {}
-    return Key(metadata.get("namespace") or "", (metadata.get("labels") or {}).get(SERVICE_NAME_LABEL) or "")
 
 
 async def _metrics_are_open(_: web.BaseRequest) -> bool:
@@ -208,12 +203,14 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         tasks.create_task(events.run(), name="events")
         tasks.create_task(ports.run(), name="service health ports")
         if settings.virtual_address is not None:
-            tasks.create_task(
-                hold_virtual_address(
-                    settings.virtual_address, settings.kubeconfig, settings.local_apiserver, settings.node_name
-                ),
-                name="virtual address",
+            holding = hold_virtual_address(
+                settings.virtual_address,
+                settings.kubeconfig,
+                settings.local_apiserver,
+                settings.node_name,
+                partial(_is_only_master, settings, informers),
             )
+            tasks.create_task(holding, name="virtual address")
         if settings.pod_network is not Mode.NONE:
             tasks.create_task(_run_agent(agent, informers), name="pod network")
             tasks.create_task(policies.policies.run(), name="watch networkpolicies")
@@ -224,6 +221,11 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
             tasks.create_task(_run_proxy(proxy, informers), name="service proxy")
         tasks.create_task(_configure_conntrack(proxies[0]), name="connection tracking")
         await _announce(proxies)
+
+
+def _is_only_master(settings: KubeProxySettings, informers: Informers) -> bool:
+    apiservers = informers.slices_of(Key("default", "kubernetes"))
+    return is_only_master(settings.node_name, settings.node_addresses, informers.nodes.list(), apiservers)
 
 
 def _warn(events: EventRecorder, api_version: str, kind: str, obj: Object, reason: str, message: str) -> None:

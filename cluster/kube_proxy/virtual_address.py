@@ -7,13 +7,17 @@ address before another can acquire it. With gratuitous ARP, failover takes the L
 
 When a master or its apiserver shuts down gracefully, there is no gap. The master releases the Lease and keeps serving
 until another has announced the address. Both hold it for about a second, and either can serve requests.
+
+The only master of a cluster keeps the address without the Lease. No other host could take it, so releasing it would
+turn a slow API into an unreachable one.
 """
 
 import asyncio
 import contextlib
 import logging
 import random
-from dataclasses import replace
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass, replace
 
 from cluster.api import resources
 from cluster.client.kubeconfig import load_kubeconfig
@@ -31,6 +35,7 @@ from cluster.kube_proxy.announced_address import (
     put,
     remove,
 )
+from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.process.cancellation import propagate_cancellation
 from cluster.settings import CONTROL_PLANE_LABEL
@@ -64,17 +69,47 @@ def release(wanted: VirtualAddress) -> bool:
     return remove(wanted)
 
 
+def is_only_master(name: str, addresses: Collection[str], nodes: Iterable[Object], slices: Iterable[Object]) -> bool:
+    """
+    Return whether no other host can hold the address. `slices` are those of the Service default/kubernetes.
+
+    A master that is down still has its Node, and one that is joining is an endpoint before it has a Node.
+    """
+    masters = {
+        node["metadata"]["name"] for node in nodes if CONTROL_PLANE_LABEL in (node["metadata"].get("labels") or ())
+    }
+    endpoints = [endpoint for endpoint_slice in slices for endpoint in endpoint_slice.get("endpoints") or ()]
+    return masters == {name} and all(endpoint["addresses"][0] in addresses for endpoint in endpoints)
+
+
+@dataclass(slots=True)
+class _Claim:
+    """This master's claim on the address."""
+
+    address: VirtualAddress
+    identity: str
+    is_only_master: Callable[[], bool]
+    is_kept_without_lease: bool = False
+
+    def give_up(self) -> None:
+        """Release the address, unless no other master could take it."""
+        self.is_kept_without_lease = self.is_only_master()
+        if not self.is_kept_without_lease:
+            _drop(self.address)
+
+
 class _StoppingError(Exception):
     """The local apiserver is shutting down gracefully and serves for a few more seconds."""
 
 
-async def _acquire_and_announce(wanted: VirtualAddress, client: ApiClient) -> None:
+async def _acquire_and_announce(claim: _Claim, client: ApiClient) -> None:
     """
     Acquire and announce the address. Never returns; the caller releases the address.
 
-    Raises LeadershipLost, with the address already released, if the local apiserver fails, and _StoppingError if it
+    Raises LeadershipLost, with the address already given up, if the local apiserver fails, and _StoppingError if it
     shuts down gracefully.
     """
+    wanted, claim.is_kept_without_lease = claim.address, False
     take(wanted)
     log.info("acquired %s", wanted)
     async with asyncio.TaskGroup() as tasks:
@@ -83,8 +118,8 @@ async def _acquire_and_announce(wanted: VirtualAddress, client: ApiClient) -> No
         announcing.cancel()
     if stopping:
         raise _StoppingError
-    _drop(wanted)
-    raise LeadershipLost("the local apiserver is not ready: another master may have the address")
+    claim.give_up()
+    raise LeadershipLost("the local apiserver is not ready")
 
 
 def _drop(wanted: VirtualAddress) -> None:
@@ -92,31 +127,30 @@ def _drop(wanted: VirtualAddress) -> None:
         log.info("released %s", wanted)
 
 
-async def _compete(wanted: VirtualAddress, client: ApiClient, identity: str) -> None:
+async def _compete(claim: _Claim, client: ApiClient) -> None:
     """Run one election and hold the address while holding the Lease. Usually ends with LeadershipLost."""
-    elector = LeaderElector(client, namespace=LEASE_NAMESPACE, name=LEASE_NAME, identity=identity, settings=SETTINGS)
+    elector = LeaderElector(
+        client, namespace=LEASE_NAMESPACE, name=LEASE_NAME, identity=claim.identity, settings=SETTINGS
+    )
     try:
-        await elector.run(lambda: _acquire_and_announce(wanted, client))
+        await elector.run(lambda: _acquire_and_announce(claim, client))
     except _StoppingError:
-        await _hand_over(wanted, client, identity)
+        await _hand_over(claim, client)
         raise LeadershipLost("the local apiserver is shutting down") from None
     except asyncio.CancelledError:
-        await _hand_over(wanted, client, identity)
+        await _hand_over(claim, client)
         raise
     finally:
-        _drop(wanted)
+        claim.give_up()
 
 
-async def _hand_over(wanted: VirtualAddress, client: ApiClient, identity: str) -> None:
+async def _hand_over(claim: _Claim, client: ApiClient) -> None:
     """After releasing the Lease, wait until another master has acquired and announced the address."""
-    if not is_held(wanted):
+    if claim.is_only_master() or not is_held(claim.address):
         return
     with contextlib.suppress(ApiError, TimeoutError):  # no other master took over
         async with asyncio.timeout(HANDOVER):
-            masters = await client.list(resources.NODES, label_selector=CONTROL_PLANE_LABEL)
-            if {each["metadata"]["name"] for each in masters["items"]} == {identity}:
-                return
-            while await _holder(client) in ("", identity):  # noqa: ASYNC110  (polls another process)
+            while await _holder(client) in ("", claim.identity):  # noqa: ASYNC110  (polls another process)
                 await asyncio.sleep(0.1)
             await asyncio.sleep(PROPAGATION_DELAY)
 
@@ -175,28 +209,58 @@ async def _readiness_error(client: ApiClient) -> str:
     return ""
 
 
-async def hold_virtual_address(wanted: VirtualAddress, kubeconfig: str, server: str, identity: str) -> None:
+async def hold_virtual_address(
+    wanted: VirtualAddress, kubeconfig: str, server: str, identity: str, is_alone: Callable[[], bool] = lambda: False
+) -> None:
     """
     Compete for the address until cancelled.
 
     Args:
         server: URL of the apiserver on this host.
         identity: name of this node, as the Lease's holder.
+        is_alone: Returns whether this host is known to be the only master.
     """
     if release(wanted):
         log.warning("%s was left from an earlier run; removed", wanted)
+    claim = _Claim(wanted, identity, is_alone)
     # The apiserver certificate is valid for both the node name and 127.0.0.1, as with kubeadm.
     config = replace(load_kubeconfig(kubeconfig), servers=(server,))
     async with ApiClient(config, user_agent="kube-proxy/api-virtual-address", connections=2) as client:
-        while True:
-            try:
-                while await _readiness_error(client):  # noqa: ASYNC110  (another process's state)
-                    await asyncio.sleep(UNHEALTHY_PAUSE * (1 + random.random()))  # noqa: S311  (spreads load)
-                await propagate_cancellation(_compete(wanted, client, identity))  # releasing may fail
-            except LeadershipLost as lost:
-                log.info("another master may have %s: %s", wanted, lost)
-            except VirtualAddressError as error:
-                # Another master may succeed, and this node must keep serving Services.
-                log.error("%s", error)
-            # After losing the Lease, let the other masters try first.
-            await asyncio.sleep(SETTINGS.retry_period)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(_release_when_another_master_joins(claim))
+                await _compete_for_ever(claim, client)
+        finally:
+            if claim.is_kept_without_lease:
+                _try_to_drop(claim)
+
+
+async def _compete_for_ever(claim: _Claim, client: ApiClient) -> None:
+    while True:
+        try:
+            while await _readiness_error(client):  # noqa: ASYNC110  (another process's state)
+                await asyncio.sleep(UNHEALTHY_PAUSE * (1 + random.random()))  # noqa: S311  (spreads load)
+            await propagate_cancellation(_compete(claim, client))  # releasing may fail
+        except LeadershipLost as lost:
+            outcome = "the only master keeps" if claim.is_kept_without_lease else "another master may have"
+            log.info("%s %s: %s", outcome, claim.address, lost)
+        except VirtualAddressError as error:
+            # Another master may succeed, and this node must keep serving Services.
+            log.error("%s", error)
+        # After losing the Lease, let the other masters try first.
+        await asyncio.sleep(SETTINGS.retry_period)
+
+
+async def _release_when_another_master_joins(claim: _Claim) -> None:
+    while True:
+        await asyncio.sleep(SETTINGS.retry_period)
+        if claim.is_kept_without_lease and not claim.is_only_master():
+            _try_to_drop(claim)
+
+
+def _try_to_drop(claim: _Claim) -> None:
+    try:
+        _drop(claim.address)
+        claim.is_kept_without_lease = False
+    except VirtualAddressError as error:
+        log.error("%s", error)

@@ -1,4 +1,4 @@
-"""A stopping master waits for another master, if there is one, to take over the API virtual IP."""
+"""A master releases the API virtual IP only if another master can take it, and then waits for that one."""
 
 import asyncio
 import ipaddress
@@ -10,20 +10,28 @@ import pytest
 from cluster.api import resources
 from cluster.kube_proxy import virtual_address
 from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError
+from cluster.settings import CONTROL_PLANE_LABEL
+from tests.fakes import virtual_time
+from tests.fakes.memory_api import MemoryApi, MemoryClient
 
 WANTED = VirtualAddress(ipaddress.IPv4Interface("192.0.2.100/24"), "host0")
+SERVER = "https://127.0.0.1:1"
+
+
+@pytest.fixture
+def kubeconfig(tmp_path: Path) -> str:
+    file = tmp_path / "kubeconfig"
+    clusters = [{"name": "c", "cluster": {"server": SERVER}}]
+    contexts = [{"name": "c", "context": {"cluster": "c", "user": "u"}}]
+    users = [{"name": "u", "user": {"token": "t"}}]
+    file.write_text(json.dumps({"current-context": "c", "clusters": clusters, "contexts": contexts, "users": users}))
+    return str(file)
 
 
 class Cluster:
     """A fake client in which the master `next` acquires the Lease after two reads."""
 
-    def __init__(self, *masters: str) -> None:
-        self._masters = masters
-        self.reads = 0
-
-    async def list(self, resource: object, **_: object) -> dict:
-        assert resource is resources.NODES
-        return {"items": [{"metadata": {"name": name}} for name in self._masters]}
+    reads = 0
 
     async def get(self, resource: object, name: str, **_: object) -> dict:
         assert (resource, name) == (resources.LEASES, "api-virtual-address")
@@ -31,18 +39,98 @@ class Cluster:
         return {"spec": {"holderIdentity": "next" if self.reads > 2 else ""}}
 
 
-@pytest.mark.parametrize(("masters", "reads"), [(["lone"], 0), (["lone", "next"], 3)])
-async def test_only_a_master_with_others_waits(masters: list[str], reads: int, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("is_alone", "reads"), [(True, 0), (False, 3)])
+async def test_only_a_master_with_others_waits(is_alone: bool, reads: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_address, "is_held", lambda _: True)
     monkeypatch.setattr(virtual_address, "PROPAGATION_DELAY", 0)
-    cluster = Cluster(*masters)
+    cluster = Cluster()
 
-    await virtual_address._hand_over(WANTED, cluster, "lone")
+    await virtual_address._hand_over(virtual_address._Claim(WANTED, "first", lambda: is_alone), cluster)
 
     assert cluster.reads == reads
 
 
-async def test_task_stops_even_if_address_cannot_be_released(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("masters", "apiservers", "expected"),
+    [
+        (["first"], ["192.0.2.1"], True),
+        (["first"], [], True),
+        (["first", "down"], ["192.0.2.1"], False),
+        (["first"], ["192.0.2.1", "192.0.2.2"], False),
+        ([], [], False),
+    ],
+)
+def test_a_master_is_alone_without_other_nodes_and_apiservers(masters, apiservers, expected) -> None:
+    nodes = [{"metadata": {"name": name, "labels": {CONTROL_PLANE_LABEL: ""}}} for name in masters]
+    slices = [{"endpoints": [{"addresses": [address]} for address in apiservers]}]
+    worker = {"metadata": {"name": "worker"}}
+    assert virtual_address.is_only_master("first", ["192.0.2.1"], [*nodes, worker], slices) is expected
+
+
+class LocalApiserver(MemoryClient):
+    """A client whose /readyz or Lease requests can hang."""
+
+    hanging = ""
+
+    async def request(self, method, path, **_):
+        assert (method, path) == ("GET", "/readyz")
+        while self.hanging == "readyz":  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+
+    async def get(self, *arguments, **options):
+        while self.hanging == "lease":  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+        return await super().get(*arguments, **options)
+
+    async def __aenter__(self):
+        return self
+
+    async def __aexit__(self, *_):
+        pass
+
+
+@pytest.mark.parametrize("hanging", ["readyz", "lease"])
+def test_a_slow_master_keeps_the_address_only_while_it_is_alone(hanging, kubeconfig, monkeypatch) -> None:
+    history, masters = [False], ["first"]
+
+    def set_held(held: bool) -> bool:
+        changed = history[-1] != held
+        history.extend([held] * changed)
+        return changed
+
+    monkeypatch.setattr(virtual_address, "put", lambda _: set_held(True))
+    monkeypatch.setattr(virtual_address, "remove", lambda _: set_held(False))
+    monkeypatch.setattr(virtual_address, "is_held", lambda _: history[-1])
+    monkeypatch.setattr(virtual_address, "announce", lambda _: None)
+
+    async def play() -> None:
+        client = LocalApiserver(MemoryApi())
+        monkeypatch.setattr(virtual_address, "ApiClient", lambda *_, **__: client)
+        holding = virtual_address.hold_virtual_address(WANTED, kubeconfig, SERVER, "first", lambda: len(masters) == 1)
+        task = asyncio.create_task(holding)
+        for state in ("", hanging, "", hanging):
+            client.hanging = state
+            await asyncio.sleep(60)
+        assert history == [False, True]
+        masters.append("second")
+        await asyncio.sleep(2)
+        assert history == [False, True, False]
+        for state in ("", hanging):
+            client.hanging = state
+            await asyncio.sleep(60)
+        assert history == [False, True, False, True, False]
+        masters.pop()
+        client.hanging = ""
+        await asyncio.sleep(60)
+        assert history[-1]
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+        assert not history[-1]
+
+    virtual_time.run(play())
+
+
+async def test_task_stops_even_if_address_cannot_be_released(kubeconfig: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """This happens when `ip` is killed together with the service."""
     competing = asyncio.Event()
 
@@ -60,15 +148,7 @@ async def test_task_stops_even_if_address_cannot_be_released(tmp_path: Path, mon
     monkeypatch.setattr(virtual_address, "release", lambda _: False)
     monkeypatch.setattr(virtual_address, "_readiness_error", is_ready)
     monkeypatch.setattr(virtual_address, "_compete", compete)
-    kubeconfig = tmp_path / "kubeconfig"
-    named = {"name": "c", "cluster": {"server": "https://192.0.2.1"}}
-    context = {"name": "c", "context": {"cluster": "c", "user": "u"}}
-    users = [{"name": "u", "user": {"token": "t"}}]
-    kubeconfig.write_text(
-        json.dumps({"current-context": "c", "clusters": [named], "contexts": [context], "users": users})
-    )
-    server = "https://127.0.0.1:1"
-    task = asyncio.create_task(virtual_address.hold_virtual_address(WANTED, str(kubeconfig), server, "lone"))
+    task = asyncio.create_task(virtual_address.hold_virtual_address(WANTED, kubeconfig, SERVER, "lone"))
     await competing.wait()
 
     task.cancel()
