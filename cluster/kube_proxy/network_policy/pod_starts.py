@@ -66,6 +66,8 @@ async def listening(path: Path, started: Callable[[Object], Awaitable[None]]) ->
             await started(orjson.loads(await reader.read()))
             writer.write(b"in force\n")
             await writer.drain()
+        except ConnectionError:
+            log.debug("the kubelet started a Pod before its rules were applied")
         except (OSError, orjson.JSONDecodeError) as error:
             log.warning("cannot respond to a Pod start notification: %s", error)
         finally:

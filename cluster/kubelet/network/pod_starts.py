@@ -6,6 +6,7 @@ The server is in cluster/kube_proxy/network_policy/pod_starts.py.
 
 import asyncio
 import logging
+import socket
 
 import orjson
 
@@ -17,22 +18,23 @@ TIMEOUT = 2.0
 """Seconds to wait before starting containers anyway. That is safe, because kube-proxy blocks unknown Pods."""
 
 
-async def announce(socket: str, pod: Object, *addresses: str) -> None:
-    """Notify kube-proxy and wait until the Pod's rules are applied. An empty `socket` disables this."""
-    if not socket or not addresses:
+async def announce(path: str, pod: Object, *addresses: str) -> None:
+    """Notify kube-proxy and wait until the Pod's rules are applied. An empty socket `path` disables this."""
+    if not path or not addresses:
         return
     known = {"podIP": addresses[0], "podIPs": [{"ip": address} for address in addresses]}
     reported = {**pod, "status": {**(pod.get("status") or {}), "phase": "Pending", **known}}
+    loop = asyncio.get_running_loop()
     try:
-        async with asyncio.timeout(TIMEOUT):
-            reader, writer = await asyncio.open_unix_connection(socket)
-            try:
-                writer.write(orjson.dumps(reported))
-                writer.write_eof()
-                if await reader.read():
+        with socket.socket(socket.AF_UNIX) as connection:
+            # Connecting and sending do not normally wait, so kube-proxy gets the Pod even if its response is too late.
+            connection.setblocking(False)
+            connection.connect(path)
+            async with asyncio.timeout(TIMEOUT):
+                await loop.sock_sendall(connection, orjson.dumps(reported))
+                connection.shutdown(socket.SHUT_WR)
+                if await loop.sock_recv(connection, 64):
                     return
-            finally:
-                writer.close()
         log.warning("kube-proxy did not acknowledge the IP of Pod %s", pod["metadata"]["name"])
     except (OSError, TimeoutError) as error:
         log.warning(
