@@ -11,6 +11,7 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from cluster.api import resources
+from cluster.api.endpoint_slices import service_of
 from cluster.client.health_server import HealthServer, serving
 from cluster.client.informer import Informer
 from cluster.client.metrics import CountedElsewhere, Gauge
@@ -31,7 +32,6 @@ from cluster.process.systemd import notify, notify_ready
 
 log = logging.getLogger(__name__)
 
-SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 # systemd stops a unit that is not ready within 90 s. Forwarding must work even if the apiserver is unreachable.
 READY_TIMEOUT = 30.0  # seconds
 
@@ -67,11 +67,16 @@ class ZoneFeeder:
         self._services = services
         self._slices = slices
         slices.add_index("by-service", lambda obj: [str(service_of(obj))])
-        services.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_change)
+        services.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_delete)
         slices.add_handler(self._slice_changed, self._slice_updated, self._slice_changed)
 
     def _on_change(self, service: Object) -> None:
         self._refresh(key_of(service))
+
+    def _on_delete(self, service: Object) -> None:
+        self._zone.put(key_of(service), None)
+        self._zone.set_ready(key_of(service), False)
+        self._on_change(service)  # the informer may already have its successor
 
     def _slice_changed(self, each: Object) -> None:
         self._refresh(service_of(each))
@@ -83,9 +88,7 @@ class ZoneFeeder:
 
     def _refresh(self, key: Key) -> None:
         service = self._services.get(key)
-        if service is None:
-            self._zone.put(key, None)
-            self._zone.set_ready(key, False)
+        if service is None:  # a slice can name anything, even what is not a DNS label
             return
         slices = self._slices.by_index("by-service", str(key))
         # Set readiness first, so that the new name resolves correctly as soon as it exists.
@@ -104,12 +107,6 @@ def has_ready(each: Object) -> bool:
 
 def _is_headless(service: Object) -> bool:
     return (service.get("spec") or {}).get("clusterIP") == "None"
-
-
-def service_of(each: Object) -> Key:
-    """Return the key of the Service that owns an EndpointSlice. The name is empty if the label is missing."""
-    metadata = each.get("metadata") or {}
-    return Key(metadata.get("namespace") or "", (metadata.get("labels") or {}).get(SERVICE_NAME_LABEL) or "")
 
 
 async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
