@@ -9,8 +9,6 @@ from cluster.machinery.objects import Key
 USER = "system:cluster-ingress"
 SERVICE = Key("kube-system", "ingress")
 """The Service that provides the address of all Ingresses."""
-SERVICE_LABEL = "kubernetes.io/service-name"
-"""The EndpointSlice label that names its Service."""
 MANAGER_LABEL = "endpointslice.kubernetes.io/managed-by"
 INGRESS_MANAGER = "ingress.hanse.io"
 """The managed-by value of SERVICE's EndpointSlices."""

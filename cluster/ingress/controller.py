@@ -9,10 +9,11 @@ import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
 
-from cluster.api.ingress_names import SERVICE_LABEL
+from cluster.api.endpoint_slices import service_of
 from cluster.client.informer import Informer
 from cluster.client.metrics import Gauge
 from cluster.ingress.endpoints import address_of, endpoints_of, external_endpoints
+from cluster.ingress.external_addresses import Verdict
 from cluster.ingress.haproxy.configuration import Refusal
 from cluster.ingress.haproxy.manager import HaproxyManager, ReloadFailed
 from cluster.ingress.merging import is_external_name, joined, services_of
@@ -28,12 +29,6 @@ RETRY_DELAY = 5.0  # seconds before a retry
 ROUTES = Gauge("hanse_ingress_routes", "Routes of Ingresses and Gateways.")
 
 
-def service_of(each: Object) -> Key:
-    """The Service that an EndpointSlice belongs to."""
-    metadata = each["metadata"]
-    return Key(metadata.get("namespace") or "", (metadata.get("labels") or {}).get(SERVICE_LABEL) or "")
-
-
 async def _debounced(change: asyncio.Event) -> None:
     await change.wait()
     await asyncio.sleep(DEBOUNCE)
@@ -46,7 +41,7 @@ class IngressController:
         sources: Each returns listeners and routes without endpoints, or None until it has synced.
         refused: Called with the routes that HAProxy rejected.
         silent: Returns the unreachable nodes.
-        external: Returns the addresses of a Service of type ExternalName.
+        external: Returns the permitted addresses and ports of a Service of type ExternalName.
     """
 
     def __init__(
@@ -57,7 +52,7 @@ class IngressController:
         sources: Sequence[Callable[[], Traffic | None]],
         rejected: Callable[[Iterable[Refusal]], None],
         silent: Callable[[], Collection[str]] = frozenset,
-        external: Callable[[Key], Iterable[str]] = lambda _: (),
+        external: Callable[[Key], Verdict] = lambda _: Verdict(),
     ) -> None:
         self._external = external
         self._manager, self._services, self._slices = manager, services, slices
@@ -69,7 +64,7 @@ class IngressController:
         """Service -> its ports that routes refer to."""
         self._addresses: dict[ServicePort, Endpoint] = {}
         slices.add_index("by-service", lambda each: [str(service_of(each))])
-        slices.add_handler(self._slice_changed, lambda _, new: self._slice_changed(new), self._slice_changed)
+        slices.add_handler(self._slice_changed, self._slice_updated, self._slice_changed)
         services.add_handler(self._service_changed, lambda _, new: self._service_changed(new), self._service_changed)
 
     def trigger_sync(self) -> None:
@@ -90,6 +85,10 @@ class IngressController:
 
     def _slice_changed(self, each: Object) -> None:
         self.touch(service_of(each))
+
+    def _slice_updated(self, old: Object, new: Object) -> None:
+        self._slice_changed(old)  # its label may have named another Service
+        self._slice_changed(new)
 
     def _service_changed(self, service: Object) -> None:
         self.touch(key_of(service))
@@ -173,6 +172,8 @@ class IngressController:
         key = Key(target.namespace, target.service)
         service = self._services.get(key)
         if service is not None and is_external_name(service):
-            return external_endpoints(target, service, self._external(key))
+            verdict = self._external(key)
+            endpoints = external_endpoints(target, service, verdict.addresses)
+            return tuple(endpoint for endpoint in endpoints if verdict.permits(endpoint))
         slices = self._slices.by_index("by-service", str(key))
         return endpoints_of(target, service, slices, self._silent() if silent is None else silent)

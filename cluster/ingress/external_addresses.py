@@ -2,18 +2,19 @@
 Decide which addresses an Ingress may reach through a Service of type ExternalName. No I/O.
 
 HAProxy connects from the node, which NetworkPolicies may admit. A name must therefore lead neither to a node nor to the
-Pods of another namespace, unless that namespace agrees with a ReferenceGrant. The decision uses only addresses, because
-anyone can point a public name at any of them.
+Pods of another namespace, unless that namespace agrees with a ReferenceGrant. A grant opens only the ports of the
+Services that it names. The decision uses addresses, because anyone can point a public name at any of them.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 
-from cluster.api.ingress_names import SERVICE_LABEL
+from cluster.api.endpoint_slices import service_of
 from cluster.ingress.destinations import NODE_LOCAL_NETWORKS
 from cluster.ingress.gateway.references import Grants
 from cluster.ingress.limits import MAX_EXTERNAL_ADDRESSES
+from cluster.ingress.routes import Endpoint
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.net.families import Network
 
@@ -26,6 +27,11 @@ class Verdict:
     addresses: tuple[str, ...] = ()
     problem: str = ""
     """Why there are no addresses."""
+    granted_ports: Mapping[str, frozenset[int]] = field(default_factory=dict)
+    """The only usable ports of each address that belongs to another namespace."""
+
+    def permits(self, endpoint: Endpoint) -> bool:
+        return endpoint.address not in self.granted_ports or endpoint.port in self.granted_ports[endpoint.address]
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,13 +55,13 @@ def check_addresses(resolved: Mapping[Key, Collection[str]], cluster: ClusterAdd
     node_local = [ip_network(text) for text in (*cluster.node_local, _MAPPED)]
     ranges = (text for node in cluster.nodes for text in (node.get("spec") or {}).get("podCIDRs") or ())
     pod_networks = _outermost([ip_network(text, strict=False) for text in cluster.pod_networks], ranges)
-    owners: dict[str, set[Key]] = {}
-    for address, service in _service_addresses(cluster):
+    owners: dict[str, dict[Key, set[int]]] = {}  # address -> the Services that use it -> their ports on it
+    for address, service, ports in _service_addresses(cluster):
         if address in wanted:
-            owners.setdefault(address, set()).add(service)
-    for address, service in _endpoint_addresses(cluster):
+            owners.setdefault(address, {}).setdefault(service, set()).update(_tcp_ports(ports))
+    for address, service, ports in _endpoint_addresses(cluster):
         if address in wanted and _is_in(address, pod_networks):  # other endpoints are outside the cluster
-            owners.setdefault(address, set()).add(service)
+            owners.setdefault(address, {}).setdefault(service, set()).update(_tcp_ports(ports))
 
     def problem(namespace: str, address: str) -> str:
         if address in hosts or _is_in(address, node_local):
@@ -70,8 +76,24 @@ def check_addresses(resolved: Mapping[Key, Collection[str]], cluster: ClusterAdd
     for key, addresses in resolved.items():
         used = tuple(sorted(addresses))[:MAX_EXTERNAL_ADDRESSES]
         why = next(filter(None, (problem(key.namespace, address) for address in used)), "")
-        verdicts[key] = Verdict(problem=why or "its name cannot be resolved") if why or not used else Verdict(used)
+        if why or not used:
+            verdicts[key] = Verdict(problem=why or "its name cannot be resolved")
+            continue
+        granted_ports = {
+            address: _granted_ports(key.namespace, owners[address], cluster.grants)
+            for address in used
+            if address in owners and all(service.namespace != key.namespace for service in owners[address])
+        }
+        verdicts[key] = Verdict(used, granted_ports=granted_ports)
     return verdicts
+
+
+def _granted_ports(namespace: str, services: Mapping[Key, set[int]], grants: Grants) -> frozenset[int]:
+    return frozenset().union(*(ports for key, ports in services.items() if grants.permit_ingress(namespace, key)))
+
+
+def _tcp_ports(ports: Iterable[Object]) -> Iterator[int]:
+    return (port["port"] for port in ports if port.get("port") and (port.get("protocol") or "TCP") == "TCP")
 
 
 def _is_in(address: str, networks: Iterable[Network]) -> bool:
@@ -95,14 +117,15 @@ def _node_addresses(cluster: ClusterAddresses) -> Iterator[str]:
         yield from service["spec"].get("externalIPs") or ()
 
 
-def _service_addresses(cluster: ClusterAddresses) -> Iterator[tuple[str, Key]]:
+def _service_addresses(cluster: ClusterAddresses) -> Iterator[tuple[str, Key, Iterable[Object]]]:
     for service in cluster.services:
         spec = service["spec"]
-        yield from ((address, key_of(service)) for address in spec.get("clusterIPs") or [spec.get("clusterIP")])
+        for address in spec.get("clusterIPs") or [spec.get("clusterIP")]:
+            yield address, key_of(service), spec.get("ports") or ()
 
 
-def _endpoint_addresses(cluster: ClusterAddresses) -> Iterator[tuple[str, Key]]:
-    for each in cluster.slices:
-        service = Key(key_of(each).namespace, (each["metadata"].get("labels") or {}).get(SERVICE_LABEL) or "")
-        for endpoint in each.get("endpoints") or ():
-            yield from ((address, service) for address in endpoint.get("addresses") or ())
+def _endpoint_addresses(cluster: ClusterAddresses) -> Iterator[tuple[str, Key, Iterable[Object]]]:
+    for endpoint_slice in cluster.slices:
+        service, ports = service_of(endpoint_slice), endpoint_slice.get("ports") or ()
+        for endpoint in endpoint_slice.get("endpoints") or ():
+            yield from ((address, service, ports) for address in endpoint.get("addresses") or ())

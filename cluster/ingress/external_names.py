@@ -66,12 +66,16 @@ async def look_up(server: str, port: int, record_types: Sequence[str], name: str
     return Answer(tuple(sorted(addresses)), ttl if addresses else 0.0)
 
 
+def _restrictions(verdict: Verdict) -> tuple[str, set[frozenset[int]]]:
+    return verdict.problem, set(verdict.granted_ports.values())
+
+
 class ExternalNames:
     """
     Args:
         look_up: Resolves one name. Raises LookupFailed.
         check: Decides which of their addresses the Services may use.
-        changed: Called with a Service whose verdict changed, and whether its problem did.
+        changed: Called with a Service whose verdict changed, and whether its problem or its granted ports did.
     """
 
     def __init__(
@@ -144,4 +148,4 @@ class ExternalNames:
         for key, verdict in self._check(resolved).items() if resolved else ():
             before, self._verdicts[key] = self._verdicts.get(key), verdict
             if verdict != before:
-                self._changed(key, before is None or verdict.problem != before.problem)
+                self._changed(key, before is None or _restrictions(verdict) != _restrictions(before))

@@ -35,13 +35,13 @@ def external_names(traffic: Traffic, service: Callable[[Key], Object | None]) ->
     return {key_of(each): each["spec"]["externalName"] for each in found}
 
 
-def external_name_notes(traffic: Traffic, problems: Mapping[Key, str]) -> set[Note]:
+def external_name_notes(traffic: Traffic, problem_of: Callable[[ServicePort], str]) -> set[Note]:
     """Report the backends of type ExternalName that have a problem."""
     return {
         Note(route.owner, "UnsupportedBackend", f"The ExternalName Service {target.service} returns 503: {problem}")
         for route in (*traffic.routes, *traffic.defaults.values())
         for target in (share.target for share in route.shares)
-        if isinstance(target, ServicePort) and (problem := problems.get(Key(target.namespace, target.service)))
+        if isinstance(target, ServicePort) and (problem := problem_of(target))
     }
 
 

@@ -8,7 +8,8 @@ import logging
 from collections.abc import Iterable, Iterator
 
 from cluster.api import resources
-from cluster.api.ingress_names import INGRESS_MANAGER, MANAGER_LABEL, SERVICE, SERVICE_LABEL
+from cluster.api.endpoint_slices import SERVICE_LABEL
+from cluster.api.ingress_names import INGRESS_MANAGER, MANAGER_LABEL, SERVICE
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object

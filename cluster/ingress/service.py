@@ -19,6 +19,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.ingress.certificates import certificate_in
 from cluster.ingress.controller import IngressController
+from cluster.ingress.endpoints import external_endpoints
 from cluster.ingress.external_addresses import ClusterAddresses, Verdict, check_addresses
 from cluster.ingress.external_names import ExternalNames, look_up
 from cluster.ingress.gateway.source import GatewaySource, Node, SharedState
@@ -31,7 +32,7 @@ from cluster.ingress.leader import IngressLeader
 from cluster.ingress.limits import MAX_PROBLEMS, shortened
 from cluster.ingress.merging import Note, external_name_notes, external_names, is_external_name
 from cluster.ingress.node_endpoints import addresses_for_service, is_node_slice, offer, slice_of
-from cluster.ingress.routes import Certificate, Owner, Revision, Traffic
+from cluster.ingress.routes import Certificate, Owner, Revision, ServicePort, Traffic
 from cluster.ingress.secrets import ReferencedSecrets
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
@@ -130,7 +131,7 @@ class IngressService:
             sources,
             self._refused,
             lambda: self._neighbours.silent,
-            lambda key: self._external.verdict(key).addresses,
+            self._external.verdict,
         )
         self._leader = IngressLeader(
             client,
@@ -179,10 +180,17 @@ class IngressService:
         self._external.follow(names)
         if self._external.is_complete:  # until then, a new route may return 503
             self._revision = self._ingresses.revision()
-        problems = {key: self._external.verdict(key).problem for key in names}
-        self._notes = [*notes, *external_name_notes(traffic, problems)]
+        self._notes = [*notes, *external_name_notes(traffic, self._external_problem)]
         self._leader.trigger_sync()
         return replace(traffic, revision=self._revision)
+
+    def _external_problem(self, target: ServicePort) -> str:
+        key = Key(target.namespace, target.service)
+        verdict, service = self._external.verdict(key), self._services.get(key)
+        endpoints = external_endpoints(target, service, verdict.addresses) if service else ()
+        if endpoints and not any(map(verdict.permits, endpoints)):
+            return f"port {endpoints[0].port} does not belong to a Service that a ReferenceGrant allows"
+        return verdict.problem
 
     def _check_addresses(self, resolved: Mapping[Key, Collection[str]]) -> dict[Key, Verdict]:
         cluster = ClusterAddresses(

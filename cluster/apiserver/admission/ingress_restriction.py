@@ -9,6 +9,7 @@ The target ports of a Gateway's Service are ports of the nodes, so other users c
 """
 
 from cluster.api import resources
+from cluster.api.endpoint_slices import SERVICE_LABEL
 from cluster.api.gateway_api.kinds import GATEWAYS
 from cluster.api.ingress_names import (
     GATEWAY_MANAGER,
@@ -17,7 +18,6 @@ from cluster.api.ingress_names import (
     INGRESS_MANAGER,
     MANAGER_LABEL,
     SERVICE,
-    SERVICE_LABEL,
     USER,
 )
 from cluster.api.resources import Resource

@@ -9,13 +9,13 @@ import hashlib
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
+from cluster.api.endpoint_slices import SERVICE_LABEL
 from cluster.api.gateway_api.kinds import GATEWAYS, GROUP
 from cluster.api.ingress_names import (
     GATEWAY_MANAGER,
     GATEWAY_PORTS,
     GATEWAY_SERVICE_LABEL,
     MANAGER_LABEL,
-    SERVICE_LABEL,
 )
 from cluster.ingress.gateway.snapshot import ServiceBinding
 from cluster.ingress.gateway.translation import TranslatedGateway, refusal

@@ -13,8 +13,9 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from cluster.api import resources
+from cluster.api.endpoint_slices import SERVICE_LABEL
 from cluster.api.gateway_api import kinds
-from cluster.api.ingress_names import GATEWAY_MANAGER, MANAGER_LABEL, SERVICE_LABEL
+from cluster.api.ingress_names import GATEWAY_MANAGER, MANAGER_LABEL
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient

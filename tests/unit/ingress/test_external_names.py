@@ -10,7 +10,7 @@ from cluster.ingress.external_addresses import ClusterAddresses, check_addresses
 from cluster.ingress.external_names import CHECK_INTERVAL, Answer, ExternalNames, LookupFailed
 from cluster.ingress.gateway.references import Grants
 from cluster.ingress.limits import MAX_EXTERNAL_NAMES
-from cluster.ingress.routes import ServicePort
+from cluster.ingress.routes import Endpoint, ServicePort
 from cluster.machinery.objects import Key, Object
 from tests.fakes import virtual_time
 
@@ -80,6 +80,29 @@ def test_ports(port: str, numbers: list[int]) -> None:
     ports = [{"name": "web", "port": 80, "targetPort": 8080}, {"name": "named", "port": 81, "targetPort": "http"}]
     found = external_endpoints(ServicePort("team", "outside", port), {"spec": {"ports": ports}}, ["198.51.100.7"])
     assert [each.port for each in found] == numbers
+
+
+@pytest.mark.parametrize(
+    ("namespace", "address", "permitted"),
+    [
+        ("team", "10.244.1.4", [8080]),
+        ("team", "10.96.0.4", [80]),
+        ("shop", "10.244.1.4", [53, 80, 8080, 9000]),
+        ("team", "198.51.100.7", [53, 80, 8080, 9000]),
+    ],
+)
+def test_a_grant_opens_only_the_ports_of_its_service(namespace: str, address: str, permitted: list[int]) -> None:
+    cluster = replace(
+        CLUSTER,
+        services=[service("shop", "login", "10.96.0.4", ports=[{"port": 80, "targetPort": 8080}])],
+        slices=[
+            {**endpoints("shop", "login", "10.244.1.4"), "ports": [{"port": 8080}, {"port": 53, "protocol": "UDP"}]},
+            {**endpoints("shop", "login-admin", "10.244.1.4"), "ports": [{"port": 9000}]},
+        ],
+    )
+    key = Key(namespace, "outside")
+    verdict = check_addresses({key: [address]}, cluster)[key]
+    assert [port for port in (53, 80, 8080, 9000) if verdict.permits(Endpoint(address, port))] == permitted
 
 
 def test_addresses_follow_dns_and_grants_and_survive_a_name_server_failure() -> None:
