@@ -160,15 +160,18 @@ def _config_map(name: str) -> dict[str, Any]:
 
 
 def _pod(name: str, node: int | None = None) -> dict[str, Any]:
-    found = pod(name)
-    found["spec"]["volumes"] = [{"name": "cache", "emptyDir": {}}, {"name": "settings", "configMap": {"name": "a-0"}}]
-    for container in found["spec"]["containers"]:
+    """Return a Pod whose spec and containers differ from those of every other name, so that no cache can help."""
+    result = pod(name)
+    spec = result["spec"]
+    spec["volumes"] = [{"name": "cache", "emptyDir": {}}, {"name": "settings", "configMap": {"name": name}}]
+    for container in spec["containers"]:
+        container["image"] = f"hanse.local/web:{name}"
         container["livenessProbe"] = {"tcpSocket": {"port": 8080}}
-        container["volumeMounts"] = [{"name": one, "mountPath": f"/{one}"} for one in ("cache", "settings")]
-    found["spec"]["containers"][1]["ports"] = [{"name": "metrics", "containerPort": 9090}]
+        container["volumeMounts"] = [{"name": volume, "mountPath": f"/{volume}"} for volume in ("cache", "settings")]
+    spec["containers"][1]["ports"] = [{"name": "metrics", "containerPort": 9090}]
     if node is not None:
-        found["spec"]["nodeName"] = f"node-{node % NODES}"
-    return found
+        spec["nodeName"] = f"node-{node % NODES}"
+    return result
 
 
 def _status(number: int) -> dict[str, Any]:
@@ -180,7 +183,8 @@ def _status(number: int) -> dict[str, Any]:
 
 
 def _deployment(name: str, number: int) -> dict[str, Any]:
-    template = {"metadata": {"labels": {"app": name}, "annotations": {"run": str(number)}}, "spec": _pod(name)["spec"]}
+    metadata = {"labels": {"app": name}, "annotations": {"run": str(number)}}
+    template = {"metadata": metadata, "spec": _pod(f"{name}-{number}")["spec"]}
     spec = {"replicas": 3, "selector": {"matchLabels": {"app": name}}, "template": template}
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec}
 
@@ -210,5 +214,5 @@ def _definition() -> dict[str, Any]:
 
 def _widget(name: str) -> dict[str, Any]:
     ports = [{"name": f"port-{at}", "port": 8000 + at} for at in range(4)]
-    spec = {"minimum": 1, "replicas": 3, "maximum": 5, "image": "hanse.local/web:1", "ports": ports}
+    spec = {"minimum": 1, "replicas": 3, "maximum": 5, "image": f"hanse.local/web:{name}", "ports": ports}
     return {"apiVersion": "bench.test/v1", "kind": "Widget", "metadata": {"name": name}, "spec": spec}
