@@ -77,6 +77,7 @@ STATE_ARCHIVE = Format("a state archive")
 SHARED_STATE = Format("a shared state")
 SHARED_STATE_LINK = Format("the link to a shared state")
 LOG_POSITIONS = Format("the log shipper's positions")
+IMAGE_PULL = Format("the kubelet's record of an image pull")
 FEDERATION = Format("a federation's configuration")
 
 

@@ -13,6 +13,7 @@ from typing import Any
 import yaml
 
 from cluster import settings as house, text_file
+from cluster.kubelet.images import verification
 from cluster.kubelet.node.eviction_signals import DEFAULTS, Signal, Threshold, amount_of, thresholds_of
 from cluster.kubelet.pods.sysctls import unnamespaced
 from cluster.kubelet.resources.cpu_topology import parse_cpus
@@ -118,6 +119,9 @@ class KubeletSettings:
     credential_provider_config: str = ""
     """File or directory that maps registries to credential provider plugins."""
     credential_provider_bin_dir: str = ""
+    image_verification_policy: str = verification.PRELOADED
+    """Which images on the node a pod may use without credentials that pull them."""
+    image_verification_allowlist: tuple[str, ...] = ()
     image_gc_high_percent: int = 85
     image_gc_low_percent: int = 80
     log_max_size: int = 10 * 1024 * 1024
@@ -213,6 +217,7 @@ def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
         found["authorization_mode"] = mode
     found |= _eviction(document)
     found |= _managers(document)
+    found |= _image_verification(document)
     _check_types(found)
     return found
 
@@ -254,6 +259,26 @@ def _managers(document: Mapping[str, Any]) -> dict[str, Any]:
             int(one["numaNode"]): amount_of(str(one["limits"].get("memory") or "0"), 0) for one in memory
         }
     return found
+
+
+def _image_verification(document: Mapping[str, Any]) -> dict[str, Any]:
+    """Parse the settings that restrict the use of images on the node. Raises SettingsError."""
+    policy = document.get("imagePullCredentialsVerificationPolicy")
+    allowlist = document.get("preloadedImagesVerificationAllowlist") or []
+    if (document.get("featureGates") or {}).get("KubeletEnsureSecretPulledImages") is False:
+        if policy:
+            raise SettingsError("imagePullCredentialsVerificationPolicy needs KubeletEnsureSecretPulledImages")
+        policy = verification.NEVER
+    if policy and policy not in verification.POLICIES:
+        choices = ", ".join(verification.POLICIES)
+        raise SettingsError(f"imagePullCredentialsVerificationPolicy {policy!r} is not one of {choices}")
+    if not isinstance(allowlist, list) or (allowlist and policy != verification.ALLOWLISTED):
+        raise SettingsError(f"preloadedImagesVerificationAllowlist is a list for the policy {verification.ALLOWLISTED}")
+    patterns = tuple(map(str, allowlist))
+    for pattern in patterns:
+        if why := verification.allowlist_error(pattern):
+            raise SettingsError(f"preloadedImagesVerificationAllowlist: {pattern!r}: {why}")
+    return {"image_verification_policy": policy, "image_verification_allowlist": patterns} if policy else {}
 
 
 def _cpus(text: str) -> frozenset[int]:

@@ -92,7 +92,7 @@ class Kubelet:
             runtime=runtime,
             client=client,
             objects=objects,
-            images=ImagePuller(runtime),
+            images=ImagePuller(runtime, settings),
             credentials=CredentialProviders(
                 load_providers(settings.credential_provider_config, settings.credential_provider_bin_dir), objects
             ),
@@ -373,6 +373,7 @@ class Kubelet:
     async def _free_images(self) -> None:
         """Remove unused images if the disk is nearly full. Raises ContainerRuntimeError."""
         await self._images.collect(self._used_images())
+        await self.node.images.prune()
 
     async def _free_all_images(self) -> None:
         """Remove all unused images. Raises ContainerRuntimeError."""

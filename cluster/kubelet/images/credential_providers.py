@@ -11,16 +11,17 @@ import logging
 import os
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import orjson
 
 from cluster.api import resources
 from cluster.kubelet.configuration import SettingsError, seconds
 from cluster.kubelet.images.credential_provider_config import CredentialProvider, TokenAttributes
-from cluster.kubelet.images.pull_secrets import matches_image, matching_credentials, qualified_name, registry_of
+from cluster.kubelet.images.pull_secrets import Login, matches_image, matching_credentials
+from cluster.kubelet.images.references import qualified_name, registry_of, without_version
+from cluster.kubelet.images.verification import CredentialSource
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
-from cluster.kubelet.runtime.interface import RegistryCredentials
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 
@@ -42,11 +43,12 @@ class Account:
     annotations: tuple[tuple[str, str], ...] = ()
     key: str = ""
     """The part of the cache key that identifies the account."""
+    source: CredentialSource | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class PluginResponse:
-    logins: Sequence[tuple[str, RegistryCredentials]]
+    logins: Sequence[tuple[str, Login]]
     """(image pattern, credentials) pairs."""
     scope: str
     """The cacheKeyType: Image, Registry or Global."""
@@ -64,17 +66,18 @@ class CredentialProviders:
         self._cache: dict[tuple[str, str, str], tuple[float, PluginResponse]] = {}
         self._locks: dict[tuple[str, str, str], asyncio.Lock] = {}
 
-    async def logins(self, pod: Object, image: str) -> list[RegistryCredentials]:
+    async def logins(self, pod: Object, image: str) -> list[Login]:
         """Return the plugins' credentials for an image, the most specific first."""
-        name = _without_version(qualified_name(image))
-        found: list[tuple[str, RegistryCredentials]] = []
+        name = without_version(qualified_name(image))
+        found: list[tuple[str, Login]] = []
         for provider in self._providers:
             if not any(matches_image(pattern, name) for pattern in provider.images):
                 continue
             try:
                 account = await self._account(provider.token, pod) if provider.token is not None else Account()
                 if account is not None:
-                    found += (await self._response(provider, name, account)).logins
+                    response = await self._response(provider, name, account)
+                    found += ((pattern, replace(login, source=account.source)) for pattern, login in response.logins)
             except (PluginFailed, ApiError) as error:
                 log.warning("credential provider %s returned no credentials for %s: %s", provider.name, name, error)
         return matching_credentials(image, found)
@@ -97,7 +100,8 @@ class CredentialProviders:
         parts = [namespace, name, found["metadata"]["uid"], annotations]
         if wanted.by_token:
             parts.append(hashlib.sha256(token.encode()).hexdigest())
-        return Account(token, annotations, orjson.dumps(parts).decode())
+        source = CredentialSource("ServiceAccount", namespace, name, found["metadata"]["uid"])
+        return Account(token, annotations, orjson.dumps(parts).decode(), source)
 
     async def _response(self, provider: CredentialProvider, image: str, account: Account) -> PluginResponse:
         """Return the cached response or run the plugin. Raises PluginFailed."""
@@ -159,7 +163,7 @@ def parse_response(provider: CredentialProvider, text: bytes) -> PluginResponse:
         kind, version = response["kind"], response["apiVersion"]
         entries: Mapping[str, Object] = response.get("auth") or {}
         logins = [
-            (pattern, RegistryCredentials(str(e.get("username") or ""), str(e.get("password") or ""), pattern))
+            (pattern, Login(str(e.get("username") or ""), str(e.get("password") or ""), pattern))
             for pattern, e in entries.items()
         ]
         kept = response.get("cacheDuration")
@@ -172,10 +176,3 @@ def parse_response(provider: CredentialProvider, text: bytes) -> PluginResponse:
     if response.get("cacheKeyType") not in ("Image", "Registry", "Global"):
         raise PluginFailed(f"the plugin did not return a valid cacheKeyType: {response.get('cacheKeyType')}")
     return PluginResponse(logins, response["cacheKeyType"], lasts)
-
-
-def _without_version(image: str) -> str:
-    """Strip the tag and digest from an image reference."""
-    bare = image.partition("@")[0]
-    path, colon, tag = bare.rpartition(":")
-    return path if colon and "/" not in tag else bare

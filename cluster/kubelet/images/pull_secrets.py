@@ -6,16 +6,19 @@ k8s.io/kubernetes, pkg/credentialprovider (keyring.go, config.go).
 """
 
 import base64
+import hashlib
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any
 
+from cluster.kubelet.images.references import DOCKER_HUB, qualified_name, registry_of
+from cluster.kubelet.images.verification import CredentialSource
 from cluster.kubelet.runtime.interface import RegistryCredentials
 from cluster.machinery.objects import Object
 
-DOCKER_HUB = "docker.io"
 _HUB_KEY = "index.docker.io"
 """Docker Hub's name in Docker configuration files. Used if no other entry matches."""
 
@@ -24,17 +27,18 @@ class PullSecretError(Exception):
     """A pull secret is invalid. The message names the Secret but never includes its content."""
 
 
-def registry_of(image: str) -> str:
-    first, slash, _ = image.partition("/")
-    return first if slash and (re.search(r"[.:]", first) or first == "localhost") else DOCKER_HUB
+@dataclass(frozen=True, slots=True, repr=False)
+class Login(RegistryCredentials):
+    source: CredentialSource | None = None
+    """None if the credentials are the node's, which every Pod gets."""
 
 
-def credentials_for(image: str, secrets: Iterable[Object | None]) -> list[RegistryCredentials]:
+def credentials_for(image: str, secrets: Iterable[Object | None]) -> list[Login]:
     """Return the secrets' credentials for the image, the most specific first. Raises PullSecretError."""
     return matching_credentials(image, [entry for secret in secrets for entry in _logins(secret or {})])
 
 
-def matching_credentials(image: str, logins: Iterable[tuple[str, RegistryCredentials]]) -> list[RegistryCredentials]:
+def matching_credentials(image: str, logins: Iterable[tuple[str, Login]]) -> list[Login]:
     """Return the credentials whose server matches the image, the most specific first."""
     wanted = qualified_name(image)
     entries = [(_location(server), login) for server, login in logins]
@@ -42,13 +46,6 @@ def matching_credentials(image: str, logins: Iterable[tuple[str, RegistryCredent
     if not found and registry_of(image) in (DOCKER_HUB, _HUB_KEY):
         found = [(at, login) for at, login in entries if at == _HUB_KEY]
     return [login for _, login in sorted(found, key=lambda one: one[0], reverse=True)]
-
-
-def qualified_name(image: str) -> str:
-    """Return the fully qualified image name, with registry and path, as the runtime expands it."""
-    host = registry_of(image)
-    path = image.removeprefix(f"{host}/")
-    return f"{host}/{path}" if host != DOCKER_HUB or "/" in path else f"{host}/library/{path}"
 
 
 def _location(server: str) -> str:
@@ -78,8 +75,8 @@ def _split_port(host: str) -> tuple[str, str]:
     return (name, port) if colon and port.isdigit() else (host, "")
 
 
-def _logins(secret: Object) -> Iterator[tuple[str, RegistryCredentials]]:
-    name = (secret.get("metadata") or {}).get("name")
+def _logins(secret: Object) -> Iterator[tuple[str, Login]]:
+    namespace, name, uid = ((secret.get("metadata") or {}).get(key) or "" for key in ("namespace", "name", "uid"))
     for server, entry in _servers(secret, name).items():
         if entry is None:
             continue  # a null entry names a registry without credentials
@@ -88,7 +85,8 @@ def _logins(secret: Object) -> Iterator[tuple[str, RegistryCredentials]]:
         user, password = str(entry.get("username") or ""), str(entry.get("password") or "")
         if entry.get("auth"):
             user, password = _user_and_password(str(entry["auth"]), f"pull secret {name}: `auth` of {server}")
-        yield server, RegistryCredentials(user, password, server)
+        digest = hashlib.sha256(json.dumps([user, password]).encode()).hexdigest()
+        yield server, Login(user, password, server, CredentialSource("Secret", namespace, name, uid, digest))
 
 
 def _servers(secret: Object, name: object) -> Mapping[str, Any]:

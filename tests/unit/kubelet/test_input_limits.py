@@ -16,7 +16,7 @@ from cluster.kubelet.containers.environment import (
     expand_all,
 )
 from cluster.kubelet.containers.logs import parse_line
-from cluster.kubelet.images.manager import name_error
+from cluster.kubelet.images.references import name_error
 from cluster.kubelet.size_budget import MEBIBYTE, TooLarge
 from cluster.kubelet.volumes.mounts import parse_mounts
 from cluster.kubelet.volumes.projections import FileSources, volume_files

@@ -16,6 +16,7 @@ from cluster.kubelet.images.credential_providers import (
     parse_response,
     run_plugin,
 )
+from cluster.kubelet.images.verification import CredentialSource
 from cluster.machinery.objects import Object
 
 POD: Object = {"metadata": {"name": "p", "namespace": "ns", "uid": "u"}, "spec": {"serviceAccountName": "builder"}}
@@ -126,7 +127,7 @@ async def test_a_plugin_may_act_for_the_service_account(folder: Path) -> None:
     )
 
     assert rejected == []
-    assert len(given) == 1
+    assert [login.source for login in given] == [CredentialSource("ServiceAccount", "ns", "builder", "account")]
     [[request, _, _]] = asked(folder)
     assert request["serviceAccountToken"] == "token for registry"
     assert request["serviceAccountAnnotations"] == {"example.com/role": "pull"}

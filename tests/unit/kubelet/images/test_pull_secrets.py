@@ -2,10 +2,12 @@
 
 import base64
 import json
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.images.manager import ImageError, ImagePuller
 from cluster.kubelet.images.pull_secrets import PullSecretError, credentials_for
 from cluster.kubelet.runtime.cri import CriRuntime
@@ -71,12 +73,12 @@ def test_entry_without_credentials_is_skipped() -> None:
 
 
 @pytest.mark.parametrize("entry", [{"auth": "a"}, {"auth": "dXNlcg"}, {"auth": "§§"}, "text", 3])
-async def test_invalid_pull_secret_is_reported_as_waiting_reason(entry: Any) -> None:
+async def test_invalid_pull_secret_is_reported_as_waiting_reason(entry: Any, tmp_path: Path) -> None:
     bad = secret({"r.io": entry})
     with pytest.raises(PullSecretError, match=r"pull secret login: .*r\.io"):
         credentials_for("r.io/x", [bad])
     events: list[tuple[str, str, str]] = []
-    puller = ImagePuller(FakeRuntime())
+    puller = ImagePuller(FakeRuntime(), KubeletSettings(node_name="node", root_dir=str(tmp_path)))
     with pytest.raises(ImageError, match="pull secret login") as fault:
         await puller.ensure({"image": "r.io/x"}, "pod", [bad], lambda *event: events.append(event))
     assert fault.value.reason == "ErrImagePull"
