@@ -81,5 +81,7 @@ CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 REGION_LABEL = "topology.kubernetes.io/region"
 ZONE_LABEL = "topology.kubernetes.io/zone"
 
+RELEASE_IMAGES = "hanse.local/"
+"""The prefix of the images that come with a release. No registry has them, so they are never pulled or removed."""
 PAUSE_IMAGE = "hanse.local/pause:1"
 WEB_DEMO_IMAGE = "hanse.local/web:1"

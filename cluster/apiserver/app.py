@@ -148,6 +148,7 @@ class Apiserver:
             more=more_plugins,
             configurations=admission_configuration.load(options.access.admission_config),
             protected_namespaces=profile.namespaces,
+            gates=options.feature_gates,
         )
         self.writer = Writer(self.store, admission)
         self.custom = CustomResources(
@@ -265,6 +266,7 @@ class Apiserver:
             aggregator=self.aggregator,
             in_flight=self.in_flight,
             request_timeout=self.options.request_timeout,
+            constrained_impersonation=self.options.feature_gates.constrained_impersonation,
             audit=self.audit,
             views=self.views,
             viewed=self.profile.viewed,

@@ -11,7 +11,7 @@ from aiohttp import web
 from cluster.api.resources import PODS
 from cluster.apiserver import responses
 from cluster.apiserver.aggregation.aggregator import Aggregator
-from cluster.apiserver.authentication.impersonation import impersonated
+from cluster.apiserver.authentication.impersonation import Impersonation, impersonate, requested_user
 from cluster.apiserver.authorization.authorizer import forbidden_error
 from cluster.apiserver.call import Call
 from cluster.apiserver.in_flight import InFlight
@@ -55,6 +55,7 @@ class RequestHandler:
         aggregator: Aggregator,
         in_flight: InFlight,
         request_timeout: float = 60.0,
+        constrained_impersonation: bool = True,
         audit: "Audit | None" = None,
         views: Views | None = None,
         viewed: frozenset[tuple[str, str]] = frozenset(),
@@ -70,6 +71,7 @@ class RequestHandler:
         self._pages = pages
         self._reviews = reviews
         self._aggregator = aggregator
+        self._constrained_impersonation = constrained_impersonation
         self._audit = audit
         self._in_flight = in_flight
         self._request_timeout = request_timeout
@@ -121,7 +123,9 @@ class RequestHandler:
     async def _serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
         if self._public is not None and not found.resource and (page := self._public.find(request)) is not None:
             return page  # unauthenticated, because a browser needs the page before it can log in
-        user = await (self._user(request) if self._audit is None else self._audited_user(request, found, self._audit))
+        user = await (
+            self._user(request, found) if self._audit is None else self._audited_user(request, found, self._audit)
+        )
         attributes = request_attributes(found, user, found.name)
         decision = await self._authorizer.authorize(attributes)
         if self._audit is not None:
@@ -167,9 +171,8 @@ class RequestHandler:
             await self._audit.authorized_write(request, user)
         return await self._resource(request, found, user)
 
-    async def _user(self, request: web.BaseRequest) -> UserInfo:
-        user = await self._authenticate(request)
-        return await impersonated(user, request.headers, self._authorizer)
+    async def _user(self, request: web.BaseRequest, found: Route) -> UserInfo:
+        return await self._effective_user(request, found, await self._authenticate(request))
 
     async def _audited_user(self, request: web.BaseRequest, found: Route, audit: "Audit") -> UserInfo:
         attributes = request_attributes(found, ANONYMOUS, found.name)
@@ -177,10 +180,16 @@ class RequestHandler:
         user = await self._authenticate(request)
         long_running = found.verb == "watch" or found.subresource in _LONG_RUNNING
         await audit.begin(request, replace(attributes, user=user), long_running=long_running)
-        effective_user = await impersonated(user, request.headers, self._authorizer)
-        if effective_user is not user:
-            audit.impersonated(request, effective_user)
-        return effective_user
+        return await self._effective_user(request, found, user)
+
+    async def _effective_user(self, request: web.BaseRequest, found: Route, user: UserInfo) -> UserInfo:
+        if (wanted := requested_user(request.headers)) is None:
+            return user
+        attributes = request_attributes(found, user, found.name)
+        allowed = await impersonate(wanted, attributes, self._authorizer, constrained=self._constrained_impersonation)
+        if self._audit is not None:
+            self._audit.impersonated(request, allowed)
+        return allowed.user
 
     async def _resource(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse:
         kind = self._registry.find(found.group, found.version, found.resource)
@@ -244,7 +253,7 @@ class Audit(Protocol):
     async def authorized_write(self, request: web.BaseRequest, user: UserInfo) -> None:
         """Prepare the record of a write request whose body is about to be read."""
 
-    def impersonated(self, request: web.BaseRequest, user: UserInfo) -> None: ...
+    def impersonated(self, request: web.BaseRequest, impersonation: Impersonation) -> None: ...
 
     def decided(self, request: web.BaseRequest, decision: Decision) -> None: ...
 

@@ -48,6 +48,8 @@ class MemberAuthorizer:
 
     async def authorize(self, attributes: Attributes) -> Decision:
         a = attributes
+        if a.verb.startswith("impersonate"):
+            return _deny("an agent may not impersonate")
         if not a.is_resource or a.group in _BASIC:
             return Decision(False)  # discovery and self-reviews are left to RBAC, as for any user
         if a.group == "certificates.k8s.io" and a.resource == "certificatesigningrequests" and not a.subresource:

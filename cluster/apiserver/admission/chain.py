@@ -25,7 +25,6 @@ from cluster.apiserver.admission import (
     pod_topology,
     priority,
     rbac_escalation,
-    resource_quota,
     runtime_class,
     service_account,
     services_and_images,
@@ -34,6 +33,8 @@ from cluster.apiserver.admission import (
 from cluster.apiserver.admission.configuration import Configurations
 from cluster.apiserver.admission.plugin import Plugin, PluginContext
 from cluster.apiserver.admission.pod_security.plugin import PodSecurity
+from cluster.apiserver.admission.quota.plugin import ResourceQuota
+from cluster.apiserver.flags.feature_gates import DEFAULT_GATES, FeatureGates
 from cluster.apiserver.requests import AdmissionRequest, Authorizer, ObjectReader, ObjectWriter
 
 PLUGINS: tuple[type[Plugin], ...] = (
@@ -64,7 +65,7 @@ PLUGINS: tuple[type[Plugin], ...] = (
     rbac_escalation.RbacEscalation,
     claim_status.ResourceClaimStatus,
     claim_status.DeviceAdminAccess,
-    resource_quota.ResourceQuota,
+    ResourceQuota,
 )
 """Every built-in plugin, in the order in which they run."""
 
@@ -148,6 +149,7 @@ def build_admission(
     configurations: Configurations | None = None,
     protected_namespaces: Collection[str] = (),
     more: Sequence[type[Plugin]] = (),
+    gates: FeatureGates = DEFAULT_GATES,
 ) -> AdmissionChain:
     """
     Build the chain for `--enable-admission-plugins` and `--disable-admission-plugins`.
@@ -160,8 +162,9 @@ def build_admission(
         authorizer: For plugins that check permissions (certificates, roles); None allows everything.
         extra: Webhooks and policies. Unless disabled, they run in upstream's order, before ResourceQuota.
         configurations: The contents of the admission configuration file.
-        kept_namespaces: Namespaces that cannot be deleted, in addition to the standard ones.
+        protected_namespaces: Namespaces that cannot be deleted, in addition to the standard ones.
         more: The profile's plugins, which no flag can disable.
+        gates: `--feature-gates`.
 
     Raises:
         ValueError: A plugin is unknown, is both enabled and disabled, or has an invalid configuration.
@@ -174,14 +177,14 @@ def build_admission(
         )
     if both := sorted(wanted & unwanted):
         raise ValueError(f"admission plugins {', '.join(both)} are both enabled and disabled")
-    plugin_context = PluginContext(reader, writer, authorizer, configurations or {}, protected_namespaces)
+    plugin_context = PluginContext(reader, writer, authorizer, configurations or {}, protected_namespaces, gates)
     on = [
         plugin(plugin_context)
         for plugin in PLUGINS
         if plugin.name in ALWAYS_ON
         or (plugin.name not in unwanted and (plugin.name in wanted or plugin.name not in OFF_BY_DEFAULT))
     ]
-    last = [plugin for plugin in on if isinstance(plugin, resource_quota.ResourceQuota)]
+    last = [plugin for plugin in on if isinstance(plugin, ResourceQuota)]
     first = [plugin for plugin in on if plugin not in last]
     late = sorted(
         (plugin for plugin in extra if plugin.name not in unwanted), key=lambda one: _EXTRA_PLUGIN_ORDER.index(one.name)

@@ -9,6 +9,7 @@ Source: kubernetes, plugin/pkg/admission/noderestriction.
 from cluster.api import resources
 from cluster.api.pod_references import containers_of
 from cluster.apiserver.admission.plugin import Plugin, spec_of
+from cluster.apiserver.admission.token_audiences import check_audience
 from cluster.apiserver.authorization.node import NODE_LEASE_NAMESPACE, node_name_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, metadata_of, refuse
 from cluster.machinery.field_errors import quoted
@@ -184,6 +185,8 @@ class NodeRestriction(Plugin):
             )
         if spec_of(pod).get("nodeName") != node:
             raise refuse(request, "node requested token bound to a pod scheduled on a different node")
+        if self.plugin_context.gates.node_audience_restriction:
+            await check_audience(request, pod, self.plugin_context)
 
 
 def _name(request: AdmissionRequest) -> str:

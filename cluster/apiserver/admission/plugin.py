@@ -9,6 +9,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from cluster.apiserver.admission.configuration import Configurations
+from cluster.apiserver.flags.feature_gates import DEFAULT_GATES, FeatureGates
 from cluster.apiserver.requests import (
     CONNECT,
     CREATE,
@@ -36,6 +37,7 @@ class PluginContext:
     """The contents of the admission configuration file, by plugin name."""
     protected_namespaces: Collection[str] = ()
     """Namespaces that cannot be deleted, in addition to the standard ones."""
+    gates: FeatureGates = DEFAULT_GATES
 
 
 class Plugin:

@@ -23,6 +23,7 @@ from cluster.apiserver.audit.options import AuditOptions
 from cluster.apiserver.audit.policy import AuditConfig, Level, Stage
 from cluster.apiserver.audit.queue import AuditQueue
 from cluster.apiserver.audit.trail import HEADER, KEY, Origin, Trail, trail_of
+from cluster.apiserver.authentication.impersonation import Impersonation
 from cluster.apiserver.requests import Attributes, Decision, UserInfo
 from cluster.apiserver.webhooks.kubeconfig import KubeconfigWebhook, load_config
 from cluster.machinery.decode import BODY_LIMIT
@@ -103,9 +104,9 @@ class Recorder:
         if (trail := trail_of(request)) is not None:
             await trail.read_large_request(await request.read(), user)
 
-    def impersonated(self, request: web.BaseRequest, user: UserInfo) -> None:
+    def impersonated(self, request: web.BaseRequest, impersonation: Impersonation) -> None:
         if (trail := trail_of(request)) is not None:
-            trail.impersonates(user)
+            trail.impersonates(impersonation.user, impersonation.constraint)
 
     def decided(self, request: web.BaseRequest, decision: Decision) -> None:
         if (trail := trail_of(request)) is not None:

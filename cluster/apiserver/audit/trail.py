@@ -60,7 +60,7 @@ class Trail:
         self.panicked = ""
         """The exception type of an internal error, or an empty string."""
         self._request = origin
-        self._impersonated: UserInfo | None = None
+        self._impersonation: Object = {}
         self._status: Object | None = None
         self._objects: dict[str, Any] = {}
         agent = origin.headers.get("User-Agent", "")
@@ -84,8 +84,10 @@ class Trail:
             }  # fmt: skip
             self._reference = {key: value for key, value in given.items() if value}
 
-    def impersonates(self, user: UserInfo) -> None:
-        self._impersonated = user
+    def impersonates(self, user: UserInfo, constraint: str) -> None:
+        self._impersonation = {"impersonatedUser": user_info(user)}
+        if constraint:
+            self._impersonation["authenticationMetadata"] = {"impersonationConstraint": constraint}
 
     def decide(self, decision: Decision) -> None:
         self.annotations["authorization.k8s.io/decision"] = "allow" if decision.allowed else "forbid"
@@ -166,9 +168,8 @@ class Trail:
             "auditID": self.id,
             "stage": str(stage),
             **self._head,
+            **self._impersonation,
         }
-        if self._impersonated is not None:
-            event["impersonatedUser"] = user_info(self._impersonated)
         event.update(self._origin)
         if not event["userAgent"]:
             del event["userAgent"]

@@ -13,8 +13,9 @@ from cluster import settings
 from cluster.apiserver.audit import options as audit_flags
 from cluster.apiserver.audit.options import AuditOptions
 from cluster.apiserver.configuration.durations import duration
-from cluster.apiserver.flags import access_options
+from cluster.apiserver.flags import access_options, feature_gates
 from cluster.apiserver.flags.access_options import AccessOptions
+from cluster.apiserver.flags.feature_gates import FeatureGates
 from cluster.process import flag_values
 from cluster.store.embedded.address import SCHEME
 
@@ -90,6 +91,7 @@ class Options:
     """The number of server processes; None to choose it from the host's CPUs and memory. Not an upstream flag."""
     worker_stall_timeout: float
     """Seconds without a response before a worker is replaced; 0 never replaces it. Not an upstream flag."""
+    feature_gates: FeatureGates
     access: AccessOptions
     audit: AuditOptions
     verbosity: int
@@ -148,7 +150,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
         "disable-admission-plugins": os.environ.get(settings.UNNEEDED_PLUGINS_VARIABLE, ""),
     }.items():  # fmt: skip
         add(f"--{name}", type=_comma_list, default=_comma_list(words))
-    for name in ("service-account-key-file", "service-account-issuer"):
+    for name in ("service-account-key-file", "service-account-issuer", "feature-gates"):
         add(f"--{name}", action="append", default=[])
     for name, flag in {
         "anonymous-auth": None,
@@ -206,8 +208,9 @@ def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
         given_words = ([value] if os.path.exists(value) else value.split(",") for value in values[name])
         values[name] = tuple(word for words in given_words for word in words)
     if not values["api_audiences"]:
-        values["api_audiences"] = values["service_account_issuer"][:1]
+        values["api_audiences"] = values["service_account_issuer"]
     try:
+        values["feature_gates"] = feature_gates.parse(values["feature_gates"])
         values["audit"] = audit_flags.pop_options(values)
         values["access"] = access_options.pop_options(values)
     except ValueError as error:

@@ -10,11 +10,9 @@ from pathlib import Path
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.machine_info import existing
 from cluster.kubelet.runtime.interface import Container, ContainerRuntime, ContainerRuntimeError, ContainerState, Image
+from cluster.settings import RELEASE_IMAGES
 
 log = logging.getLogger(__name__)
-
-RELEASE_IMAGES = "hanse.local/"
-"""The prefix of the images that come with a release. No registry has them, so they are never removed."""
 
 
 async def rotate_logs(runtime: ContainerRuntime, containers: Iterable[Container], settings: KubeletSettings) -> None:

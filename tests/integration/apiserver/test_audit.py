@@ -106,6 +106,7 @@ async def test_rejected_requests_are_audited(etcd_url: str, tmp_path: Path) -> N
         _, forbidden = events(tmp_path, requestURI="/api/v1/nodes")
         assert forbidden["user"]["username"] == "admin"
         assert forbidden["impersonatedUser"] == {"username": "eve", "groups": ["guests", "system:authenticated"]}
+        assert forbidden["authenticationMetadata"] == {"impersonationConstraint": "impersonate:user-info"}
         assert forbidden["annotations"]["authorization.k8s.io/decision"] == "forbid"
         assert (forbidden["responseStatus"]["code"], forbidden["responseStatus"]["reason"]) == (403, "Forbidden")
         assert (await api.call("GET", "/nowhere"))[0] == 404

@@ -107,3 +107,8 @@ async def test_other_users_are_not_handled() -> None:
     authorizer = MemberAuthorizer(stored())
     assert not authorizer.handles(UserInfo("alice", ("system:authenticated",)))
     assert all(authorizer.handles(user) for user in (EAST, BOOTSTRAPPER, UserInfo("x", (agents.RETURNING,))))
+
+
+async def test_agents_cannot_be_granted_impersonation() -> None:
+    for verb in ("impersonate:user-info", "impersonate-on:user-info:create"):
+        assert (await decided(verb, "users.authentication.k8s.io")).denied

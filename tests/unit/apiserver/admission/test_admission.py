@@ -4,71 +4,21 @@ from typing import Any
 
 import pytest
 
-from cluster.api import resources
 from cluster.apiserver.admission import service_account
-from cluster.apiserver.admission.chain import AdmissionChain, build_admission
-from cluster.apiserver.authorization.authorizer import build_authorizer
+from cluster.apiserver.admission.chain import build_admission
 from cluster.apiserver.requests import AdmissionRequest, UserInfo
-from cluster.machinery.objects import Object, copy_object
-from cluster.machinery.status_errors import ApiError, Forbidden, NotFound
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import Forbidden, NotFound
 from tests.fakes.object_store import FakeObjects
-
-ADMIN = UserInfo("admin", ("system:masters",))
-KUBELET = UserInfo("system:node:n1", ("system:nodes", "system:authenticated"))
-
-
-def named(kind: str, name: str, namespace: str = "", api_version: str = "v1", **rest: Any) -> Object:
-    metadata = {"name": name, **({"namespace": namespace} if namespace else {}), **rest.pop("metadata", {})}
-    return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **rest}
-
-
-def world(*more: Object) -> FakeObjects:
-    return FakeObjects(
-        named("Namespace", "ns", status={"phase": "Active"}),
-        named("Namespace", "going", status={"phase": "Terminating"}),
-        named("ServiceAccount", "default", "ns", imagePullSecrets=[{"name": "pull"}]),
-        named("Node", "n1", metadata={"labels": {"topology.kubernetes.io/zone": "z1"}}),
-        *more,
-    )
-
-
-def chain(objects: FakeObjects, *enabled: str) -> AdmissionChain:
-    return build_admission(enabled, (), objects, objects, authorizer=build_authorizer(["Node", "RBAC"], objects))
-
-
-def pod(**spec: Any) -> Object:
-    return named("Pod", "x1", "ns", spec={"containers": [{"name": "c", "image": "i"}], **spec})
-
-
-def request(
-    obj: Object | None,
-    operation: str = "CREATE",
-    *,
-    resource: str = "pods",
-    old: Object | None = None,
-    user: UserInfo = ADMIN,
-    subresource: str = "",
-    name: str | None = None,
-) -> AdmissionRequest:
-    some = (obj or old or {}).get("metadata", {})
-    where = some.get("namespace", "")
-    known = some.get("name", "") if name is None else name
-    return AdmissionRequest(
-        operation, resources.named(resource), subresource, where, known, copy_object(obj) if obj else None, old, user
-    )
-
-
-async def admit(objects: FakeObjects, requested: AdmissionRequest, *enabled: str) -> AdmissionRequest:
-    admission = chain(objects, *enabled)
-    await admission.mutate(requested)
-    await admission.validate(requested)
-    return requested
-
-
-async def refused(objects: FakeObjects, requested: AdmissionRequest, *enabled: str) -> str:
-    with pytest.raises(ApiError) as caught:
-        await admit(objects, requested, *enabled)
-    return caught.value.message
+from tests.unit.apiserver.admission.chain_requests import (
+    KUBELET,
+    admit,
+    named,
+    pod,
+    refused,
+    request,
+    world,
+)
 
 
 async def test_pod_gets_account_token_priority_and_tolerations() -> None:
@@ -331,38 +281,6 @@ async def test_limit_range_reports_every_violation() -> None:
         'pods "x1" is forbidden: [minimum memory usage per Container is 32Mi, but request is 1Mi,'
         " maximum cpu usage per Container is 1, but limit is 2]"
     )
-
-
-def quota(used: Object | None = None, **hard: str) -> Object:
-    named_hard = {key.replace("_", "."): value for key, value in hard.items()}
-    return named("ResourceQuota", "q", "ns", spec={"hard": named_hard}, status={"hard": named_hard, "used": used or {}})
-
-
-async def test_quota_is_charged_until_exhausted() -> None:
-    objects = world(quota(pods="1"))
-
-    await admit(objects, request(pod()))
-
-    assert objects.get(resources.named("resourcequotas"), "ns", "q")["status"]["used"] == {"pods": "1"}  # type: ignore[index]
-    assert await refused(objects, request(pod())) == (
-        'pods "x1" is forbidden: exceeded quota: q, requested: pods=1, used: pods=1, limited: pods=1'
-    )
-
-
-async def test_compute_quota_requires_requests_and_limits() -> None:
-    assert await refused(world(quota(requests_cpu="1", limits_memory="1Gi")), request(pod())) == (
-        'pods "x1" is forbidden: failed quota: q: must specify limits.memory for: c; requests.cpu for: c'
-    )
-
-
-async def test_dry_run_does_not_charge_quota() -> None:
-    objects = world(quota(pods="1"))
-    requested = request(pod())
-    requested.dry_run = True
-
-    await admit(objects, requested)
-
-    assert objects.writes == []
 
 
 async def test_roles_cannot_grant_permissions_their_author_lacks() -> None:

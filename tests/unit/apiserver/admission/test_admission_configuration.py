@@ -13,7 +13,7 @@ from cluster.apiserver.admission.configuration import Configurations, PluginConf
 from cluster.apiserver.admission.event_rate_limit import EventRateLimit
 from cluster.apiserver.admission.plugin import PluginContext
 from cluster.apiserver.admission.pod_security.plugin import PodSecurity
-from cluster.apiserver.admission.resource_quota import ResourceQuota
+from cluster.apiserver.admission.quota.plugin import ResourceQuota
 from cluster.apiserver.requests import AdmissionRequest, UserInfo
 from cluster.machinery.status_errors import Forbidden, TooManyRequests
 from tests.fakes.object_store import FakeObjects

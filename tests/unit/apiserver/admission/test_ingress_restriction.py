@@ -12,7 +12,7 @@ from cluster.ingress.node_endpoints import slice_of
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden
 from tests.fakes.object_store import FakeObjects
-from tests.unit.apiserver.admission.test_admission import chain, named, request
+from tests.unit.apiserver.admission.chain_requests import chain, named, request
 
 INGRESS = UserInfo(USER, ("system:authenticated",))
 SLICES = "endpointslices.discovery.k8s.io"

@@ -1,4 +1,4 @@
-"""Tests authentication by certificate, token and front proxy, and impersonation."""
+"""Tests authentication by certificate, token and front proxy."""
 
 import base64
 import datetime as dt
@@ -10,10 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from multidict import CIMultiDict
 
 from cluster.apiserver.authentication.authenticator import Authenticator, FrontProxySettings, load_token_file
-from cluster.apiserver.authentication.impersonation import impersonated
-from cluster.apiserver.authorization.authorizer import build_authorizer
 from cluster.apiserver.requests import ANONYMOUS, UserInfo
-from cluster.machinery.status_errors import Forbidden, InternalError
 from cluster.pki.authority import Authority, make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from tests.fakes.object_store import FakeObjects
@@ -198,62 +195,3 @@ def test_token_file(tmp_path: Any) -> None:
     with pytest.raises(ValueError, match="line 1: 2 columns") as caught:
         load_token_file(file)
     assert "sesame" not in str(caught.value)
-
-
-MASTER = UserInfo("root", ("system:masters", "system:authenticated"))
-CHAIN = build_authorizer(["RBAC"], FakeObjects())
-
-
-@pytest.mark.parametrize(
-    ("given", "expected"),
-    [
-        ((), MASTER),
-        ((("Impersonate-User", "bob"),), UserInfo("bob", ("system:authenticated",))),
-        (
-            (("Impersonate-User", "bob"), ("Impersonate-Group", "a"), ("Impersonate-Group", "b")),
-            UserInfo("bob", ("a", "b", "system:authenticated")),
-        ),
-        (
-            (("Impersonate-User", "system:serviceaccount:ns:sa"),),
-            UserInfo(
-                "system:serviceaccount:ns:sa",
-                ("system:serviceaccounts", "system:serviceaccounts:ns", "system:authenticated"),
-            ),
-        ),
-        ((("Impersonate-User", "system:anonymous"),), ANONYMOUS),
-        (
-            (("Impersonate-User", "b"), ("Impersonate-Uid", "7"), ("Impersonate-Extra-Acme.com%2Fteam", "x")),
-            UserInfo("b", ("system:authenticated",), "7", {"acme.com/team": ("x",)}),
-        ),
-    ],
-)
-async def test_impersonation(given: tuple[tuple[str, str], ...], expected: UserInfo) -> None:
-    assert await impersonated(MASTER, headers(*given), CHAIN) == expected
-
-
-@pytest.mark.parametrize(
-    ("given", "message"),
-    [
-        (
-            ("Impersonate-User", "x"),
-            'users "x" is forbidden: User "bob" cannot impersonate resource "users" in API group "" at the cluster'
-            " scope",
-        ),
-        (
-            ("Impersonate-User", "system:serviceaccount:ns:sa"),
-            'serviceaccounts "sa" is forbidden: User "bob" cannot impersonate resource "serviceaccounts" in API group'
-            ' "" in the namespace "ns"',
-        ),
-    ],
-)
-async def test_impersonation_requires_permission(given: tuple[str, str], message: str) -> None:
-    with pytest.raises(Forbidden) as caught:
-        await impersonated(UserInfo("bob"), headers(given), CHAIN)
-
-    assert caught.value.message == message
-
-
-@pytest.mark.parametrize("given", [("Impersonate-Group", "a"), ("Impersonate-Uid", "1"), ("Impersonate-Extra-a", "b")])
-async def test_impersonating_groups_needs_a_user(given: tuple[str, str]) -> None:
-    with pytest.raises(InternalError):
-        await impersonated(MASTER, headers(given), CHAIN)

@@ -1,0 +1,64 @@
+"""What a request adds to the usage of a quota, and whether that fits. No I/O."""
+
+import math
+
+from cluster.api import quota
+from cluster.api.quota import Usage
+from cluster.api.quota_scopes import scopes_match
+from cluster.apiserver.requests import CREATE, AdmissionRequest, refuse
+from cluster.machinery.objects import Object
+from cluster.machinery.quantity import Quantity
+
+
+class Demand:
+    """The usage of a request's object before and after the request."""
+
+    def __init__(self, request: AdmissionRequest, obj: Object) -> None:
+        self.request, self._obj, self._resource = request, obj, request.resource.qualified
+        self._after = quota.usage_of(self._resource, obj)
+        self._before = quota.usage_of(self._resource, request.old) if request.old is not None else {}
+
+    def charge_for(self, existing: Object) -> Usage:
+        """Return the amounts to add to the quota's usage. Raises Forbidden if the quota does not allow them."""
+        request, name = self.request, existing["metadata"]["name"]
+        # A limit is enforced only after the controller has copied it from the spec to the status.
+        hard = (existing.get("status") or {}).get("hard") or {}
+        if not hard or not scopes_match(existing, self._resource, self._obj):
+            return {}
+        is_new_pod = self._resource == "pods" and request.operation == CREATE
+        if is_new_pod and (missing := quota.missing_compute(hard, self._obj)):
+            details = "; ".join(f"{what} for: {','.join(who)}" for what, who in sorted(missing.items()))
+            raise refuse(request, f"failed quota: {name}: must specify {details}")
+        counted = request.old is not None and scopes_match(existing, self._resource, request.old)
+        before = self._before if counted else {}
+        # Decreased usage is left to the controller's next recalculation.
+        charge = {
+            what: increase
+            for what, amount in quota.constrained(hard, self._after).items()
+            if (increase := amount - before.get(what, quota.ZERO)) > quota.ZERO
+        }
+        used, limits = (_amounts(existing, part, charge) for part in ("used", "hard"))
+        if exceeded := sorted(what for what in charge if limits[what] < used[what] + charge[what]):
+            requested, spent, limited = (
+                ",".join(f"{what}={amounts[what]}" for what in exceeded) for amounts in (charge, used, limits)
+            )
+            raise refuse(request, f"exceeded quota: {name}, requested: {requested}, used: {spent}, limited: {limited}")
+        return charge
+
+
+def with_charge(existing: Object, charge: Usage) -> Object:
+    """Return the quota with the amounts added to `status.used`. It shares its other parts with `existing`."""
+    status = existing["status"]
+    totals = {what: str(used + charge[what]) for what, used in _amounts(existing, "used", charge).items()}
+    return {**existing, "status": {**status, "used": {**(status.get("used") or {}), **totals}}}
+
+
+def room(existing: Object, charge: Usage) -> float:
+    """Return how many times the charge fits into the quota."""
+    used, limits = (_amounts(existing, part, charge) for part in ("used", "hard"))
+    return min((float((limits[w] - used[w]).decimal / charge[w].decimal) for w in charge), default=math.inf)
+
+
+def _amounts(existing: Object, part: str, charge: Usage) -> Usage:
+    given = existing["status"].get(part) or {}
+    return {what: Quantity.parse(given.get(what, "0")) for what in charge}
