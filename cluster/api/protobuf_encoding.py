@@ -14,6 +14,7 @@ import orjson
 
 from cluster.api import resources
 from cluster.machinery import messages, timestamps
+from cluster.machinery.memo import KIB, memoized
 from cluster.machinery.objects import Object
 from cluster.machinery.protobuf import ITEM_LISTS, MAGIC, RAW_JSON, ProtobufError, message_of
 
@@ -25,7 +26,7 @@ _SMALL = [bytes((number,)) for number in range(0x80)]
 _Encode = Callable[[Any], bytes]
 
 
-@functools.lru_cache(1024)
+@memoized("protobuf_messages", 256 * KIB)
 def message_for(api_version: str, kind: str) -> str | None:
     """Return the message of a kind, or None if the kind has no protobuf form."""
     if api_version.rpartition("/")[0] not in _GROUPS:
@@ -122,7 +123,7 @@ def _int_or_string(value: int | str) -> bytes:
     return _integer(1, 1) + _field(3, value.encode()) if isinstance(value, str) else _integer(1, 0) + _integer(2, value)
 
 
-@functools.lru_cache(1024)
+@memoized("protobuf_times", 512 * KIB)
 def _time(text: str) -> bytes:
     moment = timestamps.parse_time(text)
     return _integer(1, int(moment.replace(microsecond=0).timestamp())) + _integer(2, moment.microsecond * 1000)

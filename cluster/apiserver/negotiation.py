@@ -4,10 +4,10 @@ Content negotiation with the Accept header.
 Pure functions. Objects are cached as JSON, so a client that accepts both protobuf and JSON is served JSON.
 """
 
-import functools
 from dataclasses import dataclass, replace
 
 from cluster.machinery.decode import PROTOBUF
+from cluster.machinery.memo import KIB, memoized
 from cluster.machinery.status_errors import NotAcceptable
 
 OBJECT, TABLE, PARTIAL = "object", "table", "partial"
@@ -36,7 +36,7 @@ ACCEPT_LIMIT = 8192
 """The maximum length of an Accept header."""
 
 
-@functools.lru_cache(256)
+@memoized("accept_headers", 256 * KIB)
 def negotiate(accept: str, *, transforms: bool = True, available: str = _AVAILABLE) -> View:
     """
     Return the supported format with the highest weight. Raises NotAcceptable if there is none.

@@ -1,6 +1,5 @@
 """The API rules that the write path applies: schemas, defaults, validation and field ownership."""
 
-import functools
 from collections.abc import Sequence
 
 from cluster.api import defaults, validation
@@ -26,11 +25,8 @@ def normalize(resource: Resource, obj: Object, empty: list[GivenEmpty] | None = 
     return schemas().normalize(resource, obj, empty)
 
 
-@functools.lru_cache(maxsize=256)  # bounded, because each custom resource holds its schema
 def zero_status(resource: Resource) -> Object | None:
-    """
-    Return the status that upstream serializes for an object without one. The result is shared; copy it before use.
-    """
+    """Return the status that upstream serializes for an object without one."""
     probe: Object = {"kind": resource.kind, "apiVersion": resource.api_version, "metadata": {}, "status": {}}
     normalize(resource, probe)
     return probe.get("status")

@@ -14,13 +14,13 @@ import logging
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import Generic, TypeVar
 
 from aiohttp import web
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.machinery.memo import KIB, MIB, Memo, memoized
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 
@@ -33,7 +33,6 @@ ACCESS_REVIEWS = resources.named("subjectaccessreviews.authorization.k8s.io")
 TOKEN_TTL = 120.0
 ALLOWED_TTL = 300.0
 REFUSED_TTL = 30.0
-CACHE_SIZE = 4096
 
 Value = TypeVar("Value")
 
@@ -123,7 +122,7 @@ class DelegatedAuth:
         return allowed
 
 
-@lru_cache(maxsize=64)
+@memoized("caller_certificates", 256 * KIB)
 def caller_of_certificate(der: bytes) -> Caller | None:
     """Name and groups from a certificate that TLS has verified; None for one without a common name."""
     # Imported lazily: the import would add 50 ms and several megabytes to every service start.
@@ -181,16 +180,11 @@ class _TtlCache(Generic[Key, Value]):
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._entries: dict[Key, _CacheEntry[Value]] = {}
+        self._entries: Memo[Key, _CacheEntry[Value]] = Memo("delegated_reviews", 4 * MIB, entry_limit=64 * KIB)
 
     def get(self, key: Key) -> _CacheEntry[Value] | None:
         response = self._entries.get(key)
         return response if response is not None and self._clock() < response.expires_at else None
 
     def put(self, key: Key, value: Value, seconds: float) -> None:
-        if len(self._entries) >= CACHE_SIZE:
-            now = self._clock()
-            self._entries = {k: a for k, a in self._entries.items() if now < a.expires_at}
-            if len(self._entries) >= CACHE_SIZE:
-                self._entries.clear()
-        self._entries[key] = _CacheEntry(value, self._clock() + seconds)
+        self._entries.put(key, _CacheEntry(value, self._clock() + seconds))

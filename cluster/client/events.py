@@ -10,21 +10,20 @@ import asyncio
 import datetime
 import logging
 import time
-from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from cluster.api import resources
 from cluster.client.metrics import Counter
 from cluster.client.rest import ApiClient
+from cluster.machinery.memo import KIB, MIB, Memo, size_of
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time
 
 log = logging.getLogger(__name__)
 
-CACHE_SIZE = 4096
 AGGREGATE_AFTER = 10
 """Number of distinct messages per object, reason and interval before Events are combined."""
 AGGREGATE_INTERVAL = 600.0  # seconds
@@ -35,23 +34,6 @@ REFILL = 1 / 300
 QUEUE_LENGTH = 1000
 
 DROPPED = Counter("hanse_events_dropped_total", "Events not sent, by cause.", ("cause",))
-
-V = TypeVar("V")
-
-
-class _LruCache(Generic[V]):
-    """An LRU cache that creates missing entries."""
-
-    def __init__(self, make: Callable[[], V]) -> None:
-        self._make = make
-        self._entries: OrderedDict[tuple[str, ...], V] = OrderedDict()
-
-    def get(self, key: tuple[str, ...]) -> V:
-        entry = self._entries.pop(key, None)
-        self._entries[key] = entry = self._make() if entry is None else entry
-        if len(self._entries) > CACHE_SIZE:
-            self._entries.popitem(last=False)
-        return entry
 
 
 @dataclass(slots=True)
@@ -100,9 +82,9 @@ class Correlator:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._buckets: _LruCache[_TokenBucket] = _LruCache(lambda: _TokenBucket(at=self._clock()))
-        self._similar: _LruCache[_Similar] = _LruCache(_Similar)
-        self._sent: _LruCache[_Sent] = _LruCache(_Sent)
+        self._buckets: Memo[tuple[str, ...], _TokenBucket] = Memo("event_buckets", 4 * MIB)
+        self._similar: Memo[tuple[str, ...], _Similar] = Memo("similar_events", 4 * MIB)
+        self._sent: Memo[tuple[str, ...], _Sent] = Memo("sent_events", 4 * MIB)
 
     def correlate(self, event: Object) -> tuple[Object, _Sent] | None:
         """Return the Event to send and its send record, or None if the object is rate-limited."""
@@ -111,7 +93,7 @@ class Correlator:
         where = tuple(str(about.get(k) or "") for k in ("kind", "namespace", "name", "uid", "fieldPath"))
         source = (event["source"]["component"], event["source"].get("host", ""))
         similar_key = (*source, *where, event["type"], event["reason"])
-        similar = self._similar.get(similar_key)
+        similar = self._similar.get(similar_key) or _Similar()
         if now - similar.last > AGGREGATE_INTERVAL:
             similar.messages.clear()
         similar.last = now
@@ -123,9 +105,13 @@ class Correlator:
         else:
             event = {**event, "message": f"(combined from similar events): {event['message']}"}
             key = (*similar_key, "combined")
-        if not self._buckets.get((*source, *where, event["type"])).take(now):
+        size = size_of(key)  # the other keys are a part of it
+        self._similar.put(similar_key, similar, size + size_of(*similar.messages) + KIB)
+        bucket_key = (*source, *where, event["type"])
+        bucket = self._buckets.use(bucket_key) or self._buckets.put(bucket_key, _TokenBucket(at=now), size + 100)
+        if not bucket.take(now):
             return None
-        sent = self._sent.get(key)
+        sent = self._sent.use(key) or self._sent.put(key, _Sent(), size + 500)
         sent.count += 1
         if sent.count == 1:
             sent.name, sent.first = event["metadata"]["name"], event["firstTimestamp"]

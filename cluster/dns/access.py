@@ -9,9 +9,10 @@ import time
 from collections.abc import Iterable
 from ipaddress import ip_address, ip_network
 
+from cluster.machinery.memo import MIB, Memo
+
 # Local addresses rarely change, and querying the kernel takes 10 us.
 CACHE_TTL = 30.0  # seconds
-MAX_CACHED = 4096
 
 
 class Access:
@@ -19,17 +20,15 @@ class Access:
 
     def __init__(self, networks: Iterable[str]) -> None:
         self._networks = [ip_network(network) for network in [*networks, "127.0.0.0/8", "::1/128"]]
-        self._known: dict[str, tuple[float, bool]] = {}
+        self._known: Memo[str, tuple[float, bool]] = Memo("dns_clients", 2 * MIB)
 
     def may_recurse(self, source: str) -> bool:
         known = self._known.get(source)
         now = time.monotonic()
         if known is not None and now - known[0] < CACHE_TTL:
             return known[1]
-        if len(self._known) >= MAX_CACHED:
-            self._known.clear()
         allowed = self._is_trusted(source)
-        self._known[source] = (now, allowed)
+        self._known.put(source, (now, allowed))
         return allowed
 
     def _is_trusted(self, source: str) -> bool:

@@ -18,6 +18,7 @@ from pathlib import Path
 from cluster.client.metrics import Counter
 from cluster.dns.names import name_end
 from cluster.dns.wire import HEADER, MAX_UDP_EDNS, Query, Rcode, Type, build_query
+from cluster.machinery.memo import MIB, Memo
 
 log = logging.getLogger(__name__)
 
@@ -26,7 +27,6 @@ CACHE_HITS = Counter("coredns_cache_hits_total", "Responses served from the cach
 
 MAX_TTL = 30  # seconds: as the Corefile of kubeadm, `cache 30`
 MIN_TTL = 1  # seconds
-MAX_ENTRIES = 10_000
 TRY_TIMEOUT = 1.5  # seconds before the next resolver is tried
 MAX_TRIES = 3
 MAX_IN_FLIGHT = 1000
@@ -134,7 +134,7 @@ class Forwarder:
     def __init__(self, resolvers: Sequence[tuple[str, int]]) -> None:
         self.resolvers = tuple(resolvers)
         self._first = 0
-        self._cache: dict[bytes, tuple[float, Reply]] = {}
+        self._cache: Memo[bytes, tuple[float, Reply]] = Memo("dns_forwarded", 8 * MIB)
         self._in_flight: dict[bytes, asyncio.Task[Reply | None]] = {}
 
     def cached(self, key: bytes) -> tuple[Reply, int] | None:
@@ -144,7 +144,7 @@ class Forwarder:
             return None
         age = time.monotonic() - held[0]
         if age >= held[1].ttl:
-            del self._cache[key]
+            self._cache.pop(key)
             return None
         CACHE_HITS.inc("denial" if held[1].authoritative_denial else "success")
         return held[1], int(age)
@@ -191,11 +191,7 @@ class Forwarder:
     def _store(self, key: bytes, reply: Reply) -> None:
         if reply.ttl < MIN_TTL:
             return
-        if len(self._cache) >= MAX_ENTRIES:
-            # Evict the oldest entries. Dictionaries keep insertion order, and no entry outlives MAX_TTL.
-            for old in list(self._cache)[: MAX_ENTRIES // 10]:
-                del self._cache[old]
-        self._cache[key] = (time.monotonic(), reply)
+        self._cache.put(key, (time.monotonic(), reply))
 
 
 async def _exchange(resolver: tuple[str, int], key: bytes) -> Reply:

@@ -11,10 +11,10 @@ from cluster.dns.names import ROOT, encode_labels, encode_name, is_below, revers
 from cluster.dns.owned_names import OwnedNames
 from cluster.dns.records import SCHEMA_VERSION, Records, pod_address, type_of
 from cluster.dns.wire import ANY_HINFO, Answer, Rcode, Record, Type, soa_rdata, txt_rdata
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Key
 
 # Bounds the memory used by queries for random names, at about 300 bytes each.
-MAX_COMPILED = 20_000
 # CNAMEs in the cluster may form a chain. A longer chain is treated as a loop.
 MAX_CHAIN = 8
 _OWN = Key("", "")
@@ -41,7 +41,7 @@ class Zone:
         self.zones = (self.apex, *dict.fromkeys(reverse_zone(network) for network in networks))
         self._pods = encode_name(f"pod.{domain}")
         self._names: OwnedNames[dict[int, list[bytes]]] = OwnedNames()
-        self._compiled: dict[bytes, Answer] = {}
+        self._compiled: Memo[bytes, Answer] = Memo("dns_answers", 32 * MIB, entry_limit=16 * MIB)
         self._ready: set[bytes] = set()
         self._federations: dict[bytes, str] = {}
         self._location = ""
@@ -133,10 +133,7 @@ class Zone:
             zone = self.apex
         if not self.synced:
             return Answer(name, Rcode.SERVFAIL)
-        if len(self._compiled) >= MAX_COMPILED:
-            self._compiled.clear()
-        answer = self._compiled[key] = self._compile(name, qtype, zone)
-        return answer
+        return self._compiled.put(key, self._compile(name, qtype, zone))
 
     def _compile(self, name: bytes, qtype: int, zone: bytes) -> Answer:
         answers: list[Record] = []

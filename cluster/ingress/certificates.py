@@ -1,6 +1,5 @@
 """Read certificates and keys from kubernetes.io/tls Secrets and validate them with OpenSSL, as HAProxy does."""
 
-import functools
 import os
 import ssl
 from collections.abc import Mapping
@@ -10,6 +9,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from cluster.machinery.base64_text import from_base64
+from cluster.machinery.memo import MIB, memoized
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 
@@ -62,7 +62,7 @@ def certificate_in(secret: Object | None) -> str:
         return ""
 
 
-@functools.lru_cache(maxsize=1024)
+@memoized("certificate_names", 8 * MIB)
 def names_in(pem: str) -> tuple[str, ...]:
     """Return the valid host names and wildcards of the first certificate, or none if they cannot be read."""
     try:

@@ -1,10 +1,11 @@
 """A log record (one message and its source) and its plain JSON and GELF encodings."""
 
 import datetime as dt
-import functools
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
+
+from cluster.machinery.memo import KIB, MIB, memoized
 
 LABELS = frozenset(
     {"app", "k8s-app", "component", "release", "tier"}
@@ -52,7 +53,7 @@ def nanoseconds(time: str) -> int:
     return _seconds(seconds + zone) * 10**9 + int(fraction.ljust(9, "0"))
 
 
-@functools.lru_cache(16)
+@memoized("log_times", 16 * KIB)
 def _seconds(time: str) -> int:
     """Parse the seconds part of a time. Cached because consecutive lines often share it."""
     try:
@@ -62,7 +63,7 @@ def _seconds(time: str) -> int:
     return int((moment if moment.tzinfo else moment.replace(tzinfo=dt.UTC)).timestamp())
 
 
-@functools.lru_cache(1024)
+@memoized("log_fields", 4 * MIB)
 def described(source: Source) -> Mapping[str, Any]:
     """Return the fields that Fluent Bit adds to a line, so that its dashboards work unchanged."""
     if source.unit:
@@ -87,7 +88,7 @@ def plain(record: Record) -> dict[str, Any]:
     return {"@timestamp": record.time, "message": record.text, "stream": record.stream, **described(record.source)}
 
 
-@functools.lru_cache(1024)
+@memoized("gelf_fields", 4 * MIB)
 def _gelf_fields(source: Source) -> Mapping[str, str]:
     known = {
         "_cluster": source.cluster,

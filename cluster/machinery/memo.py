@@ -17,8 +17,9 @@ from typing import Any, Generic, ParamSpec, TypeVar
 import orjson
 
 KIB, MIB = 1 << 10, 1 << 20
-_ENTRY_OVERHEAD = 200
+ENTRY_OVERHEAD = 200
 """The bytes that an entry takes in the two dictionaries of a memo."""
+_FEW_ENTRIES = 100
 _WITHOUT_PARTS = frozenset({str, bytes, int, float})
 _PERMANENT = (type, ModuleType, BuiltinFunctionType, Enum)
 _MISSING: Any = object()
@@ -79,11 +80,11 @@ class Memo(Generic[_Key, _Result]):
             return result
         if size is None:
             size = size_of(key, result, limit=self.entry_limit)
-        size += _ENTRY_OVERHEAD
+        size += ENTRY_OVERHEAD
         if size > self.entry_limit:
             self.pop(key)
             return result
-        kept: Any = trimmed(key) if type(key) is bytes else key
+        kept: Any = trimmed(key) if isinstance(key, bytes) else key
         with self._lock:
             if replaced := self._sizes.pop(kept, 0):
                 del self._results[kept]
@@ -120,10 +121,10 @@ class Memo(Generic[_Key, _Result]):
             self.clear()
 
     def _evict(self) -> None:
-        """Free an eighth of the capacity, because finding the oldest entry of a dictionary is slow after deletions."""
+        """Make room. A large memo frees an eighth, because finding a dictionary's oldest key slows with deletions."""
         evicted = []
         for key, size in self._sizes.items():
-            if self.size <= self.capacity - self.capacity // 8:
+            if self.size <= self.capacity - (self.capacity // 8 if len(self._sizes) > _FEW_ENTRIES else 0):
                 break
             self.size -= size
             evicted.append(key)

@@ -4,11 +4,12 @@ Quantities: `100m`, `1.5Gi`, `2e3`. Exact, and written as upstream writes them.
 Source: k8s.io/apimachinery, pkg/api/resource. A value finer than a nano is rounded away from zero, as upstream does.
 """
 
-import functools
 import re
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Union
+
+from cluster.machinery.memo import KIB, MIB, memoized
 
 _SYNTAX = re.compile(r"([+-]?)(\d*)(?:\.(\d*))?([eE][+-]?\d+|[numkMGTPE]|[KMGTPE]i)?", re.ASCII)
 _DECIMAL_EXPONENTS = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
@@ -117,7 +118,7 @@ def _decimal(nanos: int, *, exponent_form: bool) -> str:
     return str(nanos) + next(name for name, value in _DECIMAL_EXPONENTS.items() if value == exponent)
 
 
-@functools.lru_cache(maxsize=4096)
+@memoized("quantities", 1 * MIB, entry_limit=KIB)
 def _parse(text: str) -> Quantity:
     match = _SYNTAX.fullmatch(text)
     if match is None or not (match[2] or match[3]) or len(text) > _MAX_DIGITS:
@@ -141,7 +142,7 @@ def _parse(text: str) -> Quantity:
     return Quantity(-nanos if sign == "-" else nanos, form)
 
 
-@functools.lru_cache(maxsize=4096)
+@memoized("canonical_quantities", 1 * MIB, entry_limit=KIB)
 def _canonical(text: str) -> str:
     return str(_parse(text))
 
@@ -151,7 +152,7 @@ def canonical(value: str | int | float) -> str:
     return _canonical(value) if isinstance(value, str) else str(Quantity.parse(value))
 
 
-@functools.lru_cache(maxsize=4096)
+@memoized("resource_amounts", 1 * MIB, entry_limit=KIB)
 def _resource_amount(text: str) -> str:
     found = _parse(text)
     finer = found.nanos % 10**6

@@ -5,8 +5,9 @@ Source: k8s.io/apimachinery, pkg/apis/meta/v1 (time.go, micro_time.go).
 """
 
 import datetime
-import functools
 import re
+
+from cluster.machinery.memo import MIB, memoized
 
 _RFC3339 = re.compile(
     r"(\d{4})-(\d{2})-(\d{2})[Tt](\d{2}):(\d{2}):(\d{2})(?:[.,](\d+))?(?:([Zz])|([+-])(\d{2}):(\d{2}))", re.ASCII
@@ -34,11 +35,11 @@ def from_unix(seconds: int, nanos: int = 0) -> datetime.datetime:
     )
 
 
-@functools.lru_cache(4096)  # table output parses the same timestamps repeatedly
+@memoized("times", 1 * MIB, size=lambda _, text: 300 + len(text))  # Tables repeat them
 def parse_time(text: str) -> datetime.datetime:
     """Parse a Time or MicroTime. Raises ValueError, with the message of Go's time.Parse for most invalid inputs."""
     match = _RFC3339.fullmatch(text)
-    if len(text) > _LENGTH_LIMIT:  # also keeps long keys out of the cache
+    if len(text) > _LENGTH_LIMIT:
         raise ValueError(f"parsing time: longer than {_LENGTH_LIMIT} characters")
     if match is None:
         raise ValueError(f'parsing time "{text}"{_parse_error(text)}')

@@ -8,7 +8,6 @@ sigs.k8s.io/json and the Go types of k8s.io/api (omitempty, pointers, custom unm
 
 import binascii
 import contextlib
-import functools
 import re
 from collections.abc import Callable
 from typing import Any
@@ -19,7 +18,7 @@ from cluster.machinery import quantity, timestamps
 from cluster.machinery.given_empty import GivenEmpty
 from cluster.machinery.go_compat.go_structs import embedding, string_type
 from cluster.machinery.json_document import go_kind
-from cluster.machinery.memo import KIB, Memo, content_key, trimmed
+from cluster.machinery.memo import KIB, Memo, content_key, memoized, trimmed
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import ALWAYS, NONNULL, NONZERO, Field, Shape, zero_value
 from cluster.machinery.status_errors import shortened
@@ -395,7 +394,7 @@ def _time(value: Any, *, micro: bool) -> str:
     return _canonical_micro_time(value) if micro else _canonical_time(value)
 
 
-@functools.lru_cache(maxsize=1024)
+@memoized("canonical_times", 256 * KIB)
 def _canonical_time(text: str) -> str:
     try:
         return timestamps.format_time(timestamps.parse_time(text))
@@ -403,7 +402,7 @@ def _canonical_time(text: str) -> str:
         raise TypeMismatchError(str(error)) from None
 
 
-@functools.lru_cache(maxsize=1024)
+@memoized("canonical_micro_times", 256 * KIB)
 def _canonical_micro_time(text: str) -> str:
     if _MICRO_TIME.fullmatch(text):  # each heartbeat has a new one, but its second is usually known
         with contextlib.suppress(TypeMismatchError):

@@ -8,6 +8,7 @@ to the next Pod. No I/O.
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 
+from cluster.machinery.memo import KIB, Memo
 from cluster.machinery.objects import Key, Object
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.pod_info import Mark, PodInfo
@@ -52,6 +53,8 @@ class ClusterState:
         self._expected: Counter[PodTerm] = Counter()
         """The affinity terms of nominated Pods, which also apply to other Pods on their Nodes."""
         self._domains: dict[str, defaultdict[str, set[str]]] = {}
+        self._unused_topology_keys: Memo[str, None] = Memo("unused_topology_keys", 256 * KIB)
+        """Keys that Pods name and no Node has."""
         self._order: list[str] = []
 
     # --- Nodes ---------------------------------------------------------------------------------------------
@@ -91,8 +94,11 @@ class ClusterState:
             if value is not None:
                 domains[value].discard(info.name)
                 self._touch(domains[value])
+                if not domains[value]:
+                    del domains[value]
 
     def _enter_totals(self, info: NodeInfo) -> None:
+        self._unused_topology_keys.clear()
         self.image_nodes.update(info.images.keys())
         for pod in info.pods.values():
             self._count_terms(pod, info, 1)
@@ -124,11 +130,17 @@ class ClusterState:
         """Return the Node names for each value of a topology label."""
         found = self._domains.get(topology_key)
         if found is None:
-            found = self._domains[topology_key] = defaultdict(set)
+            found = defaultdict(set)
+            if topology_key in self._unused_topology_keys:
+                return found
             for name, info in self.ready.items():
                 value = info.labels.get(topology_key)
                 if value is not None:
                     found[value].add(name)
+            if found:
+                self._domains[topology_key] = found
+            else:
+                self._unused_topology_keys.put(topology_key, None)
         return found
 
     def is_large(self, topology_key: str, value: str) -> bool:

@@ -6,10 +6,13 @@ Pure apart from the state it reads. This module assigns each Pod to an equivalen
 """
 
 import random
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
+import orjson
+
+from cluster.machinery.memo import KIB, MIB, Memo
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.devices.allocator import CannotAllocate
 from cluster.scheduler.devices.dynamic_resources import DynamicResources
@@ -25,14 +28,22 @@ from cluster.scheduler.profile import DEFAULT_PROFILE, Profile
 from cluster.scheduler.volumes.pod_volumes import Volumes
 from cluster.scheduler.what_if import Veto
 
-MAX_CACHED_RESULTS = 200_000
-"""Maximum cached per-Node results across all equivalence classes: about 60 MB."""
-MAX_CLASSES, MIN_CLASSES = 256, 16
-MAX_CACHED_TEMPLATES = 4096
+_NODE_RESULT_BYTES = 300
+_MIN_CLASS_BYTES = 256 * KIB
+"""The least that a class counts as, which keeps the cache small in a small cluster."""
 
 Template = tuple[object, ...]
 Kind = tuple[PodShape, int, str, Rules | None]
 """An equivalence class key: shape, priority and, if other Pods matter, namespace and rules."""
+
+
+@dataclass(slots=True)
+class _CachedClass:
+    equivalence: EquivalenceClass
+    preemptor: Preemptor | None = None
+    pod_bytes: int = 0
+    nodes: int = -1
+    """The number of Nodes that its size in the cache accounts for."""
 
 
 class Unschedulable(Exception):
@@ -86,10 +97,8 @@ class Cycle:
         self._state, self._profile = state, profile
         self._selectors, self._claims = selectors or DefaultSelectors(), claims
         self._rng = rng or random.Random()  # noqa: S311  (only breaks ties)
-        self._classes: OrderedDict[Kind, EquivalenceClass] = OrderedDict()
-        self._preemptors: dict[Kind, Preemptor] = {}
-        self._kinds: dict[Template, Kind] = {}
-        self._versions = (0, 0)
+        self._classes: Memo[Kind, _CachedClass] = Memo("equivalence_classes", 64 * MIB, entry_limit=32 * MIB)
+        self._kinds: Memo[Template, Kind] = Memo("pod_templates", 8 * MIB)
 
     def choose(self, pod: PodInfo) -> str:
         """Return the name of the best Node. Raises Unschedulable."""
@@ -164,43 +173,39 @@ class Cycle:
         kind, equivalence, veto = self._kind_of(pod), self._class_of(pod), self._veto_of(pod)
         if veto is not None:
             return Preemptor(equivalence, self._state, self._profile, self._rng, veto).plan(pod, budgets)
-        preemptor = self._preemptors.get(kind)
-        if preemptor is None:
+        cached = self._classes.get(kind)
+        if cached is None:
             preemptor = Preemptor(equivalence, self._state, self._profile, self._rng)
-            if kind in self._classes:
-                self._preemptors[kind] = preemptor
-            else:
-                equivalence.choose()  # an uncached class must evaluate the Nodes again
-        return preemptor.plan(pod, budgets)
+            equivalence.choose()  # an uncached class must evaluate the Nodes again
+            return preemptor.plan(pod, budgets)
+        if cached.preemptor is None:
+            cached.preemptor = Preemptor(equivalence, self._state, self._profile, self._rng)
+        return cached.preemptor.plan(pod, budgets)
 
     def _class_of(self, pod: PodInfo) -> EquivalenceClass:
-        kind = self._kind_of(pod)
-        found = self._classes.pop(kind, None)
-        if found is None:
+        kind, nodes = self._kind_of(pod), len(self._state.ready)
+        cached = self._classes.use(kind)
+        if cached is None:
             _, _, _, rules = kind
-            found = EquivalenceClass(pod, rules, self._state, self._profile, self._rng)
+            cached = _CachedClass(EquivalenceClass(pod, rules, self._state, self._profile, self._rng))
             if pod.shape.only_nodes is not None:
-                return found  # not cached: there would be one class per Node, each with one Pod
-            kept = max(MIN_CLASSES, min(MAX_CLASSES, MAX_CACHED_RESULTS // len(self._state.ready)))
-            while len(self._classes) >= kept:
-                dropped, _ = self._classes.popitem(last=False)
-                self._preemptors.pop(dropped, None)
-        self._classes[kind] = found
-        return found
+                return cached.equivalence  # not cached: there would be one class per Node, each with one Pod
+            cached.pod_bytes = 10 * len(orjson.dumps(pod.pod))
+        if nodes > cached.nodes:
+            cached.nodes = nodes
+            self._classes.put(kind, cached, max(cached.pod_bytes + nodes * _NODE_RESULT_BYTES, _MIN_CLASS_BYTES))
+        return cached.equivalence
 
     def _kind_of(self, pod: PodInfo) -> Kind:
         """Return the Pod's equivalence class key. Every Node treats Pods with equal keys the same."""
-        versions = (self._state.rules_version, self._selectors.version)
-        if versions != self._versions or len(self._kinds) > MAX_CACHED_TEMPLATES:
-            self._versions = versions
-            self._kinds.clear()
+        self._kinds.valid_for((self._state.rules_version, self._selectors.version))
         owner = next((o["uid"] for o in pod.pod["metadata"].get("ownerReferences") or () if o.get("controller")), "")
         template = (pod.shape, pod.priority, pod.key.namespace, owner, frozenset(pod.labels.items()))
         kind = self._kinds.get(template)
         if kind is None:
             rules = self._rules_of(pod)
             among = "" if rules is None else pod.key.namespace
-            kind = self._kinds[template] = (pod.shape, pod.priority, among, rules)
+            kind = self._kinds.put(template, (pod.shape, pod.priority, among, rules))
         return kind
 
     def _rules_of(self, pod: PodInfo) -> Rules | None:

@@ -12,6 +12,7 @@ import orjson
 
 from cluster.api.node_terms import NodeTerm
 from cluster.api.storage.cloud_volumes import KINDS
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.scheduler.pod_terms import (
     PodTerm,
@@ -25,7 +26,6 @@ from cluster.scheduler.pod_terms import (
 )
 from cluster.scheduler.requests import Requests, counted_requests, pod_requests, resize_is_infeasible
 
-KEPT_SHAPES = 4096
 _DISKS = KINDS | {"persistentVolumeClaim", "ephemeral", "iscsi", "rbd"}
 
 
@@ -116,11 +116,11 @@ class PodInfo:
         return Mark(self.key.namespace, self.labels, self.terminating)
 
 
-_shapes: dict[bytes, PodShape] = {}
+_shapes: Memo[bytes, PodShape] = Memo("pod_shapes", 8 * MIB)
 
 
 def _shape_of(pod: Object, spec: Object, metadata: Object) -> PodShape:
-    """Return the shared PodShape for the Pod's template. The cache evicts the oldest entries first."""
+    """Return the shared PodShape for the Pod's template."""
     status = pod.get("status") or {}
     affinity, spreads = spec.get("affinity"), spec.get("topologySpreadConstraints")
     volumes = spec.get("volumes") or ()
@@ -145,12 +145,7 @@ def _shape_of(pod: Object, spec: Object, metadata: Object) -> PodShape:
         labels = metadata.get("labels") or {}
         parts += [metadata.get("namespace"), affinity, spreads, own_labels_in_rules(spec, labels)]
     key = orjson.dumps(parts, option=orjson.OPT_SORT_KEYS)
-    shape = _shapes.get(key)
-    if shape is None:
-        shape = _shapes[key] = _new_shape(pod, spec, metadata)
-        if len(_shapes) > KEPT_SHAPES:
-            del _shapes[next(iter(_shapes))]
-    return shape
+    return _shapes.get(key) or _shapes.put(key, _new_shape(pod, spec, metadata))
 
 
 def _new_shape(pod: Object, spec: Object, metadata: Object) -> PodShape:

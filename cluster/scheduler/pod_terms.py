@@ -6,12 +6,12 @@ Pure. Equal Pod affinity terms are interned, so that Pods of one template can be
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
 
 import orjson
 
 from cluster.api.node_terms import NodeTerm, node_term
 from cluster.machinery.labels import Requirement, Selector, selector_of
+from cluster.machinery.memo import MIB, memoized, trimmed
 from cluster.machinery.objects import Object
 
 
@@ -73,7 +73,7 @@ def _label_keys(rule: Object) -> Iterable[str]:
     return (*(rule.get("matchLabelKeys") or ()), *(rule.get("mismatchLabelKeys") or ()))
 
 
-@lru_cache(maxsize=8192)
+@memoized("affinity_terms", 8 * MIB)
 def _pod_term(term: bytes, labels: tuple[tuple[str, str], ...], namespace: str, anti: bool, weight: int) -> PodTerm:
     given = orjson.loads(term)
     namespaces = frozenset(given.get("namespaces") or ())
@@ -92,7 +92,7 @@ def pod_terms(affinity: Object | None, pod: Object, *, anti: bool) -> tuple[tupl
 
     def of(term: Object, weight: int = 0) -> PodTerm:
         own = tuple((key, labels[key]) for key in _label_keys(term) if key in labels)
-        return _pod_term(orjson.dumps(term, option=orjson.OPT_SORT_KEYS), own, namespace, anti, weight)
+        return _pod_term(trimmed(orjson.dumps(term, option=orjson.OPT_SORT_KEYS)), own, namespace, anti, weight)
 
     return (
         tuple(of(term) for term in affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or ()),

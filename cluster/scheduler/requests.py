@@ -6,9 +6,9 @@ Source: k8s.io/component-helpers, resource/helpers.go.
 """
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import Any
 
+from cluster.machinery.memo import KIB, MIB, memoized
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import parse_quantity
 
@@ -21,7 +21,7 @@ Requests = dict[str, int]
 """Amounts by resource: CPU in millicores, everything else in its own unit, rounded up."""
 
 
-@lru_cache(maxsize=8192)
+@memoized("requested_amounts", 1 * MIB, entry_limit=KIB)
 def amount(resource: str, quantity: str) -> int:
     """Convert a quantity to an integer amount. Raises QuantityError."""
     value = parse_quantity(quantity)

@@ -11,6 +11,7 @@ import sys
 import msgspec
 import orjson
 
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 
 _METADATA = b',"metadata":{'
@@ -33,21 +34,17 @@ class _Header(msgspec.Struct, frozen=True):
     metadata: Metadata
 
 
-_CACHE_SIZE = 2048
-"""The size of the caches of value prefixes and label sets, which similar objects share."""
 _NO_LABELS: dict[str, str] = {}
-_kinds: dict[bytes, tuple[str, str]] = {}
-_label_sets: dict[tuple[tuple[str, str], ...], dict[str, str]] = {}
+_kinds: Memo[bytes, tuple[str, str]] = Memo("stored_kinds", 1 * MIB)
+_label_sets: Memo[tuple[tuple[str, str], ...], dict[str, str]] = Memo("label_sets", 4 * MIB)
 
 
 def _kind_of(head: bytes) -> tuple[str, str]:
     """Return (kind, apiVersion) from the start of a value."""
     known = _kinds.get(head)
     if known is None:
-        if len(_kinds) >= _CACHE_SIZE:
-            _kinds.clear()
         first = orjson.loads(head + b"}")
-        known = _kinds[head] = sys.intern(str(first["kind"])), sys.intern(str(first["apiVersion"]))
+        known = _kinds.put(head, (sys.intern(str(first["kind"])), sys.intern(str(first["apiVersion"]))))
     return known
 
 
@@ -56,9 +53,8 @@ def _intern_labels(labels: dict[str, str]) -> dict[str, str]:
     key = tuple(labels.items())
     known = _label_sets.get(key)
     if known is None:
-        if len(_label_sets) >= _CACHE_SIZE:
-            _label_sets.clear()
-        known = _label_sets[key] = {sys.intern(name): value for name, value in key}
+        known = {sys.intern(name): value for name, value in key}
+        _label_sets.put(key, known, 300 + 800 * len(key))  # validation limits the length of a label
     return known
 
 
@@ -79,7 +75,8 @@ class Entry:
     """One object at one revision, as bytes, with the fields that selectors need. Shared and immutable."""
 
     __slots__ = (
-        "_decoded", "api_version", "fields", "item", "kind", "labels", "name", "namespace", "revision", "row", "uid"
+        "_decoded", "api_version", "fields", "item", "kind", "labels", "name", "namespace", "revision", "row",
+        "served_as_stored", "uid",
     )  # fmt: skip
 
     def __init__(self, value: bytes, revision: int) -> None:
@@ -89,6 +86,8 @@ class Entry:
         """The values for field selectors, computed on first use."""
         self.row: object = None
         """The object's Table row, computed on first use."""
+        self.served_as_stored = 0
+        """The `Kind.id` of a custom kind whose schema is known to neither prune nor default this object."""
         head, separator, tail = value.partition(_METADATA)
         if not separator or len(head) > 200 or not head.startswith(b'{"kind":"') or b'"apiVersion"' not in head:
             # Written by another API server with a different key order: re-encode it once.
@@ -110,6 +109,7 @@ class Entry:
         entry = cls.__new__(cls)
         entry.revision = revision
         entry._decoded = entry.fields = entry.row = None
+        entry.served_as_stored = 0
         entry.kind, entry.api_version = obj["kind"], obj["apiVersion"]
         _, _, tail = value.partition(_METADATA)
         entry.item = b'{"metadata":{"resourceVersion":"%d",%b' % (revision, tail)

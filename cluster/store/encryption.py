@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from cluster.machinery.memo import MIB, Memo, size_of
 from cluster.machinery.status_errors import InternalError
 from cluster.store.encoding import Entry
 from cluster.store.keys import resource_of_prefix
@@ -222,7 +223,7 @@ class Encryption:
     def __init__(self, chains: Mapping[str, Chain]) -> None:
         """`chains` by `secrets`, `deployments.apps`, `*.apps`, `*.` (the core group) or `*.*`."""
         self._chains = dict(chains)
-        self._of_place: dict[str, Chain] = {}
+        self._of_place: Memo[str, Chain] = Memo("encryption_chains", 1 * MIB)
         self._watchers: list[Callable[[], None]] = []
 
     def use(self, chains: Mapping[str, Chain]) -> None:
@@ -253,5 +254,5 @@ class Encryption:
                 if name in self._chains:
                     found = self._chains[name]
                     break
-            found = self._of_place[place_name] = found or _PLAIN
+            found = self._of_place.put(place_name, found or _PLAIN, size_of(place_name))
         return found

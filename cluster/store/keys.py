@@ -4,8 +4,6 @@ The etcd key of each object. The layout matches upstream, so that other tools ca
 Source: Kubernetes, pkg/kubeapiserver/default_storage_factory_builder.go.
 """
 
-import functools
-
 from cluster.api.resources import ALL, Resource
 
 PREFIX = "/registry/"
@@ -39,7 +37,6 @@ def collection_prefix(place_name: str, namespace: str = "") -> str:
     return f"{PREFIX}{place_name}/{namespace}/" if namespace else f"{PREFIX}{place_name}/"
 
 
-@functools.cache
 def resource_of_prefix(place_name: str) -> tuple[str, str]:
     """Return (plural, group) for a storage prefix: `ingress` -> ("ingresses", "networking.k8s.io")."""
     if place_name == "events":

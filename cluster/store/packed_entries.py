@@ -6,17 +6,17 @@ are compressed together. The fields that selectors use stay uncompressed, so a w
 objects that it sends.
 """
 
-import functools
 import zlib
 from collections.abc import Sequence
 
+from cluster.machinery.memo import MIB, memoized
 from cluster.store.encoding import Entry
 
 _SIZES = range(512, 16 << 10)
 """A smaller object would save too little. A larger one hardly fits in zlib's window together with its neighbor."""
 
 
-@functools.lru_cache(maxsize=4)
+@memoized("unpacked_history", 2 * MIB, entry_limit=2 * MIB)
 def _unpack(block: bytes) -> bytes:
     return zlib.decompress(block)
 

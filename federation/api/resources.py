@@ -1,10 +1,10 @@
 """Client resources for the federation's own kinds, and the naming of Placements."""
 
-import functools
 import hashlib
 import re
 
 from cluster.api.resources import Resource
+from cluster.machinery.memo import KIB, memoized
 from federation.api.kinds import definitions
 
 _VERBS = frozenset(["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"])
@@ -39,7 +39,7 @@ CLUSTER_DNS_POLICIES = _resource_by_plural("clusterdnspolicies")
 DNS_RECORD_SETS = _resource_by_plural("dnsrecordsets")
 
 
-@functools.lru_cache(1024)  # called several times in a row for the same object
+@memoized("placement_names", 512 * KIB)  # called several times in a row for the same object
 def placement_name(group: str, kind: str, name: str) -> str:
     """Return a name such as `deployment.apps-web` or `configmap-web`, hashed if it would be too long or invalid."""
     prefix = f"{kind.lower()}.{group}" if group else kind.lower()

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from enum import Enum
 from ipaddress import IPv6Address
 
+from cluster.machinery.memo import MIB, Memo
+
 MAX_NETWORKS = 65_536
 _UPPER_56 = ((1 << 128) - 1) ^ ((1 << 72) - 1)
 
@@ -29,7 +31,7 @@ class RateLimit:
         self._clock = clock
         self._second = -1
         self._counts: dict[str, int] = {}
-        self._networks: dict[str, str] = {}
+        self._networks: Memo[str, str] = Memo("dns_client_networks", 16 * MIB)
 
     def admits(self, source: str) -> Admission:
         """Decide how to handle a query. Over the limit, every other query is redirected to TCP."""
@@ -41,9 +43,7 @@ class RateLimit:
             self._counts.clear()
         network = self._networks.get(source)
         if network is None:
-            if len(self._networks) >= MAX_NETWORKS:
-                self._networks.clear()
-            network = self._networks[source] = network_of(source)
+            network = self._networks.put(source, network_of(source), 100 + 2 * len(source))
         count = self._counts[network] = self._counts.get(network, 0) + 1
         if count <= self.limit:
             return Admission.ANSWER

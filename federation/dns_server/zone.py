@@ -12,11 +12,11 @@ from typing import NamedTuple
 from cluster.dns.names import encode_name, is_below
 from cluster.dns.owned_names import OwnedNames
 from cluster.dns.wire import ANY_HINFO, Answer, Rcode, Record, Type, soa_rdata
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Key
 from federation.dns.recordsets import RecordSet, Target
 from federation.dns_server.history import MASK, Change, History
 
-MAX_COMPILED = 50_000
 MAX_CHAIN = 8
 NEGATIVE_TTL = 5  # seconds
 APEX_TTL = 60  # seconds
@@ -103,7 +103,7 @@ class FederationZone:
         self._transfer: list[Record] | None = None
         self._listeners: list[Callable[[], None]] = []
         self._names: OwnedNames[Values] = OwnedNames()
-        self._compiled: dict[bytes, Answer | DynamicAnswer] = {}
+        self._compiled: Memo[bytes, Answer | DynamicAnswer] = Memo("federation_dns_answers", 64 * MIB)
         own: dict[bytes, Values] = {self.apex: {Type.NS: []}}
         for server, addresses in servers.items():
             name = encode_name(server)
@@ -200,10 +200,7 @@ class FederationZone:
             return Answer(name, Rcode.REFUSED, authoritative=False, recursive=False)
         if not self.synced:
             return Answer(name, Rcode.SERVFAIL, recursive=False)
-        if len(self._compiled) >= MAX_COMPILED:
-            self._compiled.clear()
-        answer = self._compiled[key] = self._compile(name, qtype)
-        return answer
+        return self._compiled.put(key, self._compile(name, qtype))
 
     def _compile(self, name: bytes, qtype: int) -> Answer | DynamicAnswer:
         answers: list[Record] = []

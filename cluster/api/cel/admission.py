@@ -4,7 +4,6 @@ CEL environments for admission: matchConditions, policies, policy variables and 
 Source: k8s.io/apiserver, pkg/admission/plugin/cel/compile.go; pkg/cel/mutation.
 """
 
-import functools
 import re
 from collections.abc import Iterator, Mapping
 
@@ -12,6 +11,7 @@ from cluster.api.cel.environment import Environment, Program, parse
 from cluster.api.cel.schema_types import SchemaTypes
 from cluster.api.cel.syntax import Call, Comprehension, ListNode, Node, Select, StructNode
 from cluster.api.cel.values import CompileError
+from cluster.machinery.memo import MIB, memoized
 
 AUTHORIZER = "kubernetes.authorization.Authorizer"
 Variables = tuple[tuple[str, str], ...]
@@ -35,7 +35,7 @@ _STRINGS_AND_TYPES = re.compile(
 )
 
 
-@functools.lru_cache(maxsize=64)
+@memoized("cel_admission_environments", 4 * MIB, entry_limit=MIB, size=lambda made, **_: made.size)
 def environment(
     *,
     params: bool = False,

@@ -8,7 +8,7 @@ import functools
 from dataclasses import replace
 from typing import Any
 
-from cluster.api.cel.environment import Environment, Program
+from cluster.api.cel.environment import Environment
 from cluster.api.cel.measures import read_quantity, read_semver
 from cluster.api.cel.schema_types import SchemaTypes
 from cluster.api.cel.values import EvaluationError
@@ -34,11 +34,6 @@ def environment() -> Environment:
     return replace(types.typed({"device": types.add(_DEVICE, root=False)}), binds=True)
 
 
-@functools.lru_cache(maxsize=1024)
-def _program(expression: str) -> Program:
-    return environment().compile(expression)
-
-
 class _Domains(dict[str, dict[str, Any]]):
     """Attributes or capacities by domain. An unknown domain is an empty map."""
 
@@ -51,7 +46,7 @@ class _Domains(dict[str, dict[str, Any]]):
 
 def selects(expression: str, driver: str, device: Object) -> bool:
     """Return whether the expression selects a ResourceSlice device. Raises CompileError or CelError."""
-    value, _ = _program(expression).evaluate({"device": _variable(driver, device)}, _COST_LIMIT)
+    value, _ = environment().compile(expression).evaluate({"device": _variable(driver, device)}, _COST_LIMIT)
     if not isinstance(value, bool):
         raise EvaluationError(f"CEL result of type {type(value).__name__} could not be converted to bool")
     return value

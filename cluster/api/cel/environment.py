@@ -17,6 +17,7 @@ from cluster.api.cel import authorizer, costs, jsonpatch, lists, measures, named
 from cluster.api.cel.interpreter import Frame, Interpreter, Meter, Step
 from cluster.api.cel.syntax import Checked, Node, read_checked, read_parsed
 from cluster.api.cel.values import CelError, CompileError, EvaluationError
+from cluster.machinery.memo import KIB, MIB, Memo, memoized, size_of
 
 LIBRARIES = (strings, lists, network, measures, named_formats, authorizer, jsonpatch)
 OPAQUE = ("net.IP", "net.CIDR", "kubernetes.URL", "kubernetes.Quantity", "kubernetes.Semver")
@@ -58,6 +59,11 @@ class Program:
     _run: Step
     limit = costs.PER_CALL_LIMIT
 
+    @property
+    def size(self) -> int:
+        """An estimate of the bytes that the program takes."""
+        return KIB + 2 * len(self.expression) + 800 * len(self.checked.positions)
+
     def evaluate(
         self, variables: Frame, limit: int = costs.PER_CALL_LIMIT, deadline: float | None = None
     ) -> tuple[Any, int]:
@@ -86,10 +92,22 @@ class Environment:
     structs: Mapping[str, str] = field(default_factory=dict, compare=False, hash=False)
     binds: bool = False
     """Whether `cel.bind` is available. Kubernetes enables it only for device selectors."""
+    size: int = field(default=0, compare=False)
+    """An estimate of the bytes that `messages` takes."""
+    messages_id: int = 0
+    """Identifies `messages`, so that a remembered program does not keep the pool alive."""
 
     def compile(self, expression: str) -> Program:
         """Compile an expression. Raises CompileError."""
-        return _compile(self, expression)
+        key = (self.variables, self.messages_id, self.binds, expression)
+        program = _programs.get(key)
+        if program is None:
+            program = _compile(self, expression)
+            _programs.put(key, program, program.size + size_of(key))
+        return program
+
+
+_programs: Memo[tuple[object, ...], Program] = Memo("cel_programs", 32 * MIB, entry_limit=16 * MIB)
 
 
 def dynamic(*names: str, **typed: str) -> Environment:
@@ -97,7 +115,6 @@ def dynamic(*names: str, **typed: str) -> Environment:
     return Environment((*((name, "dyn") for name in names), *typed.items()))
 
 
-@functools.lru_cache(maxsize=4096)
 def _compile(environment: Environment, expression: str) -> Program:
     if len(expression) > _LONGEST_EXPRESSION:
         raise CompileError(
@@ -169,7 +186,7 @@ def functions() -> Mapping[str, Callable[..., Any]]:
     return found
 
 
-@functools.lru_cache(maxsize=256)
+@memoized("cel_engines", 16 * MIB, entry_limit=8 * MIB, size=lambda _, environment: 400 * KIB + environment.size)
 def _engine(environment: Environment) -> Any:
     from cel_expr_python import cel
     from cel_expr_python.ext import ext_optional

@@ -5,11 +5,13 @@ A field without a fixed type (int-or-string, unknown fields) is `dyn` and passes
 k8s.io/apiserver, pkg/cel/common/schemas.go.
 """
 
+import itertools
 import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from cluster.api.cel.environment import Environment
+from cluster.machinery.memo import KIB
 
 Schema = Mapping[str, Any]
 _RESERVED = frozenset(
@@ -20,6 +22,7 @@ _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _META: Schema = {"type": "object", "properties": {"name": {"type": "string"}, "generateName": {"type": "string"}}}
 DYNAMIC = ".google.protobuf.Value"
 MAX_MESSAGES = 2_000
+_pool_ids = itertools.count(1)
 
 
 def escaped(name: str) -> str:
@@ -56,6 +59,8 @@ class SchemaTypes:
             self._pool.Add(copied)
             self._file.dependency.append(known.name)
         self._count = 0
+        self._id = next(_pool_ids)
+        self._size = 48 * KIB
         self._resolve = resolve
         self._named: dict[str, str] = {}
 
@@ -94,11 +99,13 @@ class SchemaTypes:
 
     def typed(self, variables: Mapping[str, str], structs: Mapping[str, str] | None = None) -> Environment:
         """Return the environment. `structs` maps internal message names to display names."""
-        return Environment(tuple(sorted(variables.items())), self._finalize_pool(), structs or {})
+        pool = self._finalize_pool()
+        return Environment(tuple(sorted(variables.items())), pool, structs or {}, size=self._size, messages_id=self._id)
 
     def _finalize_pool(self) -> Any:
         if self._file.message_type and self._file.name:
             self._pool.Add(self._file)
+            self._size += 40 * self._file.ByteSize()
             self._file = self._pb.FileDescriptorProto()
         return self._pool
 

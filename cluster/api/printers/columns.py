@@ -7,6 +7,7 @@ from pathlib import Path
 
 from cluster.api.printers.descriptions import description
 from cluster.api.resources import Resource
+from cluster.machinery.memo import MIB, memoized
 from cluster.machinery.objects import Object
 
 _TABLE = Path(__file__).parent.parent / "tables" / "columns.json"
@@ -22,7 +23,7 @@ def _table() -> Mapping[str, Sequence[Object]]:
     return rows
 
 
-@functools.cache
+@memoized("table_columns", 1 * MIB)
 def _definitions(api_version: str, plural: str) -> tuple[Object, ...]:
     return tuple(
         {

@@ -5,7 +5,6 @@ Source: k8s.io/apiextensions-apiserver, pkg/apiserver/schema/cel (validation.go,
 """
 
 import base64
-import functools
 import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -22,6 +21,7 @@ from cluster.api.cel.values import CelError, CompileError, CostExceededError, Ev
 from cluster.api.structural_schema.values import Schema, item_key, same
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import FieldError
+from cluster.machinery.memo import MIB, memoized, trimmed
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import CAUSE_LIMIT
 
@@ -120,10 +120,11 @@ def _over_total(costs_of: list[tuple[int, str]], path: str) -> list[FieldError]:
 
 def _environments(location: RuleLocation) -> tuple[Environment, Environment]:
     """Return the environments for rules with a plain and with an optional oldSelf."""
-    return _typed(orjson.dumps(location.schema, option=orjson.OPT_SORT_KEYS), location.root)
+    return _typed(trimmed(orjson.dumps(location.schema, option=orjson.OPT_SORT_KEYS)), location.root)
 
 
-@functools.lru_cache(maxsize=256)  # the same CRDs are applied repeatedly
+# The same CRDs are applied repeatedly.
+@memoized("cel_schema_types", 16 * MIB, entry_limit=8 * MIB, size=lambda made, schema, _: made[0].size + len(schema))
 def _typed(schema: bytes, root: bool) -> tuple[Environment, Environment]:
     types = SchemaTypes()
     own = types.add(orjson.loads(schema), root=root)

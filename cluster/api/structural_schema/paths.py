@@ -5,10 +5,11 @@ The small part of JSONPath that definitions use: printer columns, selectable fie
 Source: k8s.io/client-go, util/jsonpath.
 """
 
-import functools
 import re
 from collections.abc import Callable, Iterable
 from typing import Any
+
+from cluster.machinery.memo import MIB, memoized
 
 Step = Callable[[Any], Iterable[Any]]
 
@@ -26,7 +27,7 @@ class BadPathError(ValueError):
     """The string is not a supported JSONPath."""
 
 
-@functools.lru_cache(maxsize=4096)
+@memoized("json_paths", 2 * MIB)
 def parse(text: str) -> tuple[Step, ...]:
     """Parse a path into steps. Raises BadPathError."""
     rest, steps = text.strip(), list[Step]()

@@ -8,7 +8,10 @@ import functools
 from collections.abc import Callable
 from typing import Any
 
-_CACHED_LENGTH = 400
+from cluster.machinery.memo import KIB, MIB, memoized
+
+_MEMORY_BUDGETS = (128 * KIB, MIB, 8 * MIB)
+"""A pattern gets the first budget that it fits into, for its program and the states that matching adds."""
 
 
 class BadPatternError(ValueError):
@@ -17,15 +20,12 @@ class BadPatternError(ValueError):
 
 def searcher(pattern: str) -> Callable[[str], bool]:
     """Return a predicate that is true if a string contains a match. Raises BadPatternError."""
-    compiled = _compile_pattern(pattern)
-    return lambda text: (
-        _contains_match(pattern, text)
-        if len(text) + len(pattern) <= _CACHED_LENGTH
-        else compiled.search(text) is not None
-    )
+    _compile_pattern(pattern)
+    return functools.partial(_contains_match, pattern)
 
 
-@functools.lru_cache(maxsize=1024)  # RE2's Python wrapper is slow, and objects of a kind repeat most of their values
+# RE2's Python wrapper is slow, and objects of a kind repeat most of their values.
+@memoized("pattern_matches", 512 * KIB, entry_limit=KIB)
 def _contains_match(pattern: str, text: str) -> bool:
     return _compile_pattern(pattern).search(text) is not None
 
@@ -36,14 +36,23 @@ def finder(pattern: str) -> Callable[[str], list[str]]:
     return lambda text: [found.group() for found in compiled.finditer(text)]
 
 
-@functools.lru_cache(maxsize=2048)
+@memoized(
+    "patterns", 128 * MIB, entry_limit=16 * MIB, size=lambda made, pattern: made.options.max_mem + 8 * len(pattern)
+)
 def _compile_pattern(pattern: str) -> Any:
     import re2
 
     options = re2.Options()
     options.log_errors = False
-    try:
-        return re2.compile(pattern, options)
-    except re2.error as error:
-        text = error.args[0] if error.args else ""
-        raise BadPatternError(text.decode() if isinstance(text, bytes) else str(text)) from None
+    for budget in _MEMORY_BUDGETS:
+        options.max_mem = budget
+        try:
+            return re2.compile(pattern, options)
+        except re2.error as error:
+            text = error.args[0] if error.args else ""
+            reason = text.decode() if isinstance(text, bytes) else str(text)
+            if "pattern too large" not in reason:
+                break
+        finally:
+            re2.purge()  # its own cache is bounded in entries
+    raise BadPatternError(reason)

@@ -20,12 +20,10 @@ from cluster.api.validation.rules import (
     text,
 )
 from cluster.machinery import field_errors, names
+from cluster.machinery.memo import KIB, MIB, memoized
 from cluster.machinery.names import NameCheck
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import CAUSE_LIMIT
-
-_CACHED_LENGTH = 400
-"""Longer names and labels are invalid, and must not stay in memory as cache keys."""
 
 ANNOTATIONS_LIMIT = 256 * 1024
 _STANDARD_FINALIZERS = ("kubernetes", "orphan", "foregroundDeletion")
@@ -91,12 +89,10 @@ def _check_namespace(resource: Resource, namespace: str, path: str) -> Errors:
         return [field_errors.forbidden(path, "not allowed on this type")] if namespace else []
     if not namespace:
         return [field_errors.required(path)]
-    return (
-        [] if len(namespace) <= _CACHED_LENGTH and _is_namespace(namespace) else named(path, namespace, names.dns_label)
-    )
+    return [] if _is_namespace(namespace) else named(path, namespace, names.dns_label)
 
 
-@functools.lru_cache(maxsize=1024)
+@memoized("valid_namespaces", 512 * KIB, entry_limit=KIB)
 def _is_namespace(name: str) -> bool:
     return not names.dns_label(name)
 
@@ -106,7 +102,7 @@ def validate_labels(labels: Mapping[str, str], path: str) -> Errors:
     errors: Errors = []
     for key in sorted(labels):
         value = labels[key] or ""
-        if len(key) + len(value) > _CACHED_LENGTH or not _is_label(key, value):
+        if not _is_label(key, value):
             errors += named(path, key, names.qualified_name)
             errors += named(path, value, names.label_value)
             if len(errors) > CAUSE_LIMIT:
@@ -114,7 +110,7 @@ def validate_labels(labels: Mapping[str, str], path: str) -> Errors:
     return errors
 
 
-@functools.lru_cache(maxsize=4096)
+@memoized("valid_labels", 2 * MIB, entry_limit=KIB)
 def _is_label(key: str, value: str) -> bool:
     """Return whether a label is valid. Cached, because many objects share labels."""
     return not names.qualified_name(key) and not names.label_value(value)
@@ -124,7 +120,7 @@ def validate_annotations(annotations: Mapping[str, str], path: str) -> Errors:
     errors: Errors = []
     total = 0
     for key in sorted(annotations):
-        if len(errors) <= CAUSE_LIMIT and (len(key) > _CACHED_LENGTH or not _is_label(key.lower(), "")):
+        if len(errors) <= CAUSE_LIMIT and not _is_label(key.lower(), ""):
             errors += [field_errors.invalid(path, key, error) for error in names.qualified_name(key.lower())]
         total += len(key.encode()) + len((annotations[key] or "").encode())
     if total > ANNOTATIONS_LIMIT:

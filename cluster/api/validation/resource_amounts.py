@@ -1,6 +1,5 @@
 """Validation of resource names and amounts: requests, limits, quotas."""
 
-import functools
 from collections.abc import Collection, Sequence
 from typing import Any
 
@@ -15,6 +14,7 @@ from cluster.api.validation.rules import (
     text,
 )
 from cluster.machinery import field_errors, names
+from cluster.machinery.memo import KIB, MIB, memoized
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError, canonical, parse_quantity
 
@@ -82,7 +82,7 @@ def _check_amount_of(path: str, name: str, amount: Any, *, of_pod: bool) -> Erro
     return _pod_amount_errors(path, name, amount) if of_pod else _container_amount_errors(path, name, amount)
 
 
-@functools.lru_cache(4096)
+@memoized("valid_amounts", 1 * MIB, entry_limit=KIB)
 def _is_valid_container_amount(name: str, amount: str) -> bool:
     """Return whether a container amount is valid. Cached, because Pods use few distinct amounts."""
     return not _container_amount_errors("", name, amount)

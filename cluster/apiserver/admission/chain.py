@@ -36,6 +36,7 @@ from cluster.apiserver.admission.pod_security.plugin import PodSecurity
 from cluster.apiserver.admission.quota.plugin import ResourceQuota
 from cluster.apiserver.flags.feature_gates import DEFAULT_GATES, FeatureGates
 from cluster.apiserver.requests import AdmissionRequest, Authorizer, ObjectReader, ObjectWriter
+from cluster.machinery.memo import MIB, Memo, size_of
 
 PLUGINS: tuple[type[Plugin], ...] = (
     namespace_lifecycle.NamespaceLifecycle,
@@ -103,7 +104,7 @@ class AdmissionChain:
     def __init__(self, plugins: Sequence[Plugin], last: Sequence[Plugin] = ()) -> None:
         """Run `last` after `plugins`. ResourceQuota belongs in `last` because it must count the mutated object."""
         self._plugins = (*plugins, *last)
-        self._plugins_by_request: dict[tuple[str, str, str], tuple[Plugin, ...]] = {}
+        self._plugins_by_request: Memo[tuple[str, str, str], tuple[Plugin, ...]] = Memo("admission_plugins", 2 * MIB)
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -128,13 +129,14 @@ class AdmissionChain:
         key = (request.resource.qualified, request.operation, phase)
         chosen = self._plugins_by_request.get(key)
         if chosen is None:
-            chosen = self._plugins_by_request[key] = tuple(
+            chosen = tuple(
                 plugin
                 for plugin in self._plugins
                 if key[1] in plugin.operations
                 and (plugin.resources is None or key[0] in plugin.resources)
                 and getattr(type(plugin), phase) is not getattr(Plugin, phase)
             )
+            self._plugins_by_request.put(key, chosen, size_of(key) + 64 + 8 * len(chosen))
         return chosen
 
 

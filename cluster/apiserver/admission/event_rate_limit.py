@@ -6,8 +6,8 @@ Requests over a limit are rejected with 429. The limits and the number of cached
 Source: kubernetes, plugin/pkg/admission/eventratelimit.
 """
 
+import hashlib
 import time
-from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -15,11 +15,13 @@ from cluster.apiserver.admission.plugin import Plugin, PluginContext
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest
 from cluster.machinery.config_files import ConfigReader, Fields
 from cluster.machinery.field_errors import invalid, not_supported
+from cluster.machinery.memo import ENTRY_OVERHEAD, KIB, MIB, Memo
 from cluster.machinery.status_errors import TooManyRequests
 
 API_VERSIONS = ("eventratelimit.admission.k8s.io/v1alpha1",)
 DEFAULT_KEYS = 4096
 SERVER = "Server"
+_BUCKET_BYTES = 200
 
 
 def _source_and_object_key(request: AdmissionRequest) -> str:
@@ -49,20 +51,16 @@ class Limit:
     """The token buckets of one limit type: one per key, with least-recently-used eviction."""
 
     def __init__(self, kind: str, qps: int, burst: int, keys: int, clock: Callable[[], float]) -> None:
-        self._kind, self._qps, self._burst, self._max = kind, qps, burst, keys
+        self._kind, self._qps, self._burst = kind, qps, burst
         self._key = _KEYS[kind]
         self._clock = clock
-        self._buckets: OrderedDict[str, _Bucket] = OrderedDict()
+        self._buckets: Memo[bytes, _Bucket] = Memo("event_rate_buckets", 2 * MIB, entry_limit=KIB)
+        self._buckets.capacity = keys * (_BUCKET_BYTES + ENTRY_OVERHEAD)
 
     def check(self, request: AdmissionRequest) -> TooManyRequests | None:
         key, now = self._key(request), self._clock()
-        bucket = self._buckets.get(key)
-        if bucket is None:
-            if len(self._buckets) >= self._max:
-                self._buckets.popitem(last=False)
-            bucket = self._buckets[key] = _Bucket(self._burst, now)
-        else:
-            self._buckets.move_to_end(key)
+        digest = hashlib.sha256(key.encode(errors="surrogatepass")).digest()  # a key can have any length
+        bucket = self._buckets.use(digest) or self._buckets.put(digest, _Bucket(self._burst, now), _BUCKET_BYTES)
         bucket.tokens = min(self._burst, bucket.tokens + (now - bucket.refilled_at) * self._qps)
         bucket.refilled_at = now
         if bucket.tokens >= 1:

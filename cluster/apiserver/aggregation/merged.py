@@ -1,4 +1,4 @@
-"""Caches the documents merged from this server and the extension API servers. Used only if such servers exist."""
+"""Caches the documents merged from this server and the extension API servers."""
 
 from collections.abc import Iterable
 

@@ -30,6 +30,7 @@ from cluster.api import resources
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected, TokenVerifier
 from cluster.apiserver.authentication.token_cache import TokenCache
 from cluster.apiserver.requests import ANONYMOUS, ObjectReader, UserInfo
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from cluster.pki.inspect import is_signed_by_one_of
@@ -42,8 +43,6 @@ BOOTSTRAP_NAMESPACE = "kube-system"
 BOOTSTRAP_TOKEN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")
 BOOTSTRAP_GROUP = "system:bootstrappers"
 WEBSOCKET_TOKEN_PREFIX = "base64url.bearer.authorization.k8s.io."  # noqa: S105
-CERTIFICATE_CACHE_SIZE = 20_000
-"""Enough for the kubelet and kube-proxy of 5,000 nodes while they renew their certificates."""
 # Upstream's OID for a user's UID in a certificate. Hanse has no private enterprise number of its own.
 UID_OID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
 
@@ -142,7 +141,7 @@ class Authenticator:
         self._others = tuple(others)
         self._cached_external_user = cached_external_user
         self._clock = clock
-        self._certificates: dict[bytes, _CachedCertificate] = {}
+        self._certificates: Memo[bytes, _CachedCertificate] = Memo("client_certificates", 24 * MIB)
 
     def use_tokens(self, static_tokens: Mapping[str, UserInfo]) -> None:
         """Replace the static tokens (`--token-auth-file`). Tokens that were removed stop working."""
@@ -268,9 +267,7 @@ class Authenticator:
             except ValueError as error:
                 log.info("cannot parse client certificate: %s", error)
                 return None
-            if len(self._certificates) >= CERTIFICATE_CACHE_SIZE:
-                self._certificates.clear()
-            self._certificates[digest] = known
+            self._certificates.put(digest, known)
         return known if known.not_before <= self._clock() < known.not_after else None
 
     def _parse_certificate(self, der: bytes, digest: bytes) -> _CachedCertificate:

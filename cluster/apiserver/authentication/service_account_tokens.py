@@ -24,6 +24,7 @@ from cryptography.hazmat.primitives import serialization
 from cluster.api import resources
 from cluster.apiserver.requests import ObjectReader, UserInfo
 from cluster.machinery.field_errors import invalid, invalid_from, quoted
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest, conflict, not_found
 from cluster.machinery.timestamps import format_time, parse_time
@@ -43,7 +44,6 @@ CLOCK_LEEWAY = 60.0
 """The tolerated clock skew between apiservers, in seconds."""
 STALE_INTERVAL = 3600.0
 MAX_TOKEN_BYTES = 16 * 1024
-TOKEN_CACHE_SIZE = 10_000
 PRIVATE_CLAIM = "kubernetes.io"
 EXTRA_PREFIX = "authentication.kubernetes.io/"
 
@@ -106,8 +106,8 @@ class TokenVerifier:
         self._reader = reader
         self._on_legacy_use = on_legacy_use
         self._clock = clock
-        self._claims: dict[bytes, dict[str, Any]] = {}
-        self._last_stale_warning: dict[str, float] = {}
+        self._claims: Memo[bytes, dict[str, Any]] = Memo("service_account_claims", 16 * MIB)
+        self._last_stale_warning: Memo[str, float] = Memo("stale_token_warnings", 2 * MIB)
 
     def use_keys(self, keys: Sequence[VerificationKey]) -> None:
         """Replace the keys. Tokens signed with a removed key stop working."""
@@ -127,9 +127,7 @@ class TokenVerifier:
             claims = self._verified_claims(token)
             if claims is None:
                 return None
-            if len(self._claims) >= TOKEN_CACHE_SIZE:
-                self._claims.clear()
-            self._claims[digest] = claims
+            self._claims.put(digest, claims)
         if claims["iss"] == LEGACY_ISSUER:
             return await self._legacy(token, claims, audiences)
         expires = self._check_times(claims)
@@ -148,9 +146,7 @@ class TokenVerifier:
         now = self._clock()
         if now - self._last_stale_warning.get(subject, 0.0) < STALE_INTERVAL:
             return
-        if len(self._last_stale_warning) >= TOKEN_CACHE_SIZE:
-            self._last_stale_warning.clear()
-        self._last_stale_warning[subject] = now
+        self._last_stale_warning.put(subject, now)
         log.warning(
             "stale token in use, the client should reload it: subject %s, %d s after the warning threshold",
             subject,

@@ -9,8 +9,7 @@ from dataclasses import dataclass
 
 from cluster.apiserver.authentication.service_account_tokens import Dependency, VerifiedToken
 from cluster.apiserver.requests import ObjectReader, UserInfo
-
-SIZE = 10_000
+from cluster.machinery.memo import MIB, Memo, size_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,14 +23,13 @@ class TokenCache:
     def __init__(self, reader: ObjectReader, clock: Callable[[], float]) -> None:
         self._reader = reader
         self._clock = clock
-        self._recent: dict[bytes, _CachedToken] = {}
+        self._recent: Memo[bytes, _CachedToken] = Memo("service_account_users", 24 * MIB)
 
     def keep(self, digest: bytes, user: UserInfo, verified: VerifiedToken) -> None:
         if not verified.depends_on:
             return
-        if len(self._recent) >= SIZE:
-            self._recent.clear()
-        self._recent[digest] = _CachedToken(user, verified.expires, verified.depends_on)
+        size = size_of(digest, user, *((bound.namespace, bound.name, bound.uid) for bound in verified.depends_on))
+        self._recent.put(digest, _CachedToken(user, verified.expires, verified.depends_on), 400 + size)
 
     def find(self, digest: bytes) -> UserInfo | None:
         """Return the cached user, or None if the token is not cached, has expired or a bound object has changed."""
@@ -40,7 +38,7 @@ class TokenCache:
             return None
         if self._clock() < known.expires and all(self._is_same(d) for d in known.depends_on):
             return known.user
-        del self._recent[digest]
+        self._recent.pop(digest)
         return None
 
     def _is_same(self, known: Dependency) -> bool:

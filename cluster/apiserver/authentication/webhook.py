@@ -19,13 +19,13 @@ from cluster.apiserver.authentication.authenticator import with_authenticated_gr
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.webhooks.kubeconfig import KubeconfigWebhook, WebhookError, post_with_backoff
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
 
 INITIAL_BACKOFF = 0.5
 """Seconds before the first retry."""
-_CACHE_SIZE = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,8 +59,8 @@ class TokenWebhook:
         self._own = tuple(own_audiences)
         self.initial_backoff = initial_backoff
         self._clock = clock
-        self._cache: dict[bytes, tuple[float, ReviewedToken | None]] = {}
-        self._users: dict[bytes, tuple[float, UserInfo]] = {}
+        self._cache: Memo[bytes, tuple[float, ReviewedToken | None]] = Memo("webhook_token_reviews", 8 * MIB)
+        self._users: Memo[bytes, tuple[float, UserInfo]] = Memo("webhook_token_users", 8 * MIB)
         """The expiry and user of the tokens that are valid for the server's own audiences, by the token's SHA-256."""
         self._pending: dict[bytes, asyncio.Task[ReviewedToken | None]] = {}
 
@@ -86,14 +86,11 @@ class TokenWebhook:
             log.warning("the token webhook failed: %s", error)
             raise TokenRejected(f"the token webhook failed: {error}") from None
         if self._ttl:
-            if len(self._cache) >= _CACHE_SIZE:
-                self._cache.clear()
-                self._users.clear()
             expires = self._clock() + self._ttl
-            self._cache[digest] = (expires, response)
+            self._cache.put(digest, (expires, response))
             if response is not None and tuple(audiences) == self._own:
                 key = hashlib.sha256(token.encode()).digest()
-                self._users[key] = (expires, with_authenticated_group(response.user))
+                self._users.put(key, (expires, with_authenticated_group(response.user)))
         return response
 
     async def _review(self, token: str, audiences: Sequence[str]) -> ReviewedToken | None:

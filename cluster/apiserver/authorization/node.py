@@ -15,6 +15,7 @@ from cluster.api.pod_references import references_of
 from cluster.apiserver.authorization.ingress import IngressAuthorizer
 from cluster.apiserver.authorization.rbac import PolicyRule
 from cluster.apiserver.requests import Attributes, Decision, ObjectReader, UserInfo
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 
 NODE_USER_PREFIX = "system:node:"
@@ -26,8 +27,6 @@ PERSISTENT_VOLUMES = resources.named("persistentvolumes")
 VOLUME_ATTACHMENTS = resources.named("volumeattachments.storage.k8s.io")
 RESOURCE_SLICES = resources.by_path("resource.k8s.io", "v1", "resourceslices")
 
-WITNESS_CACHE_SIZE = 50_000
-"""The number of cached node-to-object relations; about 300 bytes each."""
 
 _READ = ("get", "list", "watch")
 _OWN_OBJECT_VERBS = ("get", "create", "update", "patch", "delete")
@@ -63,7 +62,7 @@ class NodeAuthorizer:
         """Without `pods_on`, the authorizer searches all Pods of a namespace."""
         self._reader = reader
         self._pods_on = pods_on or (lambda _node, namespace: reader.list(resources.PODS, namespace))
-        self._witnesses: dict[tuple[str, str, str, str], str] = {}
+        self._witnesses: Memo[tuple[str, str, str, str], str] = Memo("node_references", 24 * MIB)
         self._ingress = IngressAuthorizer(reader)
 
     def node_name(self, user: UserInfo) -> str | None:
@@ -232,9 +231,7 @@ class NodeAuthorizer:
                 return True
         for pod in self._pods_on(node, namespace):
             if _pod_references(pod, node, resource, namespace, name):
-                if len(self._witnesses) >= WITNESS_CACHE_SIZE:
-                    self._witnesses.clear()
-                self._witnesses[key] = pod["metadata"]["name"]
+                self._witnesses.put(key, pod["metadata"]["name"])
                 return True
         return False
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from cluster.api import resources
 from cluster.apiserver.requests import Attributes, Decision, ObjectReader, UserInfo
+from cluster.machinery.memo import KIB, MIB, Memo, size_of
 from cluster.machinery.objects import Object, key_of
 
 GROUP = "rbac.authorization.k8s.io"
@@ -20,8 +21,6 @@ ROLE_BINDINGS = resources.named(f"rolebindings.{GROUP}")
 CLUSTER_ROLES = resources.named(f"clusterroles.{GROUP}")
 CLUSTER_ROLE_BINDINGS = resources.named(f"clusterrolebindings.{GROUP}")
 
-DECISION_CACHE_SIZE = 20_000
-"""The number of cached decisions; about 400 bytes each."""
 
 SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
 
@@ -45,6 +44,12 @@ class PolicyRule:
             resource_names=tuple(rule.get("resourceNames") or ()),
             non_resource_urls=tuple(rule.get("nonResourceURLs") or ()),
         )
+
+    @property
+    def size(self) -> int:
+        """The bytes of the rule without its strings."""
+        lists = self.verbs, self.api_groups, self.resources, self.resource_names, self.non_resource_urls
+        return 300 + 8 * sum(map(len, lists))
 
     def to_object(self) -> Object:
         fields = {
@@ -102,6 +107,8 @@ class _Index:
     """Grants by subject key, for the whole cluster or for one namespace."""
 
     grants: dict[str, list[Grant]] = field(default_factory=dict)
+    size: int = 500
+    """An estimate in bytes. The rules share their strings with the cached roles."""
 
     def of(self, user: UserInfo) -> Iterator[Grant]:
         if found := self.grants.get("u:" + user.name):
@@ -118,8 +125,8 @@ class RbacAuthorizer:
         self._reader = reader
         self._versions: tuple[int, ...] = ()
         self._cluster = _Index()
-        self._namespaces: dict[str, _Index] = {}
-        self._decisions: dict[Attributes | tuple[object, ...], Decision] = {}
+        self._namespaces: Memo[str, _Index] = Memo("rbac_namespaces", 32 * MIB, entry_limit=16 * MIB)
+        self._decisions: Memo[tuple[object, ...], Decision] = Memo("rbac_decisions", 16 * MIB, entry_limit=8 * KIB)
 
     async def authorize(self, attributes: Attributes) -> Decision:
         return self.decide(attributes)
@@ -132,12 +139,7 @@ class RbacAuthorizer:
             "" if a.resource else a.path,
         )  # fmt: skip
         known = self._decisions.get(key)
-        if known is not None:
-            return known
-        if len(self._decisions) >= DECISION_CACHE_SIZE:
-            self._decisions.clear()
-        decision = self._decisions[key] = self._evaluate(a)
-        return decision
+        return self._decisions.put(key, self._evaluate(a)) if known is None else known
 
     def allow_every_name(self, a: Attributes) -> Decision | None:
         """Return the decision if it allows the request, with the same reason, for any value of `a.name`."""
@@ -195,8 +197,8 @@ class RbacAuthorizer:
             bindings = sorted(self._reader.list(CLUSTER_ROLE_BINDINGS), key=key_of)
             self._cluster = self._compile(bindings, "", start=0)
         # Namespace indexes are built on demand, because most are never needed.
-        self._namespaces = {}
-        self._decisions = {}
+        self._namespaces.clear()
+        self._decisions.clear()
         self._versions = versions
 
     def _namespace(self, namespace: str) -> _Index:
@@ -204,7 +206,9 @@ class RbacAuthorizer:
         if index is None:
             bindings = sorted(self._reader.list(ROLE_BINDINGS, namespace), key=key_of)
             # Negative positions distinguish these from ClusterRoleBindings.
-            index = self._namespaces[namespace] = self._compile(bindings, namespace, start=-len(bindings) - 1)
+            index = self._compile(bindings, namespace, start=-len(bindings) - 1)
+            if bindings:  # any request can name a namespace that does not exist
+                self._namespaces.put(namespace, index, index.size)
         return index
 
     def _compile(self, bindings: Sequence[Object], namespace: str, *, start: int) -> _Index:
@@ -215,12 +219,14 @@ class RbacAuthorizer:
             role = self._role(role_ref, namespace)
             error = "" if role is not None else f'{kind.lower()}.{GROUP} "{role_name}" not found'
             rules = () if role is None else rules_of(role)
+            index.size += sum(rule.size for rule in rules)
             name = binding["metadata"]["name"]
             shown = f'RoleBinding "{name}/{namespace}"' if namespace else f'ClusterRoleBinding "{name}"'
             for subject in binding.get("subjects") or ():
                 key = subject_key(subject, namespace)
                 reason = f'RBAC: allowed by {shown} of {kind} "{role_name}" to {describe_subject(subject)}'
                 index.grants.setdefault(key, []).append(Grant(rules, reason, error, order))
+                index.size += 400 + size_of(key, reason, error)
         return index
 
     def _role(self, role_ref: Object, namespace: str) -> Object | None:

@@ -15,6 +15,7 @@ import orjson
 from cluster.apiserver.requests import Attributes, Decision
 from cluster.apiserver.webhooks.kubeconfig import KubeconfigWebhook, WebhookError, post_with_backoff
 from cluster.machinery.labels import Selector
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest
 
@@ -23,7 +24,6 @@ log = logging.getLogger(__name__)
 INITIAL_BACKOFF = 0.5
 """Seconds before the first retry."""
 NO_OPINION, DENY = "NoOpinion", "Deny"
-_CACHE_SIZE = 8192
 _MAX_CACHED_ATTRIBUTE_BYTES = 10_000
 """Decisions are not cached if the client-controlled attributes are this large, to prevent memory exhaustion."""
 
@@ -53,7 +53,7 @@ class AccessWebhook:
         self.settings = settings
         self.initial_backoff = initial_backoff
         self._clock = clock
-        self._cache: dict[bytes, tuple[float, Decision]] = {}
+        self._cache: Memo[bytes, tuple[float, Decision]] = Memo("webhook_decisions", 4 * MIB)
 
     async def authorize(self, attributes: Attributes) -> Decision:
         spec = review_spec(attributes, selectors=self.settings.version == "v1")
@@ -73,9 +73,7 @@ class AccessWebhook:
             return self._failure_decision()
         ttl = self.settings.allowed_ttl if decision.allowed else self.settings.denied_ttl
         if ttl and _client_controlled_bytes(attributes) < _MAX_CACHED_ATTRIBUTE_BYTES:
-            if len(self._cache) >= _CACHE_SIZE:
-                self._cache.pop(next(iter(self._cache)))
-            self._cache[digest] = (self._clock() + ttl, decision)
+            self._cache.put(digest, (self._clock() + ttl, decision))
         return decision
 
     async def close(self) -> None:

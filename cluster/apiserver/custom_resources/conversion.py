@@ -5,12 +5,14 @@ Results are cached briefly, so that many clients that watch or poll the same obj
 """
 
 import asyncio
+import itertools
 import time
 import uuid
 from collections.abc import Sequence
 
 from cluster.apiserver.webhooks import conversion_review
 from cluster.apiserver.webhooks.client import Address, CallError, WebhookClient
+from cluster.machinery.memo import KIB, MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.store.encoding import Entry, encode_stored
@@ -19,9 +21,12 @@ _TIMEOUT_SECONDS = 30.0
 _BATCH_OBJECTS = 100
 _BATCH_BYTES = 2 << 20
 """The stored bytes per webhook call. A response of about this size stays below the webhook client's limit."""
-_CACHE_BYTES = 16 << 20
 _CACHE_SECONDS = 60.0
 """After this time even unchanged objects are converted again, so that a fixed or upgraded webhook takes effect."""
+
+_converter_ids = itertools.count()
+_converted: Memo[tuple[int, str, int, str], tuple[float, Entry]] = Memo("converted_objects", 32 * MIB)
+"""(converter, uid, revision, version) -> (conversion time, result)."""
 
 
 class Converter:
@@ -34,9 +39,7 @@ class Converter:
         self._address = Address.of(webhook.get("clientConfig") or {})
         wanted = webhook.get("conversionReviewVersions") or ()
         self._version = next((v for v in wanted if v in conversion_review.SUPPORTED), "")
-        self._cache: dict[tuple[str, int, str], tuple[float, Entry]] = {}
-        """(uid, revision, version) -> (conversion time, result), oldest first."""
-        self._cache_bytes = 0
+        self._id = next(_converter_ids)
         self._sweep: asyncio.TimerHandle | None = None
         self._lock = asyncio.Lock()
         self._failures = 0
@@ -86,33 +89,27 @@ class Converter:
     def _get_cached(self, entry: Entry, api_version: str) -> Entry | None:
         if entry.api_version == api_version:
             return entry
-        since, found = self._cache.get((entry.uid, entry.revision, api_version), (0.0, None))
+        since, found = _converted.get((self._id, entry.uid, entry.revision, api_version), (0.0, None))
         return found if time.monotonic() - since < _CACHE_SECONDS else None
 
     def _add_to_cache(self, entry: Entry, made: Entry) -> Entry:
         if not entry.revision:
             return made  # dry-run results have no revision, so they cannot be cached
-        key = entry.uid, entry.revision, made.api_version
-        self._drop(key)
-        self._cache[key] = time.monotonic(), made
-        self._cache_bytes += len(made.item)
-        while self._cache_bytes > _CACHE_BYTES:
-            self._drop(next(iter(self._cache)))
+        key = self._id, entry.uid, entry.revision, made.api_version
+        _converted.put(key, (time.monotonic(), made), len(made.item) + KIB)
         if self._sweep is None:
             self._sweep = asyncio.get_running_loop().call_later(_CACHE_SECONDS, self._evict_expired)
         return made
-
-    def _drop(self, key: tuple[str, int, str]) -> None:
-        _, found = self._cache.pop(key, (0.0, None))
-        self._cache_bytes -= len(found.item) if found is not None else 0
 
     def _evict_expired(self) -> None:
         """Evict expired results, even if there are no more requests."""
         self._sweep = None
         past = time.monotonic() - _CACHE_SECONDS
-        for key in [key for key, (since, _) in self._cache.items() if since <= past]:
-            self._drop(key)
-        if self._cache:
+        own = [(key, since) for key, (since, _) in _converted.entries() if key[0] == self._id]
+        for key, since in own:
+            if since <= past:
+                _converted.pop(key)
+        if any(since > past for _, since in own):
             self._sweep = asyncio.get_running_loop().call_later(_CACHE_SECONDS, self._evict_expired)
 
 

@@ -1,7 +1,7 @@
 """Reads custom resources: converts them to the requested version, prunes unknown fields and applies defaults."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import orjson
@@ -16,28 +16,21 @@ from cluster.store.encoding import Entry
 if TYPE_CHECKING:
     from cluster.apiserver.custom_resources.conversion import Converter
 
-_CACHE_SIZE = 50_000
-
 
 @dataclass(slots=True)
 class CustomKind(Kind):
     converter: "Converter | None" = None
     """Set if the CRD uses a conversion webhook."""
-    _as_stored: dict[str, int] = field(default_factory=dict)
-    """uid -> revision of objects whose stored bytes can be served as is, without decoding them again."""
 
     def encode(self, entry: Entry) -> bytes:
-        resource = self.resource
-        if entry.api_version == resource.api_version and self._as_stored.get(entry.uid) == entry.revision:
+        if entry.served_as_stored == self.id:
             return self.prefix + entry.item[1:]
         obj = self.decode(entry)
         encoded = orjson.dumps(obj)
         if self.converter is not None:
             return encoded  # not cached: a webhook may convert the same revision differently
         if encoded == entry.object_bytes or obj == entry.decode():
-            if len(self._as_stored) >= _CACHE_SIZE:
-                self._as_stored.clear()
-            self._as_stored[entry.uid] = entry.revision
+            entry.served_as_stored = self.id
         return encoded
 
     def decode(self, entry: Entry) -> Object:

@@ -330,12 +330,6 @@ def _aggregated_entry(resource: Resource) -> Object:
     return entry
 
 
-@functools.lru_cache(maxsize=4)
-def documents(resources: tuple[Resource, ...], server_address: str = "") -> Discovery:
-    """Return the discovery documents, cached per list of resources."""
-    return Discovery(resources, server_address)
-
-
 def serve(
     path: str, accept: str, resources: tuple[Resource, ...], server_address: str = "", merged: Discovery | None = None
 ) -> Document | None:
@@ -343,9 +337,9 @@ def serve(
     Return the document for a GET of `/`, `/api…` or `/apis…`, or None if there is none.
 
     Args:
-        merged: Documents that include the extension API servers.
+        merged: The cached documents, which include the extension API servers.
     """
-    found = merged or documents(resources, server_address)
+    found = merged or Discovery(resources, server_address)
     parts = path.strip("/").split("/")
     match parts:
         case [""]:

@@ -319,9 +319,9 @@ def _custom_list(kind: tuple[str, str, str], name: str, schema: Mapping[str, Any
     }
 
 
-@functools.lru_cache(maxsize=2)
+@functools.cache
 def built_in_documents(resources: tuple[Resource, ...]) -> OpenApi:
-    """Return the OpenAPI documents, cached per list of resources."""
+    """Return the OpenAPI documents of a server that has no custom resources."""
     return OpenApi(resources)
 
 

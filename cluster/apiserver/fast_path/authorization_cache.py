@@ -1,6 +1,6 @@
 """Caches the authorization decision, flow and audit settings of a user on a route until their inputs change."""
 
-from collections.abc import Callable
+import itertools
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -12,12 +12,10 @@ from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.requests import Attributes, Decision, UserInfo
 from cluster.apiserver.router import Route, request_attributes
+from cluster.machinery.memo import MIB, Memo, size_of
 
 if TYPE_CHECKING:
     from cluster.apiserver.audit.policy import AuditConfig
-
-SIZE = 100_000
-"""The number of pairs of a route and a user; about 200 bytes each."""
 
 
 @dataclass(slots=True, eq=False)
@@ -39,31 +37,27 @@ class CachedRoute:
 
     route: Route
     kind: Kind
-    users: dict[int, Access] = field(default_factory=dict, kw_only=True)
-    """Keyed by the identity of the user, whom the value keeps alive."""
+    id: int = field(init=False, default_factory=itertools.count().__next__)
 
     def attributes(self, user: UserInfo, name: str) -> Attributes:
         return request_attributes(self.route, user, name)
 
 
-class AuthorizationCache:
-    def __init__(
-        self, registry: Registry, authorizer: UnionAuthorizer, in_flight: InFlight, invalidate: Callable[[], None]
-    ) -> None:
-        """
-        Create the cache.
+def route_size(*url_parts: bytes) -> int:
+    """Estimate the bytes of a cached route. Each term of a selector takes far more memory than text."""
+    return 2500 + sum(8 * len(part) + 600 * (part.count(b",") + part.count(b"%")) for part in url_parts)
 
-        Args:
-            invalidate: Called when RBAC or flow control objects change; it must drop all cached routes.
-        """
+
+class AuthorizationCache:
+    def __init__(self, registry: Registry, authorizer: UnionAuthorizer, in_flight: InFlight) -> None:
         self._authorizer = authorizer
         self._flow_control = in_flight.flow_control
-        self._invalidate = invalidate
         self._roles = [
             registry.kind(kind).cache for kind in (ROLES, ROLE_BINDINGS, CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS)
         ]
         self._seen: tuple[int, ...] = ()
-        self._size = 0
+        self._access: Memo[tuple[int, int], Access] = Memo("route_access", 32 * MIB)
+        """Keyed by the route's ID and the identity of the user, whom the value keeps alive."""
 
     def authorize(self, cached: CachedRoute, user: UserInfo, name: str) -> tuple[Access, Decision] | None:
         """Return the user's access and the decision that allows the request. None sends the request to the handler."""
@@ -73,15 +67,15 @@ class AuthorizationCache:
             roles.changes, bindings.changes, cluster_roles.changes, cluster_bindings.changes,
             self._authorizer.generation, 0 if control is None else control.generation,
         )  # fmt: skip
-        if seen != self._seen or self._size >= SIZE:
-            self._seen, self._size = seen, 0
-            self._invalidate()
-            cached.users.clear()
-        access = cached.users.get(id(user))
+        if seen != self._seen:
+            self._seen = seen
+            self._access.clear()
+        key = cached.id, id(user)
+        access = self._access.get(key)
         if access is None:
             attributes = cached.attributes(user, name)
             flow = None if control is None else control.classify(attributes)
-            access = cached.users[id(user)] = Access(user, self._authorizer.allow_every_name(attributes), flow)
-            self._size += 1
+            access = Access(user, self._authorizer.allow_every_name(attributes), flow)
+            self._access.put(key, access, 400 + size_of(user))
         decision = access.decision or self._authorizer.allow_now(cached.attributes(user, name))
         return None if decision is None else (access, decision)

@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from cluster.apiserver.negotiation import View, negotiate
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.status_errors import ApiError
 
 HEAD_LIMIT = 8190
 """The maximum size in bytes of a request head on the fast path."""
-HEADER_CACHE_SIZE = 10_000
 _END = b"\r\n\r\n"
 _TARGET = re.compile(rb"GET (/[!\"$-~]*) HTTP/1\.1")
 _HEADER = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):([\t -~]*)")
@@ -127,17 +127,14 @@ class HeaderCache:
     """A cache of parsed headers, which repeat for each client. It is keyed by digest because headers contain tokens."""
 
     def __init__(self) -> None:
-        self._cache: dict[bytes, ParsedHeaders | None] = {}
+        self._cache: Memo[bytes, ParsedHeaders | None] = Memo("request_headers", 8 * MIB)
 
     def read(self, block: bytes) -> ParsedHeaders | None:
         digest = hashlib.sha256(block).digest()
-        try:
-            return self._cache[digest]
-        except KeyError:
-            if len(self._cache) >= HEADER_CACHE_SIZE:
-                self._cache.clear()
-            found = self._cache[digest] = read_headers(block)
-            return found
+        headers = self._cache.get(digest)
+        if headers is None and digest not in self._cache:
+            headers = self._cache.put(digest, read_headers(block), 700 + len(block))
+        return headers
 
 
 class Boundary:

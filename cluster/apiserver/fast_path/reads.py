@@ -7,14 +7,13 @@ messages exist in one place. Users, routes and authorization decisions are cache
 
 import asyncio
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from cluster.apiserver.authentication.authenticator import Authenticator
 from cluster.apiserver.authorization.authorizer import UnionAuthorizer
-from cluster.apiserver.fast_path.authorization_cache import AuthorizationCache, CachedRoute
+from cluster.apiserver.fast_path.authorization_cache import AuthorizationCache, CachedRoute, route_size
 from cluster.apiserver.fast_path.heads import HeaderCache
 from cluster.apiserver.flow_control.controller import list_width
 from cluster.apiserver.in_flight import InFlight, Slot
@@ -28,6 +27,7 @@ from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.request_timeout import seconds_allowed
 from cluster.apiserver.requests import Decision, UserInfo
 from cluster.apiserver.router import Route, route, segments_are_safe
+from cluster.machinery.memo import KIB, MIB, Memo, size_of
 from cluster.machinery.status_errors import ApiError
 from cluster.store.cacher import Cacher
 
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from cluster.apiserver.audit.trail import Trail
     from cluster.apiserver.fast_path.auditing import Auditing
 
-ROUTE_CACHE_SIZE = 4096
 _NAME = re.compile(rb"[A-Za-z0-9][-A-Za-z0-9._:]*")
 _PLACEHOLDER = "x"
 _PARAMETERS = frozenset(
@@ -124,9 +123,9 @@ class FastReads:
         self._is_remote = is_remote
         self.auditing = auditing
         self._headers = HeaderCache()
-        self._exact: dict[bytes, ReadRoute | None] = {}
-        self._named: dict[tuple[bytes, bytes], ReadRoute | None] = {}
-        self._authorization = AuthorizationCache(registry, authorizer, in_flight, self._clear_routes)
+        self._routes: Memo[Hashable, ReadRoute | None] = Memo("read_routes", 16 * MIB, entry_limit=256 * KIB)
+        """Lists by their target, and single objects by (path without the name, query)."""
+        self._authorization = AuthorizationCache(registry, authorizer, in_flight)
 
     def open(self, target: bytes, block: bytes, peer: bytes | None, address: str, now: float) -> ReadRequest | None:
         """
@@ -146,15 +145,13 @@ class FastReads:
         if user is None:
             return None
         name = ""
-        cached_route = self._exact.get(target)
+        self._routes.valid_for(self._registry.generation)
+        cached_route = self._routes.get(target)
         if cached_route is None:
             cached_route, name = self._find(target)
             if cached_route is None:
                 return None
         kind = cached_route.kind
-        if self._registry.find(kind.resource.group, kind.resource.version, kind.resource.plural) is not kind:
-            self._clear_routes()
-            return None
         if head.view.shape != OBJECT and (head.view.shape != PARTIAL or cached_route.options is not None):
             return None
         if self._is_remote(cached_route.route) or self.in_flight.draining:
@@ -186,35 +183,28 @@ class FastReads:
             return (representations.one(kind, entry, read.view),)
         return (kind.encode(entry),)
 
-    def _clear_routes(self) -> None:
-        self._exact.clear()
-        self._named.clear()
-
     def _find(self, target: bytes) -> tuple[ReadRoute | None, str]:
         path, _, query = target.partition(b"?")
         base, _, last = path.rpartition(b"/")
         if _NAME.fullmatch(last):
             key = (base, query)
-            try:
-                cached_route = self._named[key]
-            except KeyError:
-                cached_route = self._cache_route(self._named, key, partial(self._read_object, base, query))
+            cached_route = self._routes.get(key)
+            if cached_route is None and key not in self._routes:
+                cached_route = self._cache_route(key, self._read_object, base, query)
             if cached_route is not None:
                 return cached_route, last.decode()
-        if target in self._exact:
+        if target in self._routes:
             return None, ""
-        return self._cache_route(self._exact, target, partial(self._read_list, path, query)), ""
+        return self._cache_route(target, self._read_list, path, query), ""
 
-    @staticmethod
-    def _cache_route(known: dict, key: object, read: partial[ReadRoute | None]) -> ReadRoute | None:  # type: ignore[type-arg]
-        if len(known) >= ROUTE_CACHE_SIZE:
-            known.clear()
+    def _cache_route(
+        self, key: Hashable, read: Callable[[bytes, bytes], ReadRoute | None], path: bytes, query: bytes
+    ) -> ReadRoute | None:
         try:
-            found = read()
+            found = read(path, query)
         except (ApiError, UnicodeDecodeError, ValueError):
             found = None  # the handler reports the error
-        known[key] = found
-        return found
+        return self._routes.put(key, found, size_of(key) if found is None else route_size(path, query))
 
     def _read_object(self, base: bytes, query: bytes) -> ReadRoute | None:
         found = route("GET", f"{base.decode()}/{_PLACEHOLDER}", query.decode())

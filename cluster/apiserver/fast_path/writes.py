@@ -10,7 +10,7 @@ handler's write path runs, with the same rules and error messages.
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -21,7 +21,7 @@ from cluster.apiserver import responses
 from cluster.apiserver.authentication.authenticator import Authenticator
 from cluster.apiserver.authorization.authorizer import UnionAuthorizer
 from cluster.apiserver.call import Call
-from cluster.apiserver.fast_path.authorization_cache import AuthorizationCache, CachedRoute
+from cluster.apiserver.fast_path.authorization_cache import AuthorizationCache, CachedRoute, route_size
 from cluster.apiserver.fast_path.deadlines import Deadlines
 from cluster.apiserver.fast_path.heads import HeaderCache, ParsedHeaders, WriteHead
 from cluster.apiserver.in_flight import InFlight, Slot
@@ -30,6 +30,7 @@ from cluster.apiserver.request_timeout import seconds_allowed
 from cluster.apiserver.requests import Decision, UserInfo
 from cluster.apiserver.router import Route, route, segments_are_safe
 from cluster.apiserver.verbs import Verbs
+from cluster.machinery.memo import KIB, MIB, Memo
 from cluster.machinery.status_errors import ApiError
 
 if TYPE_CHECKING:
@@ -38,8 +39,6 @@ if TYPE_CHECKING:
 
 BODY_LIMIT = 64 << 10
 """The maximum body size in bytes on the fast path. Larger requests are streamed to the handler."""
-ROUTE_CACHE_SIZE = 4096
-_MAX_TIMEOUTS = 64
 _PLACEHOLDER = "x"
 _VERBS = frozenset(["create", "update", "patch", "delete"])
 _SUBRESOURCES = (b"/binding", b"/status")
@@ -111,12 +110,12 @@ class FastWrites:
         self._is_remote = is_remote
         self._write_subresource = write_subresource
         self._headers = HeaderCache()
-        self._routes: dict[tuple[str, bytes, bytes, bytes], WriteRoute | None] = {}
-        self._authorization = AuthorizationCache(registry, authorizer, in_flight, self._routes.clear)
+        self._routes: Memo[Hashable, WriteRoute | None] = Memo("write_routes", 8 * MIB, entry_limit=256 * KIB)
+        self._authorization = AuthorizationCache(registry, authorizer, in_flight)
         self._request_timeout = request_timeout
         self._auditing = auditing
-        self._deadlines: dict[float, Deadlines] = {}
-        """One timer for each timeout that clients use."""
+        self._deadlines: Memo[float, Deadlines] = Memo("write_timers", 64 * KIB)
+        """One timer for each timeout that clients use. Running writes and cached routes keep an evicted one."""
 
     def open(self, head: WriteHead, peer: bytes | None, address: str, now: float) -> WriteRequest | None:
         """
@@ -135,10 +134,6 @@ class FastWrites:
             return None
         cached_route, name = self._find(head)
         if cached_route is None:
-            return None
-        resource = cached_route.kind.resource
-        if self._registry.find(resource.group, resource.version, resource.plural) is not cached_route.kind:
-            self._routes.clear()
             return None
         if self._is_remote(cached_route.route):
             return None
@@ -253,13 +248,12 @@ class FastWrites:
             if not _is_simple_name(name):
                 return None, ""
         key = (head.method, path, subresource, query)
-        try:
-            return self._routes[key], name
-        except KeyError:
-            if len(self._routes) >= ROUTE_CACHE_SIZE:
-                self._routes.clear()
-            found = self._routes[key] = self._resolve_route(head.method, path, subresource, query)
-            return found, name
+        self._routes.valid_for(self._registry.generation)
+        cached_route = self._routes.get(key)
+        if cached_route is None and key not in self._routes:
+            cached_route = self._resolve_route(head.method, path, subresource, query)
+            self._routes.put(key, cached_route, route_size(path, query))
+        return cached_route, name
 
     def _resolve_route(self, method: str, path: bytes, subresource: bytes, query: bytes) -> WriteRoute | None:
         names_one = bool(subresource) or method != "POST"
@@ -281,9 +275,8 @@ class FastWrites:
             return None
         if kind.resource.namespaced != bool(found.namespace):
             return None
-        if seconds not in self._deadlines and len(self._deadlines) >= _MAX_TIMEOUTS:
-            self._deadlines.clear()  # running writes and cached routes keep their timers
-        return WriteRoute(found, kind, self._deadlines.setdefault(seconds, Deadlines(seconds)))
+        deadlines = self._deadlines.get(seconds) or self._deadlines.put(seconds, Deadlines(seconds), KIB)
+        return WriteRoute(found, kind, deadlines)
 
 
 def _is_simple_name(name: str) -> bool:

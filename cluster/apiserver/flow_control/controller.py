@@ -18,10 +18,10 @@ from cluster.apiserver.flow_control.schemas import FlowSchema
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.requests import Attributes
+from cluster.machinery.memo import KIB, MIB, Memo, size_of
 from cluster.machinery.status_errors import TooManyRequests
 
 ADJUST_SECONDS = 10.0
-FLOW_CACHE_SIZE = 8192
 OBJECTS_PER_SEAT, MAX_SEATS = 100, 10
 """A list's seats depend on the number of objects it scans. Every other request takes one seat."""
 _WAIT_SHARE = 0.25
@@ -61,7 +61,7 @@ class FlowControl:
         self._seats: dict[str, limits.Seats] = {}
         self._demand: dict[str, limits.Demand] = {}
         self._schemas: list[FlowSchema] = []
-        self._flow_cache: dict[tuple[object, ...], Flow] = {}
+        self._flow_cache: Memo[tuple[object, ...], Flow] = Memo("flows", 8 * MIB, entry_limit=8 * KIB)
         self._stale = True
         self.generation = 0
         for resource in (FLOW_SCHEMAS, PRIORITY_LEVELS):
@@ -87,9 +87,7 @@ class FlowControl:
         )  # fmt: skip
         found = self._flow_cache.get(key)
         if found is None:
-            if len(self._flow_cache) >= FLOW_CACHE_SIZE:
-                self._flow_cache.clear()
-            found = self._flow_cache[key] = self._find(attributes)
+            found = self._flow_cache.put(key, self._find(attributes), size_of(key, limit=8 * KIB) + 600)
         return found
 
     def _find(self, attributes: Attributes) -> Flow:
@@ -146,6 +144,7 @@ class FlowControl:
 
     def adjust(self) -> None:
         """Recompute lending and borrowing from the demand of the last period."""
+        self._demand = {name: demand for name, demand in self._demand.items() if name in self._levels}
         for name, level in self._levels.items():
             average, deviation, high = level.take_demand()
             before = self._demand.get(name, limits.Demand()).smoothed

@@ -143,12 +143,11 @@ class NonResourceHandler:
             ]
         # The documents of a CRD's group are built alone, so that their cost does not depend on the other CRDs.
         served = self._custom.resources_in(path.split("/")[2]) if path.startswith("/apis/") else ()
-        merged: api_groups.Discovery | None
         if served:
             merged = api_groups.Discovery(served, self._advertised, aggregated)
         else:
             served = self._custom.resources
-            merged = self._merge()[0].get(served, self._advertised, tuple(aggregated)) if aggregated else None
+            merged = self._merge()[0].get(served, self._advertised, tuple(aggregated))
         page = api_groups.serve(path, accept, served, self._advertised, merged)
         return responses.no_such_page(path) if page is None else _page(request, page)
 

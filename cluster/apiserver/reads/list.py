@@ -63,7 +63,7 @@ class Lister:
         limit = 0 if options.resource_version == "0" else options.limit
         if kind.convert is not None or kind.converts or kind.cache.unreadable:
             return None
-        key = (kind.prefix, kind.place, namespace, options.label_selector, options.field_selector, limit)
+        key = (kind.id, namespace, options.label_selector, options.field_selector, limit)
 
         def make() -> Items:
             entries, meta = self._from_cache(kind, namespace, self._cache.revision, "", limit, matches)

@@ -8,9 +8,7 @@ have not been used since the previous sweep.
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 
-LIMIT = 24 << 20
-"""The maximum total size of the cache in bytes."""
-_SEEN_LIMIT = 1024
+from cluster.machinery.memo import KIB, MIB, Memo
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,9 +30,8 @@ class _CacheEntry:
 
 class ListBodies:
     def __init__(self) -> None:
-        self._entries: dict[Hashable, _CacheEntry] = {}
-        self._size = 0
-        self._seen: dict[Hashable, int] = {}
+        self._entries: Memo[Hashable, _CacheEntry] = Memo("lists", 24 * MIB, entry_limit=12 * MIB)
+        self._seen: Memo[Hashable, int] = Memo("lists_requested_once", 512 * KIB, entry_limit=16 * KIB)
 
     def get(self, key: Hashable, state: int, make: Callable[[], Items]) -> Items:
         """
@@ -48,33 +45,19 @@ class ListBodies:
             if kept.state == state:
                 kept.used = True
                 return kept.items
-            self._evict(key)
+            self._entries.pop(key)
         items = make()
         if self._seen.get(key) == state:
-            self._store(key, state, items)
+            self._entries.put(key, _CacheEntry(state, items))
         else:
-            if len(self._seen) >= _SEEN_LIMIT:
-                self._seen.clear()
-            self._seen[key] = state
+            self._seen.put(key, state)
         return items
 
     def sweep(self) -> None:
         """Evict the lists that were not used since the last sweep."""
-        for key, kept in tuple(self._entries.items()):
+        for key, kept in self._entries.entries():
             if kept.used:
                 kept.used = False
             else:
-                self._evict(key)
+                self._entries.pop(key)
         self._seen.clear()
-
-    def _store(self, key: Hashable, state: int, items: Items) -> None:
-        size = len(items.data)
-        if size > LIMIT // 2:
-            return
-        while self._size + size > LIMIT:
-            self._evict(next(iter(self._entries)))
-        self._entries[key] = _CacheEntry(state, items)
-        self._size += size
-
-    def _evict(self, key: Hashable) -> None:
-        self._size -= len(self._entries.pop(key).items.data)

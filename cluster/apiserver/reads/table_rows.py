@@ -1,14 +1,13 @@
 """Encodes the cells of Table rows. Each revision of an object is printed once, and its ages are filled in later."""
 
-import functools
 from typing import NamedTuple
 
 import orjson
 
 from cluster.api import printers
 from cluster.api.printers import ages
-from cluster.api.resources import Resource
 from cluster.apiserver.registry.kinds import Kind
+from cluster.machinery.memo import MIB, memoized
 from cluster.store.encoding import Entry
 
 _MARK = ages.MARK.encode()
@@ -16,7 +15,7 @@ _METADATA_START = len(b'{"metadata":')
 
 
 class _PrintedRow(NamedTuple):
-    resource: Resource
+    kind_id: int
     """The columns differ between versions, and change with a CRD."""
     template: bytes
     """The encoded cells, with `%b` for each age."""
@@ -26,17 +25,17 @@ class _PrintedRow(NamedTuple):
 
 
 def is_printed(kind: Kind, entry: Entry) -> bool:
-    return isinstance(entry.row, _PrintedRow) and entry.row.resource is kind.resource
+    return isinstance(entry.row, _PrintedRow) and entry.row.kind_id == kind.id
 
 
 def encoded_cells(kind: Kind, entry: Entry, now: float) -> bytes:
     """Return the JSON list of an object's cells. `now` is in seconds since the epoch."""
     row = entry.row
-    if not isinstance(row, _PrintedRow) or row.resource is not kind.resource:
+    if not isinstance(row, _PrintedRow) or row.kind_id != kind.id:
         parts = orjson.dumps(printers.cells(kind.resource, kind.printed(entry), ages.LATER)).split(_MARK)
         template = b"%b".join(part.replace(b"%", b"%%") for part in parts[::2])
         metadata_end = _METADATA_START + len(entry.metadata_bytes)
-        row = entry.row = _PrintedRow(kind.resource, template, tuple(map(float, parts[1::2])), metadata_end)
+        row = entry.row = _PrintedRow(kind.id, template, tuple(map(float, parts[1::2])), metadata_end)
     return row.template % tuple([_age(int(now - time)) for time in row.times])
 
 
@@ -46,6 +45,6 @@ def encoded_metadata(entry: Entry) -> bytes:
     return entry.item[_METADATA_START : row.metadata_end] if isinstance(row, _PrintedRow) else entry.metadata_bytes
 
 
-@functools.lru_cache(maxsize=4096)
+@memoized("ages", 1 * MIB, size=lambda *_: 128)
 def _age(seconds: int) -> bytes:
     return ages.human_duration(seconds).encode()

@@ -26,6 +26,7 @@ from cluster.apiserver.registry.strategy import Undo
 from cluster.apiserver.requests import LOOPBACK, Admission, AdmissionRequest, UserInfo
 from cluster.machinery.field_errors import FieldError
 from cluster.machinery.given_empty import GivenEmpty, is_still_unset, restore_empty_values
+from cluster.machinery.memo import KIB, memoized
 from cluster.machinery.objects import Object, copy_for_update, copy_object
 from cluster.machinery.status_errors import (
     ApiError,
@@ -91,7 +92,7 @@ def now_text() -> str:
     return _format_second(int(time.time()))
 
 
-@functools.lru_cache(maxsize=1)
+@memoized("current_time", 16 * KIB)
 def _format_second(second: int) -> str:
     """Format a timestamp. Cached, because it changes once per second and is needed twice per write."""
     return format_time(datetime.fromtimestamp(second, UTC))

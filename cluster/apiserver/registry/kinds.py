@@ -5,6 +5,7 @@ One storage prefix can be served in several API versions (Events, autoscaling v1
 read and write.
 """
 
+import itertools
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
@@ -35,6 +36,8 @@ class Kind:
     """Seconds after which objects expire; 0 for never."""
     converts: bool = False
     """Whether objects stored in another version need a webhook call (`converted`) before `decode` can read them."""
+    id: int = field(init=False, default_factory=itertools.count(1).__next__)
+    """The key for what is cached about this kind. When a CRD changes, its kinds are replaced and get new IDs."""
     prefix: bytes = field(init=False)
     list_head: bytes = field(init=False)
     """The encoded start of a list, up to its metadata."""

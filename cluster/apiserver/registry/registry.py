@@ -10,6 +10,7 @@ from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.revisions import RevisionKind
 from cluster.apiserver.registry.strategies import strategy_for
 from cluster.apiserver.registry.strategy import MakeStrategy, Strategy
+from cluster.machinery.memo import MIB, Memo, size_of
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from cluster.store.cacher import Cacher
@@ -42,8 +43,9 @@ class Registry:
         self._cache = cache
         self._writer = writer
         self._kinds: dict[tuple[str, str, str], Kind] = {}
-        self._others: dict[Resource, tuple[Resource, ...]] = {}
-        """Cached results of `others`, cleared when a kind is added or removed."""
+        self._others: Memo[tuple[str, str, str], tuple[Resource, ...]] = Memo("equivalent_resources", 1 * MIB)
+        self.generation = 0
+        """Changes when a custom kind is added, replaced or removed."""
         self._event_ttl = event_ttl
 
     def add(self, resource: Resource, strategy: Strategy) -> Kind:
@@ -69,11 +71,13 @@ class Registry:
 
     def put(self, kind: Kind) -> None:
         """Register the kind of a custom resource."""
+        self.generation += 1
         self._others.clear()
         self._kinds[kind.resource.group, kind.resource.version, kind.resource.plural] = kind
 
     def drop(self, resource: Resource) -> Kind | None:
         """Stop serving a resource."""
+        self.generation += 1
         self._others.clear()
         return self._kinds.pop((resource.group, resource.version, resource.plural), None)
 
@@ -88,13 +92,13 @@ class Registry:
     # Implements `webhooks.versions.Versions`.
 
     def others(self, resource: Resource) -> Sequence[Resource]:
-        found = self._others.get(resource)
+        key = resource.group, resource.version, resource.plural
+        found = self._others.get(key)
         if found is None:
-            kind = self.find(resource.group, resource.version, resource.plural)
+            kind = self.find(*key)
             location = kind.place if kind is not None else ""
-            found = self._others[resource] = tuple(
-                one.resource for one in self._kinds.values() if one.place == location and one is not kind
-            )
+            found = tuple(one.resource for one in self._kinds.values() if one.place == location and one is not kind)
+            self._others.put(key, found, size_of(key) + 8 * len(found))
         return found
 
     async def to_version(self, obj: Object, resource: Resource) -> Object:
@@ -126,7 +130,7 @@ class Registry:
         ]
 
     def version(self, resource: Resource) -> int:
-        return self.kind(resource).cache.version
+        return self.kind(resource).cache.changes
 
     async def get_current(self, resource: Resource, namespace: str, name: str) -> Object | None:
         await self._cache.catch_up()

@@ -7,6 +7,7 @@ addresses and ports, and returns a callback that releases them.
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import cached_property
 
 from cluster.api.resources import Resource
 from cluster.apiserver import rules
@@ -55,13 +56,17 @@ class Strategy:
         self.resource = resource
         self.has_status = resource.subresource("status") is not None
 
+    @cached_property
+    def _zero_status(self) -> Object | None:
+        return rules.zero_status(self.resource)
+
     def apply_defaults(self, obj: Object, subresource: str) -> None:
         rules.apply_defaults(self.resource, obj)
 
     def reset_for_create(self, obj: Object) -> None:
         """Drop the fields that a client cannot set on create. Runs before managedFields is updated."""
         if self.has_status:
-            zero = rules.zero_status(self.resource)
+            zero = self._zero_status
             if zero is None:
                 obj.pop("status", None)
             else:

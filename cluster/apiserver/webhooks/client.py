@@ -11,7 +11,6 @@ import base64
 import binascii
 import os
 import posixpath
-from collections import OrderedDict
 from dataclasses import dataclass
 from ssl import SSLContext, SSLError
 
@@ -21,6 +20,7 @@ from yarl import URL
 
 from cluster.apiserver.webhooks.error_messages import rejection
 from cluster.apiserver.webhooks.service_resolver import CannotRouteError, ServiceResolver
+from cluster.machinery.memo import KIB, MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.net.connection_errors import why
@@ -32,7 +32,6 @@ RESPONSE_LIMIT = 3 << 20
 """The maximum response size in bytes."""
 SUCCESS_STATUSES = range(200, 207)
 """The HTTP status codes that count as success, as in client-go."""
-_TLS_CONTEXT_CACHE_SIZE = 256
 _IDLE_SECONDS = 30.0
 _READ = 64 << 10
 
@@ -85,7 +84,7 @@ class WebhookClient:
         self._services = services
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         """One session per proxy."""
-        self._contexts: OrderedDict[bytes, SSLContext] = OrderedDict()
+        self._contexts: Memo[bytes, SSLContext] = Memo("webhook_tls_contexts", 16 * MIB, entry_limit=8 * MIB)
 
     async def close(self) -> None:
         while self._sessions:
@@ -164,13 +163,8 @@ class WebhookClient:
         return found
 
     def _context(self, bundle: bytes) -> SSLContext:
-        found = self._contexts.get(bundle)
-        if found is None:
-            found = self._contexts[bundle] = _trusting(bundle)
-            if len(self._contexts) > _TLS_CONTEXT_CACHE_SIZE:
-                self._contexts.popitem(last=False)
-        self._contexts.move_to_end(bundle)
-        return found
+        size = 64 * KIB + 8 * len(bundle) if bundle else MIB  # without a bundle, the system's CAs are loaded
+        return self._contexts.use(bundle) or self._contexts.put(bundle, _trusting(bundle), size)
 
 
 def _trusting(bundle: bytes) -> SSLContext:

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import dataclasses
 import logging
-from collections import OrderedDict
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
@@ -30,6 +29,7 @@ from cluster.controller_manager.garbage_collection.owner_graph import (
     OwnerRef,
     owners_of,
 )
+from cluster.machinery.memo import KIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 
@@ -42,8 +42,6 @@ GROUP_LIMIT = 10
 """Up to this many changed API groups are rediscovered one by one, instead of with all other groups."""
 SYNC_TIMEOUT = 30.0  # seconds
 WORKERS = 20
-ABSENT_CACHE_SIZE = 500
-"""Size of the cache of deleted owners, which saves one request per dependent."""
 IGNORED = frozenset({"events", "events.events.k8s.io"})
 """Events are numerous and have no owners or dependents."""
 SERVING = frozenset({"customresourcedefinitions.apiextensions.k8s.io", "apiservices.apiregistration.k8s.io"})
@@ -78,7 +76,7 @@ class GarbageCollector:
         self._shared = context.informers
         self._watched: dict[tuple[str, str, str], tuple[Informer, asyncio.Task[None] | None]] = {}
         self._kinds: dict[tuple[str, str], Resource] = {}
-        self._absent: OrderedDict[tuple[OwnerRef, str], None] = OrderedDict()
+        self._absent: Memo[tuple[OwnerRef, str], None] = Memo("absent_owners", 512 * KIB)
         """Dangling owner references, each with its namespace ("" for cluster-scoped owners)."""
         self._events = context.events("garbage-collector-controller")
         self._kept: set[str] = set()
@@ -215,9 +213,7 @@ class GarbageCollector:
             self._queue.add(uid)
 
     def _note_absent(self, owner: OwnerRef, namespace: str) -> None:
-        self._absent[dataclasses.replace(owner, blocks=False), namespace] = None
-        if len(self._absent) > ABSENT_CACHE_SIZE:
-            self._absent.popitem(last=False)
+        self._absent.put((dataclasses.replace(owner, blocks=False), namespace), None)
 
     # --- deciding ------------------------------------------------------------------------------------------
 

@@ -1,6 +1,5 @@
 """Render a route's access controls as HAProxy backend directives. No I/O."""
 
-import functools
 import re
 from collections.abc import Iterator
 from ipaddress import IPv6Network
@@ -21,6 +20,7 @@ from cluster.ingress.haproxy.quoting import (
 from cluster.ingress.nginx.passwords import milliseconds_to_check
 from cluster.ingress.nginx.values import network
 from cluster.ingress.options import BasicAuth, ClientAuth, Cors, ExternalAuth, Options
+from cluster.machinery.memo import MIB, memoized
 from cluster.net.families import Network
 
 _IPV4_MAPPED = IPv6Network("::ffff:0:0/96")
@@ -58,7 +58,7 @@ def access_controls(options: Options, namespace: str) -> Iterator[str]:
         yield "http-request del-header Authorization"
 
 
-@functools.lru_cache(maxsize=256)
+@memoized("client_acls", 8 * MIB, entry_limit=MIB)
 def _clients(name: str, networks: tuple[str, ...]) -> tuple[str, ...]:
     """Return an ACL that matches clients in any of the networks."""
     try:
@@ -115,7 +115,7 @@ def _client_auth(requested: ClientAuth) -> Iterator[str]:
         yield f"http-request set-header SSL-Client-{name} {value} if {known}"
 
 
-@functools.lru_cache(maxsize=256)
+@memoized("user_lists", 8 * MIB, entry_limit=MIB)
 def userlist_of(login: BasicAuth) -> tuple[str, tuple[str, ...], int]:
     """Return the name and the lines of a userlist, and the milliseconds that its slowest password check takes."""
     try:

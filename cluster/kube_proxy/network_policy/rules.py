@@ -95,12 +95,14 @@ class PolicyRules:
         read = None
         if policy is not None:
             read = with_tunnel_addresses(read_policy(policy, self.family, self.nodes), self.tunnels)
-        policies = self._policies.setdefault(key.namespace, {})
-        if read == policies.get(key.name):
+        if read == self._policies.get(key.namespace, {}).get(key.name):
             return
+        policies = self._policies.setdefault(key.namespace, {})
         policies.pop(key.name, None)
         if read is not None:
             policies[key.name] = read
+        elif not policies:
+            del self._policies[key.namespace]
         self._stale.update(pod for pod in self._local if pod.namespace == key.namespace)
 
     def put_namespace(self, name: str, labels: dict[str, str] | None) -> None:

@@ -77,9 +77,7 @@ class ImageCollector:
         """Run image garbage collection and return the removed IDs. Raises ContainerRuntimeError."""
         now = time.time()
         images = await self._runtime.list_images()
-        for image in images:
-            if is_used(image, used) or image.id not in self._last_used:
-                self._last_used[image.id] = now
+        self._last_used = {i.id: now if is_used(i, used) else self._last_used.get(i.id, now) for i in images}
         filesystem = await self._runtime.image_filesystem()
         if filesystem is None:
             return []

@@ -13,6 +13,7 @@ from cluster.api import resources
 from cluster.api.cel.device_selectors import selects
 from cluster.api.node_terms import node_term
 from cluster.client.rest import ApiClient
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.scheduler.devices.allocator import Alternative, CannotAllocate, alternatives_of, solve
 from cluster.scheduler.devices.inventory import Device, DeviceId, Inventory
@@ -67,7 +68,7 @@ class DynamicResources:
         self._of: dict[Key, list[DeviceId]] = {}
         self._assumed: dict[str, tuple[str, Object]] = {}
         """The Pod UID and assumed allocation, by claim UID."""
-        self._selector_results: dict[tuple[str, DeviceId], bool] = {}
+        self._selector_results: Memo[tuple[str, DeviceId], bool] = Memo("device_selector_results", 32 * MIB)
 
     # --- event handlers ---
 
@@ -163,12 +164,13 @@ class DynamicResources:
     def _matches_selector(self, expression: str, device: Device) -> bool:
         """Evaluate a CEL selector for a device, with caching. Raises CannotAllocate."""
         key = (expression, device.id)
-        if key not in self._selector_results:
+        result = self._selector_results.get(key)
+        if result is None:
             try:
-                self._selector_results[key] = selects(expression, device.id.driver, device.spec)
+                result = self._selector_results.put(key, selects(expression, device.id.driver, device.spec))
             except ValueError as error:
                 raise CannotAllocate(f"selector {expression!r}: CEL runtime error: {error}") from error
-        return self._selector_results[key]
+        return result
 
 
 def _with(allocation: Object) -> Object:

@@ -32,8 +32,11 @@ class DefaultSelectors:
 
     def remove_service(self, service: Object) -> None:
         key = key_of(service)
-        if self._services.get(key.namespace, {}).pop(key.name, None):
+        services = self._services.get(key.namespace, {})
+        if services.pop(key.name, None):
             self.version += 1
+        if not services:
+            self._services.pop(key.namespace, None)
 
     def set_owner(self, kind: str, owner: Object) -> None:
         given = (owner.get("spec") or {}).get("selector")

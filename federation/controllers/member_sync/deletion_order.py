@@ -6,6 +6,7 @@ last. An object that cannot be deleted now does not block the others.
 """
 
 from collections import Counter
+from typing import Any
 
 from federation.api.refs import Ref
 from federation.placement.dependencies import rank
@@ -16,6 +17,12 @@ _LAST_RANK = 9
 
 def rank_of(ref: Ref) -> int:
     return rank({"apiVersion": f"{ref.group}/v1" if ref.group else "v1", "kind": ref.kind})
+
+
+def _add(counts: Counter[Any], key: object, by: int) -> None:
+    counts[key] += by
+    if not counts[key]:
+        del counts[key]
 
 
 class DeletionOrder:
@@ -42,9 +49,9 @@ class DeletionOrder:
         return 0 in left
 
     def _count(self, ref: Ref, by: int) -> None:
-        self._ranks[ref.namespace, rank_of(ref)] += by
-        self._namespaces[ref.namespace] += by
-        self._groups[ref.group] += by
+        _add(self._ranks, (ref.namespace, rank_of(ref)), by)
+        _add(self._namespaces, ref.namespace, by)
+        _add(self._groups, ref.group, by)
 
     def must_wait(self, ref: Ref) -> bool:
         """Return whether another object must be deleted first."""

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection
 
 from cluster.api.resources import Resource
+from cluster.machinery.memo import MIB, Memo
 from federation.api.refs import Ref
 from federation.controllers.assignments import DELETING, GONE, ClusterAssignment, PendingDeletion
 from federation.controllers.member_sync.context import SyncContext
@@ -25,8 +26,6 @@ UNREQUESTED_REASONS = frozenset({"Missing", "NotSelected"})
 MOVED = "is no longer placed in this cluster"
 CAUSES = {DELETED: REQUESTED, EVICTED: "was evicted", MISSING: "is missing in the federation"}
 """How retained data explains a tombstone's reason. Only an observed deletion of the template may destroy data."""
-MAX_REMEMBERED = 10_000
-"""Number of deleted copies to remember, because a write still in flight can recreate one."""
 
 
 class Pruner:
@@ -35,7 +34,7 @@ class Pruner:
     def __init__(self, context: SyncContext, brake: DeletionGuard, quarantine: Callable[[], str]) -> None:
         self._context, self._brake, self._quarantine = context, brake, quarantine
         self._order = DeletionOrder()
-        self._gone: dict[tuple[Ref, str], PendingDeletion] = {}
+        self._gone: Memo[tuple[Ref, str], PendingDeletion] = Memo("finished_deletions", 16 * MIB)
         """Completed tombstones, by object and template UID."""
 
     def expect(self, ref: Ref, tombstones: Collection[PendingDeletion]) -> None:
@@ -67,8 +66,8 @@ class Pruner:
         """Delete a copy that a write in flight recreated after its deletion. Raises ApiError."""
         copy = self._context.served.copy(ref)
         uid = getattr(copy, "template_uid", "")
-        if (ref, uid) in self._gone:
-            await self._process_tombstone(ref, self._gone[ref, uid])
+        if (finished := self._gone.get((ref, uid))) is not None:
+            await self._process_tombstone(ref, finished)
 
     def abandon(self, ref: Ref) -> None:
         """Stop blocking other deletions on an object that cannot be deleted now."""
@@ -143,6 +142,4 @@ class Pruner:
             self._context.waiting.happened(ForDeletions(""))  # a CRD may be waiting for its last object
 
     def _remember(self, ref: Ref, tombstone: PendingDeletion) -> None:
-        self._gone[ref, tombstone.uid] = tombstone
-        if len(self._gone) > MAX_REMEMBERED:
-            del self._gone[next(iter(self._gone))]
+        self._gone.put((ref, tombstone.uid), tombstone)

@@ -75,6 +75,8 @@ class _PolicyStore(Generic[P]):
         metadata = policy["metadata"]
         namespace, name = metadata.get("namespace") or "", metadata["name"]
         found = self.by_namespace.get(namespace, {}).pop(name, None)
+        if not self.by_namespace.get(namespace):
+            self.by_namespace.pop(namespace, None)
         self.digests.pop((namespace, name), None)
         if found is not None:
             self._on_change(found)

@@ -1,11 +1,11 @@
 """Restricts a namespace to the clusters that the annotations of its Namespace allow. Pure."""
 
-import functools
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from cluster.machinery.labels import Selector
+from cluster.machinery.memo import MIB, memoized
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest
 from federation.placement.affinity import Affinity
@@ -36,7 +36,7 @@ def allowed_clusters(namespace: Object | None) -> Affinity | None:
     return None if restriction == UNRESTRICTED else _parse(*restriction)
 
 
-@functools.lru_cache(1024)
+@memoized("allowed_clusters", 2 * MIB)
 def _parse(names: str | None, selector: str | None) -> Affinity:
     listed = [] if names is None else [name.strip() for name in names.split(",")]
     if not all(_NAME.fullmatch(name) for name in listed):

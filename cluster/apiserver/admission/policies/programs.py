@@ -5,7 +5,6 @@ Source: k8s.io/apiserver, pkg/admission/plugin/policy/validating/plugin.go (comp
 pkg/admission/plugin/cel/composition.go for variables.
 """
 
-from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
@@ -17,9 +16,8 @@ from cluster.api.cel.values import CelError, CompileError, CostExceededError, Ev
 from cluster.apiserver.admission.policies.criteria import Criteria
 from cluster.apiserver.matching.evaluation import Evaluation
 from cluster.apiserver.matching.match_conditions import MatchConditions
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
-
-CACHE_SIZE = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,17 +109,12 @@ class Programs:
     """A cache of compiled policies, keyed by UID and generation."""
 
     def __init__(self) -> None:
-        self._cache: OrderedDict[tuple[str, int], Policy] = OrderedDict()
+        self._cache: Memo[tuple[str, int], Policy] = Memo("admission_policies", 64 * MIB, entry_limit=32 * MIB)
 
     def of(self, policy: Object) -> Policy:
         metadata = policy["metadata"]
         key = str(metadata.get("uid")), int(metadata.get("generation") or 0)
-        found = self._cache.get(key)
-        if found is None:
-            found = self._cache[key] = compile_policy(policy)
-            if len(self._cache) > CACHE_SIZE:
-                self._cache.popitem(last=False)
-        return found
+        return self._cache.use(key) or self._cache.put(key, compile_policy(policy))
 
 
 def compile_policy(policy: Object) -> Policy:

@@ -20,10 +20,10 @@ from cluster.apiserver.authentication.oidc.configuration import IssuerSettings
 from cluster.apiserver.authentication.oidc.key_set import IssuerKey, IssuerUnavailable, KeySet
 from cluster.apiserver.authentication.service_account_tokens import MAX_TOKEN_BYTES, TokenRejected
 from cluster.apiserver.requests import UserInfo
+from cluster.machinery.memo import MIB, Memo, size_of
 
 NOT_BEFORE_LEEWAY = 300.0
 """Seconds by which the issuer's clock may be ahead."""
-_CACHE_SIZE = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class JwtAuthenticator:
     def __init__(self, issuers: Sequence[IssuerSettings], *, clock: Callable[[], float] = time.time) -> None:
         self._clock = clock
         self._issuers = {settings.url: (settings, KeySet(settings)) for settings in issuers}
-        self._cache: dict[bytes, _CachedToken] = {}
+        self._cache: Memo[bytes, _CachedToken] = Memo("oidc_tokens", 16 * MIB)
 
     def use(self, issuers: Sequence[IssuerSettings]) -> None:
         """Replace the configuration. Unchanged issuers keep their cached keys."""
@@ -79,10 +79,8 @@ class JwtAuthenticator:
         known = self._cache.get(digest)
         if known is None or known.generation != keys.generation:
             known = await self._verify(token, header, settings, keys)
-            if len(self._cache) >= _CACHE_SIZE:
-                self._cache.clear()
             if self._issuers.get(claims["iss"]) is found:  # the configuration may have changed during verification
-                self._cache[digest] = known
+                self._cache.put(digest, known, 300 + size_of(known.user, known.authenticated))
         now = self._clock()
         if now >= known.expires:
             raise TokenRejected("oidc: verify token: oidc: token is expired")

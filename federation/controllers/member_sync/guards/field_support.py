@@ -1,12 +1,11 @@
 """Checks with a dry run that a member supports every field of a workload, before any Pod runs without one."""
 
 from cluster.api.resources import Resource
+from cluster.machinery.memo import KIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.controllers.member_sync.member_api import MemberApi
 from federation.placement.dropped_fields import dropped_fields, field_paths, undeclared_fields
-
-MAX_REMEMBERED = 1000
 
 
 class FieldSupport:
@@ -14,7 +13,7 @@ class FieldSupport:
 
     def __init__(self, api: MemberApi) -> None:
         self._api = api
-        self._supported: set[int] = set()
+        self._supported: Memo[int, None] = Memo("supported_fields", 256 * KIB)
 
     async def unsupported(self, resource: Resource, obj: Object, version: str) -> list[str]:
         """Return the fields that the member, which runs Kubernetes `version`, would drop. Raises ApiError."""
@@ -28,7 +27,5 @@ class FieldSupport:
             if not found:
                 raise
         if not found:
-            if len(self._supported) >= MAX_REMEMBERED:
-                self._supported.clear()
-            self._supported.add(key)
+            self._supported.put(key, None)
         return found

@@ -1,6 +1,8 @@
 """Tests that list bodies are cached from the second request, until they change or are evicted."""
 
-from cluster.apiserver.reads.list_cache import LIMIT, Items, ListBodies
+from cluster.apiserver.reads.list_cache import Items, ListBodies
+
+LIMIT = 24 << 20
 
 
 class CountingBuilder:
