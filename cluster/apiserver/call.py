@@ -7,7 +7,7 @@ from typing import Protocol
 from aiohttp import web
 
 from cluster.api.protobuf_encoding import message_for
-from cluster.apiserver.limits import workers
+from cluster.apiserver.limits import threads
 from cluster.apiserver.negotiation import OBJECT, TABLE, WITHOUT_PROTOBUF, View, negotiate, not_acceptable
 from cluster.apiserver.registry.generic import WriteContext, is_large
 from cluster.apiserver.registry.kinds import Kind
@@ -44,7 +44,7 @@ class Call:
     given_empty: list[GivenEmpty] = field(default_factory=list)
     """The fields that were explicitly empty in the submitted or patched object."""
     large: bool = False
-    """Whether the body is so large that worker threads process it."""
+    """Whether the body is so large that threads process it."""
     submitted_metadata: Object | None = None
     """The metadata in the body, if it has been decoded, so that the audit record need not decode it again."""
 
@@ -94,7 +94,7 @@ class Call:
 async def read_object(request: MinimalRequest, user: UserInfo, kind: str) -> Object:
     """Read and decode the body of a request for a subresource or review. Raises BadRequest."""
     data, media = await request.read(), request.headers.get("Content-Type", "")
-    return (await workers.run_if(workers.is_large(data), user, decode_body, data, media, kind)).obj
+    return (await threads.run_if(threads.is_large(data), user, decode_body, data, media, kind)).obj
 
 
 def manager_of(user_agent: str) -> str:

@@ -10,7 +10,7 @@ from typing import Any
 from cluster.api.resources import Resource
 from cluster.apiserver import rules, write_options
 from cluster.apiserver.call import Call
-from cluster.apiserver.limits import workers
+from cluster.apiserver.limits import threads
 from cluster.apiserver.registry.generic import Writer, now_text
 from cluster.machinery.decode import decode_json, decode_yaml, go_kind, media_type
 from cluster.machinery.field_errors import quoted
@@ -62,7 +62,7 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
     if media == APPLY:
         return await _apply(writer, call, data, check_creation, subresource)
     options = write_options.check_patch(call.route, apply=False)
-    document, repeated = await workers.run_if(call.large, call.user, parse, media, data)
+    document, repeated = await threads.run_if(call.large, call.user, parse, media, data)
     resource = call.kind.resource
     context = call.context(options)
     if media == JSON_PATCH and not context.large:
@@ -92,7 +92,7 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
         return result
 
     async def make(old: Object) -> Object:
-        return await workers.run_if(context.large, call.user, apply, old)
+        return await threads.run_if(context.large, call.user, apply, old)
 
     entry = await writer.update(
         call.kind, call.route.namespace, call.route.name, make, context, subresource=subresource, copy=False
@@ -174,7 +174,7 @@ async def _apply(
     kind, route = call.kind, call.route
     resource = kind.resource
     try:
-        applied, duplicates = await workers.run_if(call.large, call.user, decode_yaml, data)
+        applied, duplicates = await threads.run_if(call.large, call.user, decode_yaml, data)
     except ValueError as error:
         raise BadRequest(f"error decoding YAML: {error}") from None
     if not isinstance(applied, dict):
@@ -197,7 +197,7 @@ async def _apply(
         return merged
 
     async def make(old: Object) -> Object:
-        return await workers.run_if(context.large, call.user, merge, old)
+        return await threads.run_if(context.large, call.user, merge, old)
 
     while True:
         try:
@@ -211,7 +211,7 @@ async def _apply(
         if uid := (applied.get("metadata") or {}).get("uid"):
             why = f"uid mismatch: the provided object specified uid {uid}, and no existing object was found"
             raise conflict(resource.group, resource.plural, route.name, why)
-        obj = await workers.run_if(context.large, call.user, merge, None)
+        obj = await threads.run_if(context.large, call.user, merge, None)
         obj.setdefault("metadata", {})["name"] = route.name
         try:
             entry = await writer.create(kind, route.namespace, obj, context)

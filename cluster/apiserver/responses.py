@@ -8,7 +8,7 @@ import orjson
 from aiohttp import web
 
 from cluster.api import protobuf_encoding, resources
-from cluster.apiserver.limits import workers
+from cluster.apiserver.limits import threads
 from cluster.machinery.decode import PROTOBUF
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
@@ -87,7 +87,7 @@ async def as_yaml(response: web.StreamResponse, tenant: str) -> web.StreamRespon
     if not isinstance(response, web.Response) or response.content_type != JSON or not isinstance(response.body, bytes):
         return response
     data = response.body
-    response.body = await workers.run(tenant, _yaml, data) if workers.is_large(data) else _yaml(data)
+    response.body = await threads.run(tenant, _yaml, data) if threads.is_large(data) else _yaml(data)
     response.headers["Content-Type"] = YAML
     return response
 
@@ -97,7 +97,7 @@ async def as_protobuf(response: web.StreamResponse, tenant: str) -> web.StreamRe
     if not isinstance(response, web.Response) or response.content_type != JSON or not isinstance(response.body, bytes):
         return response
     data, encode = response.body, protobuf_encoding.envelope
-    converted = await workers.run(tenant, encode, data) if workers.is_large(data) else encode(data)
+    converted = await threads.run(tenant, encode, data) if threads.is_large(data) else encode(data)
     if converted is not None:
         response.body = converted
         response.headers["Content-Type"] = PROTOBUF

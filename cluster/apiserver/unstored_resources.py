@@ -7,7 +7,7 @@ from aiohttp import web
 from cluster.api import printers, resources
 from cluster.apiserver import responses, rules, write_options
 from cluster.apiserver.call import manager_of, read_object
-from cluster.apiserver.limits import workers
+from cluster.apiserver.limits import threads
 from cluster.apiserver.monitoring.custom_metrics import CustomMetricsApi
 from cluster.apiserver.negotiation import TABLE, negotiate
 from cluster.apiserver.registry.generic import now_text
@@ -43,11 +43,11 @@ class ReviewServer:
         negotiate(request.headers.get("Accept", ""), transforms=False)
         write_options.check_write(found, "CreateOptions")
         obj = await read_object(request, user, resource.kind)
-        large = workers.is_large(await request.read())
-        await workers.run_if(large, user, rules.normalize, resource, obj)
+        large = threads.is_large(await request.read())
+        await threads.run_if(large, user, rules.normalize, resource, obj)
         if resource.plural not in _UNTRACKED:
             manager = manager_of(request.headers.get("User-Agent", ""))
-            await workers.run_if(large, user, rules.managed_fields.on_update, resource, None, obj, manager, now_text())
+            await threads.run_if(large, user, rules.managed_fields.on_update, resource, None, obj, manager, now_text())
         response = await self._reviews.handle_review(resource, obj, user, found.namespace)
         return responses.json(response, 201)
 

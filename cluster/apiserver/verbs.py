@@ -10,7 +10,7 @@ from cluster.api.resources import Resource
 from cluster.apiserver import patches, responses, rules, write_options
 from cluster.apiserver.authorization.authorizer import forbidden_error
 from cluster.apiserver.call import Call
-from cluster.apiserver.limits import workers
+from cluster.apiserver.limits import threads
 from cluster.apiserver.negotiation import OBJECT, WATCHED, not_acceptable
 from cluster.apiserver.reads import list_options, representations, selection
 from cluster.apiserver.reads.list import Lister
@@ -25,7 +25,7 @@ from cluster.machinery.status_errors import AlreadyExists, NotFound, method_not_
 from cluster.store.encoding import Entry
 
 _LARGE_LIST = 1000
-"""The number of objects from which a worker thread builds a table, because each object must be decoded."""
+"""The number of objects from which a thread builds a table, because each object must be decoded."""
 
 
 class Verbs:
@@ -111,7 +111,7 @@ class Verbs:
                 sum(len(entry.item) for entry in entries) > responses.LARGE
                 and not representations.is_prepared(kind, entries, view, call.include)
             )
-            data = await workers.run_if(large, call.user, representations.many, kind, entries, meta, view, call.include)
+            data = await threads.run_if(large, call.user, representations.many, kind, entries, meta, view, call.include)
         return self.with_warnings(call, responses.body(data))
 
     async def watch(self, call: Call) -> web.StreamResponse:
@@ -130,7 +130,7 @@ class Verbs:
     async def decode(self, call: Call, options: Object, kind: Kind | None = None) -> Object:
         """Decode and normalize the request's object, applying fieldValidation. Raises BadRequest."""
         data = await call.body()
-        return await workers.run_if(
+        return await threads.run_if(
             call.large, call.user, self._decode, call, data, options, (kind or call.kind).resource
         )
 
@@ -151,7 +151,7 @@ class Verbs:
         call.view()
         options = write_options.check_write(call.route, "CreateOptions")
         obj = await self.decode(call, options)
-        await workers.run_if(call.large, call.user, call.kind.inspect_body, obj, await call.request.read())
+        await threads.run_if(call.large, call.user, call.kind.inspect_body, obj, await call.request.read())
         entry = await self.writer.create(call.kind, call.route.namespace, obj, call.context(options))
         return self.respond(call, entry, 201)
 
@@ -182,7 +182,7 @@ class Verbs:
 
         async def make(old: Object) -> Object:
             wanted: Object = orjson.loads(data)
-            await workers.run_if(call.large, call.user, call.kind.inspect_body, wanted, body)
+            await threads.run_if(call.large, call.user, call.kind.inspect_body, wanted, body)
             if old:
                 check_conditions(call.kind, wanted["metadata"], old["metadata"])
             return wanted
@@ -220,7 +220,7 @@ class Verbs:
                 write_options.normalize_delete(given)
             return write_options.check_delete(call.route, given)
 
-        return await workers.run_if(call.large, call.user, decode)
+        return await threads.run_if(call.large, call.user, decode)
 
     async def delete(self, call: Call) -> web.Response:
         route, kind = call.route, call.kind

@@ -33,7 +33,7 @@ stdlib:
 """
 """`string` is excluded and redeclared with all overloads, because the engine's own functions cannot be extended."""
 _ENGINE_LOCK = threading.Lock()
-"""Worker threads compile too, and the engine initializes itself lazily."""
+"""Threads compile too, and the engine initializes itself lazily."""
 _DECLARATION = re.compile(r"(?P<name>[^()]+)\((?P<params>[^()]*)\) (?P<result>.+)")
 _RECEIVER = re.compile(r"(?P<type>string|list<.*>|(?:kubernetes|net)\..*)\.(?P<name>\w+)")
 _NAMED = {"bool": "BOOL", "int": "INT", "uint": "UINT", "double": "DOUBLE", "string": "STRING", "bytes": "BYTES",

@@ -6,14 +6,14 @@ from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.authorization.authorizer import SUPER_GROUP, UnionAuthorizer
 from cluster.apiserver.authorization.rbac import CLUSTER_ROLES, GROUP, ROLES, PolicyRule, rules_of
 from cluster.apiserver.authorization.rbac_escalation import MISSING_LIMIT, describe, go_strings, missing_rules
-from cluster.apiserver.limits import workers
+from cluster.apiserver.limits import threads
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, Attributes, refuse
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import not_found
 
 _LARGE_COMPARISON = 200_000
-"""The number of pairs of values from which a worker thread compares the rules."""
+"""The number of pairs of values from which a thread compares the rules."""
 
 
 def _size(rules: Iterable[PolicyRule]) -> int:
@@ -97,7 +97,7 @@ class RbacEscalation(Plugin):
             return []  # without the RBAC authorizer, RBAC objects grant nothing
         held, _ = rbac.rules_for(request.user, namespace)
         large = _size(held) * _size(rules) > _LARGE_COMPARISON
-        return await workers.run_if(large, request.user, missing_rules, tuple(held), rules)
+        return await threads.run_if(large, request.user, missing_rules, tuple(held), rules)
 
     async def _require_held(self, request: AdmissionRequest, rules: tuple[PolicyRule, ...], namespace: str) -> None:
         missing = await self._missing(request, rules, namespace)

@@ -16,7 +16,7 @@ import orjson
 from aiohttp import web
 
 from cluster.apiserver.audit.policy import NAMES_BY_LEVEL, AuditConfig, Level, Stage
-from cluster.apiserver.limits import workers
+from cluster.apiserver.limits import threads
 from cluster.apiserver.requests import Attributes, Decision, UserInfo, user_info
 from cluster.machinery import decode
 from cluster.machinery.objects import Object
@@ -118,10 +118,10 @@ class Trail:
         }
 
     async def read_large_request(self, body: bytes, user: UserInfo) -> None:
-        """Record a large body in a worker thread, before the request is served."""
-        if workers.is_large(body):
+        """Record a large body in a thread, before the request is served."""
+        if threads.is_large(body):
             self.request_is_read = True
-            await workers.run_if(True, user, self.read_request, body)
+            await threads.run_if(True, user, self.read_request, body)
 
     def read_request(self, body: bytes) -> None:
         """Record the object reference and, if the level requires it, the request body."""

@@ -16,7 +16,7 @@ from cluster import prometheus_text, settings
 from cluster.apiserver import responses
 from cluster.apiserver.aggregation.aggregator import Aggregator
 from cluster.apiserver.custom_resources.serving import CustomResources
-from cluster.apiserver.limits import workers
+from cluster.apiserver.limits import threads
 from cluster.apiserver.monitoring import custom_metrics
 from cluster.apiserver.monitoring.pages import PrometheusPages
 from cluster.apiserver.negotiation import negotiate
@@ -170,7 +170,7 @@ class NonResourceHandler:
             return found
 
         # The v2 document contains all CRDs and takes long to build, so v3 documents do not queue behind it.
-        found = await workers.run(_VERSION_2 if path == "/openapi/v2" else "OpenAPI v3", build)
+        found = await threads.run(_VERSION_2 if path == "/openapi/v2" else "OpenAPI v3", build)
         if isinstance(found, swagger.Swagger):
             return await self._swagger(request, found, as_protobuf=as_protobuf)
         response = _page(request, found)
@@ -188,7 +188,7 @@ class NonResourceHandler:
     async def _swagger(self, request: web.BaseRequest, document: "Swagger", *, as_protobuf: bool) -> web.Response:
         from cluster.apiserver.discovery import openapi_protobuf
 
-        etag = await workers.run(_VERSION_2, lambda: document.etag)
+        etag = await threads.run(_VERSION_2, lambda: document.etag)
         headers = {"Vary": "Accept", "ETag": f'{etag[:-1]}-protobuf"' if as_protobuf else etag}
         if request.headers.get("If-None-Match") == headers["ETag"]:
             return web.Response(status=304, headers=headers)
@@ -200,7 +200,7 @@ class NonResourceHandler:
                 self._protobuf = etag, openapi_protobuf.encode(document)
             return self._protobuf[1]
 
-        content = await workers.run(_VERSION_2, pieces)
+        content = await threads.run(_VERSION_2, pieces)
         return responses.streamed(content, headers=headers, content_type=openapi_protobuf.CONTENT_TYPE)
 
     def _merge(self) -> "tuple[MergedDiscovery, MergedOpenApi]":

@@ -19,7 +19,7 @@ import orjson
 from cluster.api.custom_resource import CustomResource
 from cluster.api.warnings import warnings_of
 from cluster.apiserver import rules
-from cluster.apiserver.limits import list_lengths, workers
+from cluster.apiserver.limits import list_lengths, threads
 from cluster.apiserver.registry import deletion
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.strategy import Undo
@@ -76,7 +76,7 @@ class WriteContext:
     check_creation: Callable[[], Awaitable[None]] | None = None
     """Authorizes a create that results from an update or apply. Raises Forbidden."""
     large: bool = False
-    """Whether the request or the stored object is so large that worker threads process it."""
+    """Whether the request or the stored object is so large that threads process it."""
 
 
 class _FinishDelete(Exception):
@@ -132,10 +132,10 @@ def _errors_as_submitted(
 
 
 def is_large(kind: Kind, data: bytes) -> bool:
-    """Return whether worker threads must process this request body or stored object."""
+    """Return whether threads must process this request body or stored object."""
     if isinstance(kind.resource, CustomResource) and kind.resource.has_rules:
-        return workers.is_large(data, _LARGE_WITH_RULES)
-    return workers.is_large(data)
+        return threads.is_large(data, _LARGE_WITH_RULES)
+    return threads.is_large(data)
 
 
 def _apply_defaults(kind: Kind, new: Object, old: Object | None, context: WriteContext, subresource: str) -> None:
@@ -183,7 +183,7 @@ class Writer:
         resource, strategy = kind.resource, kind.strategy
         metadata = obj.setdefault("metadata", {})
         check_namespace(kind, namespace, metadata)
-        await workers.run_if(context.large, context.user, _apply_defaults, kind, obj, None, context, "")
+        await threads.run_if(context.large, context.user, _apply_defaults, kind, obj, None, context, "")
         strategy.reset_for_create(obj)
         strategy.set_requester(obj, context.user)
         version = metadata.get("resourceVersion") if context.check_creation is None else None
@@ -191,7 +191,7 @@ class Writer:
         for name in ("resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"):
             metadata.pop(name, None)
         if context.track_fields:
-            await workers.run_if(context.large, context.user, self._track, kind, None, obj, context, "")
+            await threads.run_if(context.large, context.user, self._track, kind, None, obj, context, "")
         request = AdmissionRequest(
             "CREATE",
             resource,
@@ -245,7 +245,7 @@ class Writer:
         name = obj["metadata"].get("name", "")
         undo = await kind.strategy.begin_create(obj, dry_run=context.dry_run)
         try:
-            await workers.run_if(context.large, context.user, _validate_create, kind, name, obj, context)
+            await threads.run_if(context.large, context.user, _validate_create, kind, name, obj, context)
             if context.check_creation is not None:
                 await context.check_creation()
             if self.admission is not None and context.admit:
@@ -407,11 +407,11 @@ class Writer:
             causes = [("FieldValueInvalid", why, "metadata.resourceVersion")]
             raise invalid(resource.group, resource.plural, name, causes)
         keep_metadata(metadata, before)
-        await workers.run_if(context.large, context.user, _apply_defaults, kind, new, old, context, subresource)
+        await threads.run_if(context.large, context.user, _apply_defaults, kind, new, old, context, subresource)
         strategy.reset_for_update(new, old, subresource)
         metadata = new["metadata"]
         if context.track_fields:
-            await workers.run_if(context.large, context.user, self._track, kind, old, new, context, subresource)
+            await threads.run_if(context.large, context.user, self._track, kind, old, new, context, subresource)
         request = AdmissionRequest(
             "UPDATE",
             resource,
@@ -443,7 +443,7 @@ class Writer:
                 given.path[0] != "metadata" and is_still_unset(new, given) for given in context.given_empty
             ):
                 metadata["generation"] = before.get("generation", 0) + 1
-            await workers.run_if(
+            await threads.run_if(
                 context.large, context.user, _validate_update, kind, name, new, old, context, subresource, validate
             )
             if self.admission is not None and context.admit:

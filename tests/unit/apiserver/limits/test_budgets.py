@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from cluster.apiserver.limits import unauthenticated, watch_budgets, workers
+from cluster.apiserver.limits import threads, unauthenticated, watch_budgets
 from cluster.apiserver.limits.tenants import tenant_of
 from cluster.apiserver.requests import LOOPBACK, UserInfo
 from cluster.machinery.status_errors import TooManyRequests
@@ -43,11 +43,15 @@ def test_service_accounts_share_the_budget_of_their_namespace_except_in_kube_sys
         (b"a: b\n" * 100, False),
         (b"a: b\n" * 2000, True),
         (b"a: &a [1]\nb: *a", True),
+        (b'{"a": &a [1], "b": *a}', True),
+        (b'{"schedule":"* * * * *","command":"a && b"}', False),
+        (b'{"data":{"values.yaml":"a: &a [1]\\nb: *a"}}', False),
+        (b"k8s\0\n\t* * * * *\x12\x06a && b", False),
     ],
-    ids=range(5),
+    ids=range(9),
 )
 def test_input_is_large_if_it_can_hold_many_values(data: bytes, large: bool) -> None:
-    assert workers.is_large(data) is large
+    assert threads.is_large(data) is large
 
 
 async def test_tenant_holds_one_thread_even_if_it_cancels_its_requests() -> None:
@@ -58,11 +62,11 @@ async def test_tenant_holds_one_thread_even_if_it_cancels_its_requests() -> None
         assert proceed.wait(TIMEOUT)
         return name
 
-    first = asyncio.create_task(workers.run("team", work, "first"))
+    first = asyncio.create_task(threads.run("team", work, "first"))
     await until(lambda: started)
     first.cancel()
-    second = asyncio.create_task(workers.run("team", work, "second"))
-    assert await workers.run("shop", str.upper, "served") == "SERVED"
+    second = asyncio.create_task(threads.run("team", work, "second"))
+    assert await threads.run("shop", str.upper, "served") == "SERVED"
     assert started == ["first"]
     proceed.set()
     assert await second == "second"

@@ -1,5 +1,5 @@
 """
-Runs CPU-bound work on large inputs in worker threads, so that the event loop keeps serving other requests.
+Runs CPU-bound work on large inputs in threads, so that the event loop keeps serving other requests.
 
 The threads add no throughput: they exist because the interpreter preempts them. Each tenant uses one thread at a time.
 A function that runs here may touch only data that belongs to its request, or data that is never modified.
@@ -13,6 +13,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar, TypeVarTuple
 
+import orjson
+
 from cluster.apiserver.limits.tenants import tenant_of
 from cluster.apiserver.requests import UserInfo
 
@@ -23,7 +25,8 @@ LARGE_VALUES = 2500
 LARGE_OTHER_BYTES = 8 << 10
 """The threshold for YAML and protobuf, which are parsed in Python and can hold a value in two bytes."""
 _SWITCH_SECONDS = 0.0005
-"""How long the event loop waits for the interpreter after each system call while a worker runs. The default is 5 ms."""
+"""How long the event loop waits for the interpreter after each system call while a thread runs. The default is 5 ms."""
+_PROTOBUF_MAGIC = b"k8s\0"
 
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
@@ -32,24 +35,35 @@ _turns: "weakref.WeakValueDictionary[tuple[int, str], asyncio.Lock]" = weakref.W
 
 def is_large(data: bytes, values: int = LARGE_VALUES) -> bool:
     """Return whether a request body or stored object is too large to process in the event loop."""
-    if b"*" in data and b"&" in data:
-        return True  # YAML aliases can expand a small document
-    if len(data) <= values:
+    if len(data) > values:
+        if data[:1] not in b"{[":
+            if len(data) > LARGE_OTHER_BYTES:
+                return True
+        elif len(data) > LARGE_BYTES or data.count(b",") + data.count(b"{") > values:
+            return True
+    return b"*" in data and b"&" in data and _is_yaml(data)  # aliases can expand a small document
+
+
+def _is_yaml(data: bytes) -> bool:
+    """Return whether the data is neither JSON nor protobuf. Clients also send JSON with the media types of YAML."""
+    if data.startswith(_PROTOBUF_MAGIC):
         return False
-    if data[:1] not in b"{[":
-        return len(data) > LARGE_OTHER_BYTES
-    return len(data) > LARGE_BYTES or data.count(b",") + data.count(b"{") > values
+    try:
+        orjson.loads(data)
+    except orjson.JSONDecodeError:
+        return True
+    return False
 
 
 async def run_if(
     large: bool, user: UserInfo, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments
 ) -> _Result:
-    """Call the function in a worker thread if its input is large, and directly otherwise."""
+    """Call the function in a thread if its input is large, and directly otherwise."""
     return await run(tenant_of(user), function, *arguments) if large else function(*arguments)
 
 
 async def run(tenant: str, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
-    """Call the function in a worker thread, after the tenant's earlier calls have finished."""
+    """Call the function in a thread, after the tenant's earlier calls have finished."""
     loop = asyncio.get_running_loop()
     turn = _turns.setdefault((id(loop), tenant), asyncio.Lock())
     await turn.acquire()
