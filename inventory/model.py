@@ -417,6 +417,10 @@ class ClusterSpec:
 
     @property
     def service_account_issuer(self) -> str:
+        return self.settings.service_accounts.issuer or self.default_issuer
+
+    @property
+    def default_issuer(self) -> str:
         if self.federation:
             return f"https://{self.name}.{self.federation.zone}"
         return f"https://kubernetes.default.svc.{self.network.domain}"

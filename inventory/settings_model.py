@@ -55,6 +55,15 @@ class PodSecurity:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class ServiceAccounts:
+    issuer: str = ""
+    accepted_issuers: tuple[str, ...] | None = None
+    """None if the inventory does not say, in which case the cluster's earlier issuers stay accepted."""
+    jwks_uri: str = ""
+    audiences: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class OwnAuthority:
     certificate: str
     key: str
@@ -70,6 +79,8 @@ class ClusterSettings:
     pull_proxy: PullProxy | None = None
     image_archives: tuple[str, ...] = ()
     oidc: Oidc | None = None
+    service_accounts: ServiceAccounts = field(default_factory=ServiceAccounts)
+    feature_gates: Mapping[str, bool] = field(default_factory=dict)
     audit: Audit | None = None
     """None if the inventory does not say, in which case the cluster's defaults decide."""
     enabled_admission_plugins: tuple[str, ...] = ()

@@ -94,6 +94,8 @@ class ClusterRecord:
     """Whether a destroy has started. The cluster may have lost quorum, so only another destroy may follow."""
     defaults_version: int = 0
     """The version of the defaults that it was created with; see `inventory.settings.defaults`."""
+    earlier_issuers: tuple[str, ...] = ()
+    """Former issuers of ServiceAccount tokens, which stay accepted unless the inventory lists the accepted ones."""
     pools: NodePools = NO_POOLS
     """Node pools. Their members are not counted in `nodes` and are never listed in `absent`."""
     cloud_disks: bool = False
@@ -274,6 +276,7 @@ def record_of(reported: Any) -> ClusterRecord:
     read = {
         "absent": tuple(reported.get("absent") or ()),
         "addons": tuple(reported.get("addons") or ()),
+        "earlier_issuers": tuple(reported.get("earlier_issuers") or ()),
         "logs": LogSettings(**(reported.get("logs") or {})),
         "pools": pools_from_json(reported.get("pools") or {}),
         "roles": roles,

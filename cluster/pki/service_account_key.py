@@ -1,5 +1,5 @@
 """
-The ECDSA P-256 (ES256) key pair that signs and verifies ServiceAccount tokens: `sa.key` and `sa.pub`.
+The key pair that signs and verifies ServiceAccount tokens: `sa.key` and `sa.pub`.
 
 The provisioner creates it once per cluster. The API server and the controller manager read it.
 """
@@ -8,16 +8,22 @@ import base64
 import hashlib
 
 from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import rsa
 
 from cluster.pki.authority import make_private_key, private_key_pem
 
 PRIVATE_FILE = "sa.key"
 PUBLIC_FILE = "sa.pub"
+RSA_BITS = 2048
 
 
-def make_service_account_key() -> tuple[bytes, bytes]:
-    """(private PEM, public PEM)."""
-    key = make_private_key()
+def make_service_account_key(*, temporary: bool = False) -> tuple[bytes, bytes]:
+    """
+    Return (private PEM, public PEM) of an RSA key, because some services outside the cluster accept only RS256.
+
+    A `temporary` key is on the curve P-256 (ES256) instead, which takes no time to generate and to load.
+    """
+    key = make_private_key() if temporary else rsa.generate_private_key(65537, RSA_BITS)
     public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
     return private_key_pem(key), public
 

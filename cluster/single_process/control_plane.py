@@ -107,7 +107,9 @@ async def running(wanted: Settings, *, with_parts: bool = False) -> AsyncIterato
         network = ipaddress.ip_network(wanted.service_cluster_ip_range.split(",")[0])
         service_address = str(network.network_address + 1)
         address = _reachable(wanted.bind_address)
-        identity = ensure_identity(directory, addresses=(address,), service_address=service_address)
+        identity = ensure_identity(
+            directory, addresses=(address,), service_address=service_address, temporary=wanted.data_dir is None
+        )
         from cluster.apiserver.app import Apiserver
 
         server = Apiserver(_flags(wanted, store, directory, identity, enabled))

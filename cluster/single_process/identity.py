@@ -48,7 +48,12 @@ class Identity:
 
 
 def ensure_identity(
-    directory: Path, *, addresses: tuple[str, ...], service_address: str, users: Mapping[str, str] = _GROUPS
+    directory: Path,
+    *,
+    addresses: tuple[str, ...],
+    service_address: str,
+    users: Mapping[str, str] = _GROUPS,
+    temporary: bool = False,
 ) -> Identity:
     """
     Create missing credentials under `directory`, and reissue the serving certificate if it is outdated.
@@ -57,6 +62,7 @@ def ensure_identity(
         addresses: The API server's addresses and host names, in addition to loopback.
         service_address: The address of the Service default/kubernetes.
         users: The users that get a token, each with its group.
+        temporary: Whether the directory is discarded on exit.
 
     Raises:
         OSError: The directory is not writable.
@@ -77,7 +83,7 @@ def ensure_identity(
     authority = _authority("kubernetes", identity.ca, identity.ca_key)
     _certificate(identity.certificate, identity.key, authority, _content(addresses, service_address))
     if not (identity.service_account_key.exists() and identity.service_account_public.exists()):
-        private, public = make_service_account_key()
+        private, public = make_service_account_key(temporary=temporary)
         write_atomically(identity.service_account_public, public)
         write_atomically(identity.service_account_key, private)
     return identity

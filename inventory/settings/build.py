@@ -16,6 +16,7 @@ from inventory.settings_model import (
     PullProxy,
     Registry,
     Runtime,
+    ServiceAccounts,
 )
 
 Given = Mapping[str, Any]
@@ -56,6 +57,8 @@ def cluster_settings(cluster: Given) -> ClusterSettings:
         pull_proxy=PullProxy(**_frozen(cluster["pull_proxy"])) if "pull_proxy" in cluster else None,
         image_archives=tuple(cluster.get("image_archives", ())),
         oidc=Oidc(**_frozen(plane["oidc"])) if "oidc" in plane else None,
+        service_accounts=ServiceAccounts(**_frozen(plane.get("service_accounts", {}))),
+        feature_gates=plane.get("feature_gates", {}),
         audit=audit,
         enabled_admission_plugins=tuple(plane.get("admission", {}).get("enable", ())),
         disabled_admission_plugins=tuple(plane.get("admission", {}).get("disable", ())),

@@ -5,6 +5,8 @@ import yaml
 from inventory.model import ClusterSpec
 from inventory.settings import defaults
 from inventory.settings.host_file import HEADER, HostFile, stored_name
+from inventory.settings.service_accounts import service_account_flags
+from inventory.settings.service_flags import FEATURE_GATES
 from inventory.settings_model import Audit, ClusterSettings, Oidc, PodSecurity
 
 AUDIT_LOG = "/var/log/hanse/audit/audit.log"
@@ -52,6 +54,10 @@ def apiserver_flags(spec: ClusterSpec) -> dict[str, str]:
     """Return the flags that follow, and so override, those in the unit's template."""
     settings = spec.settings
     flags = _oidc_flags(settings.oidc) if settings.oidc else {}
+    flags |= service_account_flags(spec)
+    gates = dict.fromkeys(FEATURE_GATES, False) if spec.defaults_version < defaults.SECURITY_GATES else {}
+    if gates := gates | dict(settings.feature_gates):
+        flags["feature-gates"] = ",".join(f"{name}={str(enabled).lower()}" for name, enabled in gates.items())
     if audit := audit_of(spec):
         flags |= {
             "audit-policy-file": _AUDIT_POLICY,

@@ -16,5 +16,8 @@ HARDENING: Final = 1
 ADDON_SUBFOLDERS: Final = 2
 """From this version on, an addon directory includes its subdirectories."""
 
-CURRENT: Final = 2
+SECURITY_GATES: Final = 3
+"""From this version on, kubelets verify image credentials, and the apiserver's feature gates are enabled."""
+
+CURRENT: Final = 3
 """The version for new clusters. Clusters that were created before versions were recorded have version 0."""

@@ -9,6 +9,7 @@ The operator's text is quoted here, so templates insert these values as they are
 - inputs: service -> the paths of files whose change requires a restart.
 - containerd: `plugin_directories` and `runtimes` (TOML), and `logins` (a file on the operator's machine, or "").
 - kubelet: field of the KubeletConfiguration -> its value as JSON on one line.
+- defaults_version: see `inventory.settings.defaults`.
 - sysctls: name -> value. mounts: directory of a service -> the directory to mount there.
 """
 
@@ -19,9 +20,12 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from inventory.model import ClusterSpec, HostSpec, Role
-from inventory.settings import containerd, control_plane
+from inventory.settings import containerd, control_plane, defaults
 from inventory.settings.host_file import HEADER, HostFile, stored_name
 from inventory.settings.quoting import systemd_word
+
+VERIFICATION_POLICY, ALLOWLIST = "imagePullCredentialsVerificationPolicy", "preloadedImagesVerificationAllowlist"
+ALLOWLISTED = "NeverVerifyAllowlistedImages"
 
 
 def settings_variable(
@@ -62,7 +66,8 @@ def settings_variable(
             "runtimes": containerd.runtime_tables(host, cgroup_driver) if is_node else "",
             "logins": locate(containerd.REGISTRY_LOGINS) if has_logins else "",
         },
-        "kubelet": {name: json.dumps(value) for name, value in host.settings.kubelet.items() if is_node},
+        "kubelet": {name: json.dumps(value) for name, value in _kubelet_fields(spec, host).items() if is_node},
+        "defaults_version": spec.defaults_version,
         "sysctls": dict(host.settings.sysctls),
         "mounts": bind_mounts(host),
     }
@@ -75,6 +80,16 @@ def bind_mounts(host: HostSpec) -> dict[str, str]:
         for name, path in host.settings.data_directories.items()
         if host.has(Role.ETCD if name == "etcd" else Role.NODE)
     }
+
+
+def _kubelet_fields(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
+    fields = dict(host.settings.kubelet)
+    if spec.defaults_version < defaults.SECURITY_GATES:
+        fields.setdefault(VERIFICATION_POLICY, "NeverVerify")
+    if fields.get(VERIFICATION_POLICY) in ("AlwaysVerify", ALLOWLISTED):
+        # No registry has the release's images, so they cannot be verified.
+        fields |= {VERIFICATION_POLICY: ALLOWLISTED, ALLOWLIST: [*fields.get(ALLOWLIST, ()), "hanse.local/*"]}
+    return fields
 
 
 def _flags(spec: ClusterSpec, host: HostSpec) -> dict[str, Mapping[str, str]]:

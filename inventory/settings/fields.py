@@ -7,6 +7,7 @@ from inventory.field import Field
 from inventory.settings.service_flags import (
     CONTROL_PLANE_FLAGS,
     DEFAULT_ADMISSION_PLUGINS,
+    FEATURE_GATES,
     NODE_FLAGS,
     OPTIONAL_ADMISSION_PLUGINS,
 )
@@ -15,6 +16,7 @@ Section = Mapping[str, Field]
 
 _LABEL = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
 _ENDPOINT = r"([a-z0-9]([-a-z0-9.]*[a-z0-9])?|\[[0-9a-f:]+\])(:[0-9]{1,5})?"
+_IMAGE_PART = r"[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*"
 _LEVELS = ("privileged", "baseline", "restricted")
 _SIGNALS = (
     "memory.available",
@@ -122,6 +124,35 @@ OIDC: Final[Section] = {
     "ca": _file("File with the CA certificate that verifies the provider."),
 }
 
+_URL, _URL_WORDS = rf"https://{_ENDPOINT}(/[-A-Za-z0-9._~/]*)?", "an https URL without a query"
+
+SERVICE_ACCOUNTS: Final[Section] = {
+    "issuer": Field(
+        kind="string",
+        pattern=_URL,
+        words=_URL_WORDS,
+        meaning="The issuer of new tokens. Defaults to `https://kubernetes.default.svc.DOMAIN`.",
+    ),
+    "accepted_issuers": Field(
+        kind="words",
+        pattern=_URL,
+        words=_URL_WORDS,
+        meaning="Issuers to accept besides `issuer` and the default one. Defaults to all earlier issuers.",
+    ),
+    "jwks_uri": Field(
+        kind="string",
+        pattern=_URL,
+        words=_URL_WORDS,
+        meaning="Where you publish the keys. With `issuer`, it defaults to `ISSUER/openid/v1/jwks`.",
+    ),
+    "audiences": Field(
+        kind="words",
+        pattern=r"[^\s,]+",
+        words="an audience without spaces or commas",
+        meaning="Audiences of the API server, in addition to the issuers.",
+    ),
+}
+
 AUDIT: Final[Section] = {
     "policy": _file("File with an audit Policy. The default policy logs metadata of changes and of reads by users."),
     "max_age_days": _integer(1, 3650, "Days to keep rotated logs.", 30),
@@ -158,6 +189,12 @@ AUTHORITY: Final[Section] = {
 
 CONTROL_PLANE: Final[Section] = {
     "oidc": Field(kind="section", section=OIDC, meaning="Accept ID tokens of an OpenID Connect provider."),
+    "service_accounts": Field(kind="section", section=SERVICE_ACCOUNTS, meaning="ServiceAccount tokens."),
+    "feature_gates": Field(
+        kind="section",
+        section={name: Field(kind="boolean", meaning=meaning) for name, meaning in FEATURE_GATES.items()},
+        meaning="Feature gates of the API server. New clusters default to `true` for each.",
+    ),
     "audit": Field(
         kind="section",
         section=AUDIT,
@@ -196,6 +233,17 @@ KUBELET: Final[Section] = {
     "evictionPressureTransitionPeriod": _duration("How long a pressure condition outlasts its cause."),
     "imageGCHighThresholdPercent": _integer(1, 100, "Disk usage at which unused images are removed.", 85),
     "imageGCLowThresholdPercent": _integer(0, 99, "Disk usage at which the removal stops.", 80),
+    "imagePullCredentialsVerificationPolicy": Field(
+        kind="string",
+        choices=("NeverVerify", "NeverVerifyPreloadedImages", "NeverVerifyAllowlistedImages", "AlwaysVerify"),
+        meaning="Which images on the node need no credentials. New clusters default to `NeverVerifyPreloadedImages`.",
+    ),
+    "preloadedImagesVerificationAllowlist": Field(
+        kind="words",
+        pattern=rf"{_ENDPOINT}(/{_IMAGE_PART})*/\*|({_ENDPOINT}/)?{_IMAGE_PART}(/{_IMAGE_PART})*",
+        words="an image name without a tag, or a prefix that ends with /*",
+        meaning="The images for `NeverVerifyAllowlistedImages`.",
+    ),
     "containerLogMaxFiles": _integer(2, 1000, "Number of log files for each container.", 5),
     "allowedUnsafeSysctls": Field(kind="words", meaning="Unsafe sysctls that Pods may set, such as `net.core.*`."),
     "shutdownGracePeriod": _duration("How long the node delays a shutdown to stop its Pods."),

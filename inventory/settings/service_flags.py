@@ -105,6 +105,12 @@ NODE_FLAGS: Final[Mapping[str, tuple[str, ...]]] = {
     "kube_proxy": ("metrics-bind-address", "nodeport-addresses", "v"),
 }
 
+FEATURE_GATES: Final = {
+    "ConstrainedImpersonation": "Allow impersonation that is limited to certain requests.",
+    "ServiceAccountNodeAudienceRestriction": "Give nodes tokens only for the audiences that their Pods need.",
+}
+"""The apiserver's feature gates that can be changed, and what they do."""
+
 OPTIONAL_ADMISSION_PLUGINS: Final = ("AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit")
 """Off unless the inventory enables them."""
 

@@ -8,6 +8,8 @@ from pathlib import PurePosixPath
 from inventory.errors import FieldError, Path
 from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
 from inventory.settings.control_plane import audit_of
+from inventory.settings.export import ALLOWLIST, ALLOWLISTED, VERIFICATION_POLICY
+from inventory.settings.service_accounts import accepted_issuers
 from inventory.settings_model import Runtime
 
 _QUANTITY = r"[0-9]+(\.[0-9]+)?(m|[kMGTPE]|[KMGTPE]i)?"
@@ -66,6 +68,12 @@ def _control_plane(spec: ClusterSpec) -> Problems:
         yield (*here, "admission-control-config-file"), "cannot be combined with control_plane.pod_security"
     if settings.oidc and "authentication-config" in flags:
         yield (*here, "authentication-config"), "cannot be combined with control_plane.oidc"
+    accounts = settings.service_accounts
+    for name, flag in (("audiences", "api-audiences"), ("jwks_uri", "service-account-jwks-uri")):
+        if getattr(accounts, name) and flag in flags:
+            yield (*here, flag), f"cannot be combined with control_plane.service_accounts.{name}"
+    if settings.oidc and settings.oidc.issuer_url in accepted_issuers(spec):
+        yield ("control_plane", "oidc", "issuer_url"), "must differ from the issuers of ServiceAccount tokens"
     if settings.oidc and any("," in value for value in settings.oidc.required_claims.values()):
         yield ("control_plane", "oidc", "required_claims"), "a value cannot contain a comma"
     if not {"Node", "RBAC"} <= set(flags.get("authorization-mode", "Node,RBAC").split(",")):
@@ -95,6 +103,8 @@ def _kubelet(spec: ClusterSpec, host: HostSpec) -> Problems:
     for signal in kubelet.get("evictionSoft", {}):
         if signal not in kubelet.get("evictionSoftGracePeriod", {}):
             yield ("kubelet", "evictionSoft", signal), "needs an entry in evictionSoftGracePeriod"
+    if kubelet.get(ALLOWLIST) and kubelet.get(VERIFICATION_POLICY) != ALLOWLISTED:
+        yield ("kubelet", ALLOWLIST), f"needs {VERIFICATION_POLICY}: {ALLOWLISTED}"
     if kubelet.get("imageGCLowThresholdPercent", 80) >= kubelet.get("imageGCHighThresholdPercent", 85):
         yield ("kubelet",), "imageGCLowThresholdPercent must be less than imageGCHighThresholdPercent"
     if "maxPods" in kubelet and host.has(Role.NODE) and spec.network.pod_network is not PodNetwork.NONE:

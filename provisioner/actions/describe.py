@@ -25,6 +25,7 @@ from inventory.model import (
 )
 from inventory.pools.model import NO_POOLS, NodePool
 from inventory.settings import defaults
+from inventory.settings.service_accounts import issuers_to_remember, with_earlier_issuers
 from inventory.sources.cloud import cloud_cluster
 from inventory.sources.nspawn import ipv6_subnet, local_cluster, local_federation
 from inventory.validate import validate_zone
@@ -154,7 +155,11 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
     record = dataclasses.replace(record, ingress=_ingress(network, known, options))
     spec = describe_record(home, record)
     if known:
-        reject_immutable_changes(home, describe_record(home, known), spec)
+        have = describe_record(home, known)
+        reject_immutable_changes(home, have, spec)
+        if earlier_issuers := issuers_to_remember(have, spec):
+            record = dataclasses.replace(record, earlier_issuers=earlier_issuers)
+            spec = with_earlier_issuers(spec, earlier_issuers)
     require_numbers(home, spec, options.masters, options.etcd_members)
     return DescribedCluster(spec, record)
 
@@ -387,7 +392,7 @@ def _listed(name: str, addresses: Sequence[str]) -> str:
 
 def describe_record(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
     """Build the spec of the cluster or federation in a record."""
-    described = _as_described(home, record)
+    described = with_earlier_issuers(_as_described(home, record), record.earlier_issuers)
     described = dataclasses.replace(
         described,
         quorum_formed=record.quorum_formed,

@@ -43,8 +43,8 @@ def _has_passed(pod: Object) -> bool:
     """
     Return whether the Pod got as far as a healthy node can take it.
 
-    A node at its Pod limit rejects it. With the admission plugin AlwaysPullImages it gets a sandbox but no image,
-    because no registry has that image.
+    A node at its Pod limit rejects it. If a webhook or an older release sets the pull policy Always, it gets a sandbox
+    but no image, because no registry has that image.
     """
     status = pod.get("status") or {}
     must_pull = any(one.get("imagePullPolicy") == "Always" for one in pod.get("spec", {}).get("containers", ()))

@@ -1,5 +1,6 @@
 """The settings of `control_plane()`: CRDs, controllers, API server flags and restricted users."""
 
+import base64
 import json
 import subprocess
 from collections.abc import Iterator
@@ -75,3 +76,10 @@ def test_ignored_flag_is_reported() -> None:
     ignoring = control_plane(controllers="", scheduler=False, apiserver_flags=["--profiling=false"])
     with pytest.warns(UserWarning, match="ignores the flag --profiling"), ignoring as plane:
         assert call(plane, "/readyz") == b"ok"
+
+
+def test_full_config_maps_and_secrets_are_stored(plane: ControlPlane) -> None:
+    metadata = {"name": "full", "annotations": {"note": "x" * 200_000}}
+    for plural, data in (("configmaps", '"' * (1 << 20)), ("secrets", base64.b64encode(bytes(1 << 20)).decode())):
+        created = call(plane, f"/api/v1/namespaces/default/{plural}", {"metadata": metadata, "data": {"k": data}})
+        assert created["data"] == {"k": data}

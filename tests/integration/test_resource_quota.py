@@ -1,11 +1,14 @@
 """A ResourceQuota's lifecycle, with admission in the API server and recounts in the controller manager."""
 
 import json
+from collections import Counter
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
 
+from tests.integration.apiserver.supervised import supervised
 from tests.integration.badinput.raw_http import Connection
 from tests.integration.control_plane_processes import ControlPlane, running
 from tests.waiting import eventually
@@ -57,3 +60,28 @@ def test_quota_is_initialized_enforced_and_released(plane: ControlPlane) -> None
         ask(talk, "DELETE", f"{NAMESPACE}/pods/first?gracePeriodSeconds=0")
         wait_for_object(talk, path, lambda found: found["status"]["used"]["pods"] == "1")
         ask(talk, "POST", f"{NAMESPACE}/pods", pod("third"))
+
+
+def test_burst_on_two_workers_fills_two_quotas_exactly(etcd_url, tmp_path):
+    quotas = "/api/v1/namespaces/default/resourcequotas"
+    with supervised(etcd_url, tmp_path) as server:
+        connections = [server.connect() for _ in range(48)]
+        for name, limit in (("a", "1000"), ("b", "100")):
+            body = {"metadata": {"name": name}, "spec": {"hard": {"secrets": limit}}}
+            connections[0].call("POST", quotas, body)
+            status = {"hard": {"secrets": limit}, "used": {"secrets": "0"}}
+            assert connections[0].call("PUT", f"{quotas}/{name}/status", {**body, "status": status})[0] == 200
+        for connection in server.one_to_each():
+            connection.call("GET", quotas)  # a list waits for the cache, which admission reads
+
+        def create(connection):
+            secret = {"metadata": {"generateName": "s-"}}
+            return [connection.call("POST", "/api/v1/namespaces/default/secrets", secret)[0] for _ in range(3)]
+
+        with ThreadPoolExecutor(len(connections)) as pool:
+            codes = Counter(code for results in pool.map(create, connections) for code in results)
+
+        assert codes == {201: 100, 403: 44}
+        assert [item["status"]["used"] for item in connections[0].call("GET", quotas)[1]["items"]] == [
+            {"secrets": "100"}
+        ] * 2

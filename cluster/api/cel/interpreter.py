@@ -5,6 +5,7 @@ Costs are tracked during evaluation with upstream's values, so that a malicious 
 the values: github.com/google/cel-go, interpreter/runtimecost.go.
 """
 
+import contextlib
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
@@ -33,6 +34,8 @@ TOO_EXPENSIVE = "operation cancelled: actual cost limit exceeded"
 CHECKPOINT = 2_000
 """The cost between two deadline checks, which is about two milliseconds of work."""
 LIST_COST, MAP_COST, STRUCT_COST = 10, 30, 40
+_CONVERSIONS = frozenset({"bool", "bytes", "double", "duration", "int", "string", "timestamp", "uint"})
+"""With a constant argument, these are evaluated once, as upstream."""
 TYPES = {
     name: CelType(full)
     for name, full in {
@@ -119,7 +122,7 @@ class Interpreter:
             case Ident(name=name):
                 return self._ident(name)
             case Select():
-                return self._select(node)
+                return self._select(node, self.build(node.operand))
             case Call():
                 return self._call(node)
             case ListNode():
@@ -129,11 +132,20 @@ class Interpreter:
             case Comprehension():
                 return self._comprehension(node)
 
-    def _ident(self, name: str) -> Step:
+    def _attribute(self, node: Node) -> Step:
+        """Build a branch of a conditional or an index. There, upstream does not charge for the variable of a path."""
+        if isinstance(node, Ident):
+            return self._ident(node.name, cost=0)
+        if isinstance(node, Select) and not node.test_only:
+            return self._select(node, self._attribute(node.operand))
+        return self.build(node)
+
+    def _ident(self, name: str, cost: int = 1) -> Step:
         fixed = TYPES.get(name)
+        cost = cost if fixed is None else 0
 
         def run(frame: Frame, meter: Meter) -> Any:
-            meter.used += 1
+            meter.used += cost
             if meter.used > meter.checkpoint:
                 meter.check()
             try:
@@ -146,8 +158,8 @@ class Interpreter:
 
         return run
 
-    def _select(self, node: Select) -> Step:
-        operand, name = self.build(node.operand), node.field
+    def _select(self, node: Select, operand: Step) -> Step:
+        name = node.field
         if node.test_only:
             return lambda frame, meter: _has(operand(frame, meter), name)
 
@@ -162,7 +174,8 @@ class Interpreter:
 
     def _call(self, node: Call) -> Step:
         args = ([node.target] if node.target is not None else []) + list(node.args)
-        steps = [self.build(arg) for arg in args]
+        qualifies = node.function in ("_?_:_", "_[_]", "_[?_]")
+        steps = [self._attribute(arg) if qualifies and index else self.build(arg) for index, arg in enumerate(args)]
         match node.function:
             case "_&&_":
                 return _junction(steps, decisive=False)
@@ -180,9 +193,18 @@ class Interpreter:
         run = self._functions.get(node.function)
         if run is None:
             raise CelError(f"undeclared reference to '{node.function}' (in container '')")
-        return _call_step(run, costs.of(node.function), steps)
+        call = _call_step(run, costs.of(node.function), steps)
+        match node.function, args:
+            case "@in", [_, ListNode(elements=elements)] if _are_constants(elements, str):
+                return _string_membership(steps[0], frozenset(_values(elements)), run)
+            case name, [Const(value=value)] if name in _CONVERSIONS:
+                with contextlib.suppress(EvaluationError, TypeError, AttributeError):  # the evaluation reports it
+                    return self.build(Const(node.id, run(value)))
+        return call
 
     def _list(self, node: ListNode) -> Step:
+        if not node.optional and _are_constants(node.elements):
+            return _literal(_values(node.elements))
         steps = [(self.build(element), index in node.optional) for index, element in enumerate(node.elements)]
 
         def run(frame: Frame, meter: Meter) -> Any:
@@ -211,6 +233,10 @@ class Interpreter:
             for entry in node.entries
         ]
         shown = self._structs.get(node.name, node.name)
+        keys, values = [entry.key for entry in node.entries], [entry.value for entry in node.entries]
+        is_plain_map = not shown and not any(entry.optional for entry in node.entries)
+        if is_plain_map and _are_constants(keys, str) and _are_constants(values):
+            return _literal(dict(zip(_values(keys), _values(values), strict=True)))
 
         def run(frame: Frame, meter: Meter) -> Any:
             found: dict[Any, Any] = {}
@@ -241,18 +267,52 @@ class Interpreter:
             inner = dict(frame)
             inner[accu] = _to_accumulator(init(frame, meter))
             for key, value in _pairs(source, both=bool(second)):
+                used = meter.used
                 inner[first] = key
                 if second:
                     inner[second] = value
                 if not always and condition(inner, meter) is False:
                     break
-                meter.spend(1)  # so that an empty loop body is also limited
                 inner[accu] = step(inner, meter)
+                if meter.used == used:
+                    meter.spend(1)  # so that a loop that is free upstream is also limited
             inner.pop(first, None)
             found = result(inner, meter)
             return _from_accumulator(found)
 
         return run
+
+
+def _are_constants(nodes: Sequence[Node | str], kind: type = object) -> bool:
+    return all(isinstance(node, Const) and isinstance(node.value, kind) for node in nodes)
+
+
+def _values(constants: Sequence[Node | str]) -> list[Any]:
+    return [node.value for node in constants if isinstance(node, Const)]
+
+
+def _literal(value: list[Any] | dict[Any, Any]) -> Step:
+    """A list or map of constants, which is free upstream. Here a long one has a cost, because it is copied."""
+    cost = len(value) // 100
+
+    def run(_frame: Frame, meter: Meter) -> Any:
+        meter.used += cost
+        return value.copy()
+
+    return run
+
+
+def _string_membership(element: Step, strings: frozenset[str], contains: Function) -> Step:
+    """`x in ['a', 'b']`, which is free upstream."""
+
+    def run(frame: Frame, meter: Meter) -> Any:
+        value = element(frame, meter)
+        if type(value) is str:
+            return value in strings
+        meter.spend(len(strings))
+        return contains(value, list(strings))
+
+    return run
 
 
 def _pairs(source: Any, *, both: bool) -> Iterator[tuple[Any, Any]]:
@@ -358,6 +418,7 @@ def _conditional(test: Step, yes: Step, no: Step) -> Step:
 
 def _not_strictly_false(step: Step) -> Step:
     def run(frame: Frame, meter: Meter) -> Any:
+        meter.used += 1
         try:
             return step(frame, meter) is not False
         except EvaluationError:

@@ -4,6 +4,7 @@ x-kubernetes-validations: the CEL validation rules of CustomResourceDefinitions.
 Source: k8s.io/apiextensions-apiserver, pkg/apiserver/schema/cel (validation.go, values.go).
 """
 
+import asyncio
 import base64
 import re
 import time
@@ -40,9 +41,11 @@ in further subschemas are compiled without types.
 """
 EVALUATION_SECONDS = 0.5
 """
-The CPU time limit for all rules of one write, because they block the event loop. Upstream's cost limit also applies,
-but this limit is reached first.
+The CPU time limit for all rules of one write while they block the event loop. Upstream's cost limit also applies, but
+this limit is reached first.
 """
+THREAD_EVALUATION_SECONDS = 3.0
+"""The limit for a large object, which is validated in a thread. It covers several rules at upstream's cost limit."""
 _STRINGS = re.compile(r"""[rRbB]{0,2}("(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?)""")
 _OLD_SELF = re.compile(r"\boldSelf\b")
 
@@ -176,12 +179,20 @@ def _program(expression: str) -> Program:
     return _RULES.compile(expression)
 
 
+def _seconds_allowed() -> float:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return THREAD_EVALUATION_SECONDS
+    return EVALUATION_SECONDS
+
+
 class _Budget:
     """The remaining cost budget for the rules of one write."""
 
     def __init__(self) -> None:
         self.left = costs.REQUEST_BUDGET
-        self.deadline = time.thread_time() + EVALUATION_SECONDS
+        self.deadline = time.thread_time() + _seconds_allowed()
 
     def run(self, expression: str, variables: dict[str, Any]) -> Any:
         value, cost = _program(expression).evaluate(variables, min(self.left, costs.PER_CALL_LIMIT), self.deadline)

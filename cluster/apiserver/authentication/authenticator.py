@@ -211,6 +211,8 @@ class Authenticator:
             except TokenRejected as rejected:
                 log.info("token rejected: %s", rejected)
                 return None
+            if found is None:
+                log.info("token rejected: no authenticator recognizes this token of %d characters", len(token))
             return found.user if found else None
         if self._anonymous or path in self._anonymous_paths:
             return ANONYMOUS

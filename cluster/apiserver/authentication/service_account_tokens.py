@@ -1,7 +1,7 @@
 """
 Issues and verifies ServiceAccount tokens, and publishes their OIDC discovery document.
 
-A token is a JWT (ES256, or RS256 with an RSA key) that is bound to its service account and usually to a Pod; deleting
+A token is a JWT (RS256, or ES256 with an ECDSA key) that is bound to its service account and usually to a Pod; deleting
 either invalidates it. Verification checks the signature (the expensive step, cached by token hash), then the claims,
 then the bound objects, which are looked up every time.
 
@@ -43,7 +43,6 @@ DELETION_LEEWAY = 60.0
 CLOCK_LEEWAY = 60.0
 """The tolerated clock skew between apiservers, in seconds."""
 STALE_INTERVAL = 3600.0
-MAX_TOKEN_BYTES = 16 * 1024
 PRIVATE_CLAIM = "kubernetes.io"
 EXTRA_PREFIX = "authentication.kubernetes.io/"
 
@@ -154,7 +153,7 @@ class TokenVerifier:
         )
 
     def _verified_claims(self, token: str) -> dict[str, Any] | None:
-        if len(token) > MAX_TOKEN_BYTES or token.count(".") != 2 or not token.isascii():
+        if token.count(".") != 2 or not token.isascii():
             return None
         try:
             header = jwt.get_unverified_header(token)

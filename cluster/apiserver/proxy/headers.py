@@ -8,6 +8,8 @@ from collections.abc import Iterable, Mapping
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
+from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
+
 Headers = CIMultiDict[str] | CIMultiDictProxy[str]
 
 _HOP_BY_HOP = frozenset(
@@ -18,6 +20,7 @@ _HOP_BY_HOP = frozenset(
 )  # fmt: skip
 _NOT_FORWARDED = frozenset({"host", "authorization"})
 """Headers for this server only. The client's credentials must not reach the backend."""
+_PROTOCOLS = "Sec-WebSocket-Protocol"
 _CROSS_ORIGIN = "access-control-allow-"
 
 
@@ -38,12 +41,21 @@ def onward(headers: Headers, client_address: str, drop: Iterable[str] = ()) -> C
         for name, value in headers.items()
         if name.lower() not in dropped and not name.lower().startswith("impersonate-")
     )
+    remove_websocket_token(found)
     if is_upgrade(headers):
         found["Connection"], found["Upgrade"] = "Upgrade", headers["Upgrade"]
     if client_address:
         before = found.popall("X-Forwarded-For", [])
         found["X-Forwarded-For"] = ", ".join([*before, client_address])
     return found
+
+
+def remove_websocket_token(headers: CIMultiDict[str]) -> None:
+    """Remove the bearer token that a browser passes as a WebSocket subprotocol."""
+    offered = [part.strip() for value in headers.getall(_PROTOCOLS, []) for part in value.split(",")]
+    kept = [protocol for protocol in offered if not protocol.startswith(WEBSOCKET_TOKEN_PREFIX)]
+    if kept != offered:
+        replace_headers(headers, {_PROTOCOLS: [", ".join(kept)] if kept else []}, ())
 
 
 def for_client(headers: Headers) -> CIMultiDict[str]:

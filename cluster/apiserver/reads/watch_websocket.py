@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
+from cluster.apiserver.proxy.headers import remove_websocket_token
 from cluster.machinery.status_errors import Forbidden
 
 _LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
@@ -43,7 +44,9 @@ async def accept(request: web.BaseRequest) -> web.WebSocketResponse:
         timeout=_CLOSE_SECONDS,
         max_msg_size=_CLIENT_MESSAGE_LIMIT,
     )
-    await response.prepare(request)
+    headers = request.headers.copy()
+    remove_websocket_token(headers)  # aiohttp logs the subprotocols if it supports none of them
+    await response.prepare(request.clone(headers=headers) if with_token else request)
     return response
 
 

@@ -8,6 +8,8 @@ from cluster.store.generated import etcd_pb2 as pb
 
 MAX_REQUEST_BYTES = 1_572_864
 """etcd's request size limit, enforced here so that both backends accept the same writes."""
+_LARGER_AS_JSON = (b"/registry/configmaps/", b"/registry/secrets/")
+"""The kinds whose 1 MiB of data can exceed that limit once it is escaped or in base64. Upstream stores protobuf."""
 
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 FUTURE = "etcdserver: mvcc: required revision is a future revision"
@@ -48,7 +50,8 @@ def check(operations: Sequence[Any], leases: Container[int], *, accepts_puts: bo
         raise StoreError(_DUPLICATE)
     if any(put.lease and put.lease not in leases for put in puts):
         raise StoreError("etcdserver: requested lease not found")
-    if sum(len(put.key) + len(put.value) for put in puts) > MAX_REQUEST_BYTES:
+    limit = MAX_REQUEST_BYTES * (2 if any(put.key.startswith(_LARGER_AS_JSON) for put in puts) else 1)
+    if sum(len(put.key) + len(put.value) for put in puts) > limit:
         raise StoreError("etcdserver: request is too large")
     if puts and not accepts_puts:
         raise StoreError(NO_SPACE, full=True)

@@ -3,18 +3,14 @@
 from urllib.parse import urlencode
 
 from aiohttp import web
-from multidict import CIMultiDict
 from yarl import URL
 
-from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
 from cluster.apiserver.call import Call
 from cluster.apiserver.proxy import headers as proxied
 from cluster.apiserver.proxy.forwarding import Failure, ProxyOptions, Target, forward
 from cluster.machinery.status_errors import ApiError, ServiceUnavailable
 from federation.apiserver.views.view_request import CLUSTER_PARAMETER
 from federation.membership.member_clients import Member
-
-_PROTOCOLS = "Sec-WebSocket-Protocol"
 
 
 async def forward_stream(call: Call, member: Member, name: str) -> web.StreamResponse:
@@ -39,17 +35,8 @@ async def forward_request(call: Call, member: Member, path: str, query: str) -> 
         proxy=member.config.proxy_url,
     )
     onward = proxied.onward(call.http.headers, call.http.remote or "")
-    _remove_federation_tokens(onward)
     onward.update(member.client.credentials())
     return await forward(call.http, target, onward, ProxyOptions(_unreachable(member.name)))
-
-
-def _remove_federation_tokens(headers: CIMultiDict[str]) -> None:
-    """Remove the user's federation token from a browser's WebSocket subprotocols, so the member never sees it."""
-    offered = [part.strip() for value in headers.popall(_PROTOCOLS, []) for part in value.split(",")]
-    kept = [part for part in offered if part and not part.startswith(WEBSOCKET_TOKEN_PREFIX)]
-    if kept:
-        headers[_PROTOCOLS] = ", ".join(kept)
 
 
 def _unreachable(cluster: str) -> Failure:

@@ -20,11 +20,13 @@ from cluster.pki.issue import issue_key_pair
 from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import CHANGE
 from inventory.model import HostSpec, Role
+from inventory.settings.service_accounts import with_earlier_issuers
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.adopt.read_hosts import (
     HostFiles,
     defaults_version,
     differences,
+    earlier_issuers,
     local_files,
     mismatch_error,
     read_hosts,
@@ -99,8 +101,10 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> 
         found = await read_hosts(run)
     if problems := differences(run.spec, found):
         raise mismatch_error(run.spec, problems)
-    record = dataclasses.replace(record, defaults_version=defaults_version(run.spec, found))
-    run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, defaults_version=record.defaults_version))
+    issuers = earlier_issuers(run.spec, found)
+    record = dataclasses.replace(record, defaults_version=defaults_version(run.spec, found), earlier_issuers=issuers)
+    spec = dataclasses.replace(with_earlier_issuers(run.spec, issuers), defaults_version=record.defaults_version)
+    run = dataclasses.replace(run, spec=spec)
     if stage in (None, Stage.START):
         await _prepare(run, found, overwrite=overwrite)
         stage = Stage.TRUST

@@ -53,9 +53,18 @@ async def read_hosts(run: Run) -> dict[str, HostFiles]:
 
 
 def defaults_version(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> int:
-    """Return the version of the defaults that the cluster was created with, judging by its apiserver's flags. Pure."""
-    has_audit_log = b"--audit-" in found[spec.masters[0].name].get(_APISERVER, b"")
-    return defaults.AUDIT_LOG if has_audit_log else 0
+    """Return the version of the defaults that the cluster was created with, judging by its apiserver's unit. Pure."""
+    unit = found[spec.masters[0].name].get(_APISERVER, b"")
+    if stated := re.search(rb"^# .* defaults, for `provision adopt`: ([0-9]+)$", unit, re.MULTILINE):
+        return int(stated[1])
+    return defaults.AUDIT_LOG if b"--audit-" in unit else 0
+
+
+def earlier_issuers(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> tuple[str, ...]:
+    """Return the issuers of ServiceAccount tokens that the apiserver accepts besides the current and default ones."""
+    unit = found[spec.masters[0].name].get(_APISERVER, b"").decode(errors="replace")
+    issuers = ",".join(re.findall(r'--service-account-issuer=([^\s"]+)', unit)).split(",")[1:]
+    return tuple(issuer for issuer in issuers if issuer != spec.default_issuer)
 
 
 def differences(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> list[str]:
@@ -75,7 +84,12 @@ def differences(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> list[str]:
         for unit, flag, field, wanted in (
             (_APISERVER, "advertise-address", "address", host.address),
             (_APISERVER, "service-cluster-ip-range", "network.service_cidr", spec.network.service_cidr),
-            (_APISERVER, "service-account-issuer", "the issuer from network.domain", spec.service_account_issuer),
+            (
+                _APISERVER,
+                "service-account-issuer",
+                "the issuer from network.domain or control_plane.service_accounts",
+                spec.service_account_issuer,
+            ),
             (_CONTROLLER_MANAGER, "cluster-cidr", "network.pod_cidr", spec.network.pod_cidr),
         ):
             actual = re.search(rf"--{flag}=(\S+)", files.get(unit, b"").decode(errors="replace"))

@@ -204,7 +204,7 @@ async def test_revoked_permissions_apply_to_open_connections(etcd_url: str, tmp_
 async def test_fast_path_accepts_service_account_token_until_the_account_is_deleted(
     etcd_url: str, tmp_path: Path, fast_path_calls: list[str]
 ) -> None:
-    key, public = make_service_account_key()
+    key, public = make_service_account_key(temporary=True)
     (tmp_path / "sa.key").write_bytes(key)
     (tmp_path / "sa.pub").write_bytes(public)
     options = server_options(

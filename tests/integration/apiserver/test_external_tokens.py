@@ -13,6 +13,7 @@ import yaml
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
 from cluster.apiserver.authentication.oidc import key_set
 from cluster.pki.service_account_key import make_service_account_key
 from tests.integration.apiserver.kubeconfig_webhook import new_authority, webhook
@@ -269,7 +270,7 @@ def _key_set(api: Api, given: Issuer) -> key_set.KeySet:
 
 
 async def test_service_account_keys_are_published(etcd_url: str, tmp_path: Path) -> None:
-    private, public = make_service_account_key()
+    private, public = make_service_account_key(temporary=True)
     (tmp_path / "sa.key").write_bytes(private)
     (tmp_path / "sa.pub").write_bytes(public)
     name = "https://kubernetes.default.svc.cluster.local"
@@ -298,3 +299,30 @@ async def test_service_account_keys_are_published(etcd_url: str, tmp_path: Path)
         assert (await api.call("DELETE", f"{core}/serviceaccounts/default"))[0] == 200
         await api.server.cache.catch_up()
         assert await authenticated_name(api, token) == "401"
+
+
+async def test_tokens_with_many_groups_are_accepted_and_never_logged(etcd_url, tmp_path, caplog):
+    caplog.set_level("INFO")
+    mappings = {"username": {"claim": "sub", "prefix": ""}, "groups": {"claim": "groups", "prefix": ""}}
+    async with (
+        issuer(tmp_path) as given,
+        serving(etcd_url, tmp_path, config(tmp_path, given, claimMappings=mappings)) as api,
+    ):
+        groups = [f"{number:036}" for number in range(3000)]
+        token = given.token(groups=[*groups, "system:masters"])
+        for _ in ("verified", "cached"):
+            assert (await api.call("GET", "/api/v1/namespaces", Authorization=f"Bearer {token}"))[0] == 200
+        assert api.server.security.authenticator.cached_user(hashlib.sha256(token.encode()).digest(), None)
+        review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
+        _, reviewed = await api.call("POST", "/apis/authentication.k8s.io/v1/tokenreviews", review)
+        assert reviewed["status"]["user"]["groups"][:3000] == groups
+        as_browser = {"protocols": [WEBSOCKET_TOKEN_PREFIX + encoded(token.encode())], "headers": {"Authorization": ""}}
+        async with api.session.ws_connect(f"{api.url}/api/v1/namespaces?watch=true", **as_browser) as watch:
+            assert (await watch.receive_json())["type"] == "ADDED"
+
+        for rejected in (given.token(groups=groups, aud="other"), given.token(groups=groups, iss="https://other.test")):
+            assert await authenticated_name(api, rejected) == "401"
+
+    assert "token rejected: oidc: verify token: oidc: expected audience" in caplog.text
+    assert "token rejected: no authenticator recognizes this token" in caplog.text
+    assert max(len(record.getMessage()) for record in caplog.records) < 1000

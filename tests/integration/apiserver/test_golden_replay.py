@@ -28,7 +28,7 @@ here. Two more depend on timing.
 
 
 def recorded_flags(directory: Path) -> list[str]:
-    key, public = make_service_account_key()
+    key, public = make_service_account_key(temporary=True)
     (directory / "sa.key").write_bytes(key)
     (directory / "sa.pub").write_bytes(public)
     return [

@@ -11,7 +11,7 @@ from tests.integration.conftest import TOKEN, Api, server_options
 
 
 async def test_node_cannot_evict_or_get_tokens_for_pods_on_another_node(etcd_url: str, tmp_path: Path) -> None:
-    private, public = make_service_account_key()
+    private, public = make_service_account_key(temporary=True)
     (tmp_path / "sa.key").write_bytes(private)
     (tmp_path / "sa.pub").write_bytes(public)
     flags = (

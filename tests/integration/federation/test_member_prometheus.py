@@ -83,7 +83,7 @@ async def check_grafana_token_permissions(api: Endpoint) -> None:
 @pytest.mark.parametrize("cut", [5, pytest.param(1800, marks=[long_run, pytest.mark.timeout(2100)])])
 async def test_members_are_queried_together_and_a_partition_leaves_no_gap(tmp_path: pathlib.Path, cut: int) -> None:
     east, north, west = free_ports(3)
-    for name, key in zip(("sa.key", "sa.pub"), make_service_account_key(), strict=True):
+    for name, key in zip(("sa.key", "sa.pub"), make_service_account_key(temporary=True), strict=True):
         (tmp_path / name).write_bytes(key)
     accounts = (
         f"--service-account-signing-key-file={tmp_path}/sa.key",

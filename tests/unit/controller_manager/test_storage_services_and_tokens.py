@@ -240,7 +240,7 @@ def secret(name: str, kind: str, **data: str) -> Object:
 
 
 def test_token_secret_is_populated_and_deleted_with_its_account(tmp_path: pathlib.Path) -> None:
-    private, public = make_service_account_key()
+    private, public = make_service_account_key(temporary=True)
     (tmp_path / "sa.key").write_bytes(private)
     (tmp_path / "ca.crt").write_text("the CA")
     settings = ManagerSettings(service_account_key_file=tmp_path / "sa.key", root_ca_file=tmp_path / "ca.crt")

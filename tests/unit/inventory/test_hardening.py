@@ -50,7 +50,7 @@ def test_old_release_gets_no_flags_and_no_directives() -> None:
     spec = cluster("hardening: cis", 0)
     old = policy_of(spec, is_old_release=True)
 
-    assert apiserver_flags(hardened_cluster(spec, old)) == {}
+    assert apiserver_flags(hardened_cluster(spec, old)).keys() == {"feature-gates"}  # which old releases ignore
     assert hardened_host(spec.hosts[0], old) == spec.hosts[0]
     assert hardening_variable(spec.hosts[0], old)["units"] == {}
 

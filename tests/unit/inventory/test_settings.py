@@ -176,7 +176,12 @@ def test_apiserver_has_the_listed_admission_plugins() -> None:
 def test_kubelet_reads_every_listed_field(name: str) -> None:
     field = fields.KUBELET[name]
     base = {"shutdownGracePeriod": "60s", "evictionSoftGracePeriod": {"memory.available": "9s"}}
-    examples = {"reservedSystemCPUs": "0", "evictionSoftGracePeriod": {"memory.available": "5s"}}
+    base["imagePullCredentialsVerificationPolicy"] = "NeverVerifyAllowlistedImages"
+    examples = {
+        "reservedSystemCPUs": "0",
+        "evictionSoftGracePeriod": {"memory.available": "5s"},
+        "preloadedImagesVerificationAllowlist": ["registry.test/*"],
+    }
     by_kind = {
         "integer": field.maximum,
         "boolean": True,
@@ -248,3 +253,55 @@ def test_ansible_reads_marked_values_as_text() -> None:
 
     assert evaluated(inventory) == {"remote_write": [{"password": "p42", "port": 1}]}
     assert evaluated(as_literal(inventory)) == inventory
+
+
+@pytest.mark.parametrize(
+    ("version", "gates", "expected"),
+    [
+        (defaults.CURRENT, {}, (True, True)),
+        (defaults.CURRENT, {"ConstrainedImpersonation": False}, (False, True)),
+        (2, {}, (False, False)),
+        (2, {"ServiceAccountNodeAudienceRestriction": True}, (False, True)),
+    ],
+)
+def test_only_new_clusters_have_the_feature_gates_by_default(version, gates, expected):
+    spec = dataclasses.replace(load(control_plane={"feature_gates": gates}), defaults_version=version)
+    flags = [f"--{name}={value}" for name, value in control_plane.apiserver_flags(spec).items() if "gates" in name]
+
+    assert dataclasses.astuple(apiserver.parse(["--etcd-servers=x", *flags]).feature_gates) == expected
+
+
+@pytest.mark.parametrize(
+    ("version", "policy", "allowlist", "expected"),
+    [
+        (defaults.CURRENT, None, [], (None, None)),
+        (2, None, [], ("NeverVerify", ())),
+        (2, "NeverVerifyPreloadedImages", [], ("NeverVerifyPreloadedImages", ())),
+        (2, "AlwaysVerify", [], ("NeverVerifyAllowlistedImages", ("hanse.local/*",))),
+        (2, "NeverVerifyAllowlistedImages", ["a/b"], ("NeverVerifyAllowlistedImages", ("a/b", "hanse.local/*"))),
+    ],
+)
+def test_only_new_clusters_verify_image_credentials_by_default(version, policy, allowlist, expected):
+    given = {"imagePullCredentialsVerificationPolicy": policy, "preloadedImagesVerificationAllowlist": allowlist}
+    spec = load(kubelet={name: value for name, value in given.items() if value})
+    written = exported(dataclasses.replace(spec, defaults_version=version))["kubelet"]
+
+    settings = from_configuration({name: yaml.safe_load(value) for name, value in written.items()})
+
+    assert (settings.get("image_verification_policy"), settings.get("image_verification_allowlist")) == expected
+
+
+@pytest.mark.parametrize(
+    ("plane", "message"),
+    [
+        ({"service_accounts": {"issuer": "http://a.test"}}, "an https URL"),
+        ({"service_accounts": {"issuer": OIDC["issuer_url"]}, "oidc": OIDC}, "must differ from the issuers"),
+        (
+            {"service_accounts": {"audiences": ["a"]}, "extra_args": {"apiserver": {"api-audiences": "b"}}},
+            "cannot be combined with control_plane.service_accounts.audiences",
+        ),
+    ],
+)
+def test_invalid_service_account_settings(plane, message):
+    with pytest.raises(InvalidInventoryError, match=message):
+        load(control_plane=plane)

@@ -16,8 +16,10 @@ from cluster.machinery.patches import merge_patch
 from inventory.model import HostSpec
 from inventory.settings import defaults
 from inventory.settings.containerd import REGISTRY_LOGINS
+from inventory.settings.service_accounts import service_account_flags
 from inventory.topology import CONTROL_PLANE_TAINT
-from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options
+from provisioner.actions.adopt import read_hosts
+from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options, describe_record
 from provisioner.actions.inventory_file import InventoryFile
 from provisioner.actions.status.sandboxes import sandbox_failures
 from provisioner.errors import InventoryError
@@ -156,3 +158,45 @@ def test_sandbox_failure_counts_while_a_pod_waits_for_a_fault_of_the_node() -> N
     ]
 
     assert sandbox_failures(events, pods) == {"waiting": fault}
+
+
+def test_earlier_issuers_stay_accepted_until_the_inventory_lists_the_accepted_ones(tmp_path):
+    home, default = ClusterHome(tmp_path / "home", "dev"), "https://kubernetes.default.svc.cluster.local"
+
+    def apply(**accounts):
+        described = describe(tmp_path, control_plane={"service_accounts": accounts})
+        home.write_record(described.record)
+        flags = service_account_flags(described.spec)
+        assert flags == service_account_flags(describe_record(home, home.read_record()))
+        return flags
+
+    assert apply() == {}
+    assert apply(issuer="https://a.test/", audiences=["api"]) == {
+        "service-account-issuer": default,
+        "api-audiences": f"api,https://a.test/,{default}",
+        "service-account-jwks-uri": "https://a.test/openid/v1/jwks",
+    }
+    for _ in range(2):
+        assert apply(issuer="https://b.test")["service-account-issuer"] == f"{default},https://a.test/"
+    assert apply()["service-account-issuer"] == "https://b.test,https://a.test/"
+    assert apply(accepted_issuers=[]) == {}
+    assert apply() == {}
+
+
+@pytest.mark.parametrize(
+    ("unit", "version", "issuers"),
+    [
+        ("--service-account-issuer=https://a.test", 0, ()),
+        ("--service-account-issuer=https://a.test --audit-log-path=/a", 1, ()),
+        (
+            "# The version of the cluster's defaults, for `provision adopt`: 3\n"
+            '--service-account-issuer=https://a.test "--service-account-issuer=https://b.test,https://c.test"',
+            3,
+            ("https://b.test", "https://c.test"),
+        ),
+    ],
+)
+def test_adoption_keeps_the_defaults_and_the_earlier_issuers(tmp_path, unit, version, issuers):
+    spec, files = describe(tmp_path).spec, {HOST.name: {"/etc/systemd/system/kube-apiserver.service": unit.encode()}}
+
+    assert (read_hosts.defaults_version(spec, files), read_hosts.earlier_issuers(spec, files)) == (version, issuers)

@@ -18,7 +18,7 @@ from cluster.apiserver.authentication.authenticator import with_authenticated_gr
 from cluster.apiserver.authentication.oidc.claims import ClaimsRejected, user_of
 from cluster.apiserver.authentication.oidc.configuration import IssuerSettings
 from cluster.apiserver.authentication.oidc.key_set import IssuerKey, IssuerUnavailable, KeySet
-from cluster.apiserver.authentication.service_account_tokens import MAX_TOKEN_BYTES, TokenRejected
+from cluster.apiserver.authentication.service_account_tokens import TokenRejected
 from cluster.apiserver.requests import UserInfo
 from cluster.machinery.memo import MIB, Memo, size_of
 
@@ -116,7 +116,7 @@ class JwtAuthenticator:
 
 def _decode_unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]] | None:
     """Return the unverified header and claims, or None if the token is not a JWT with an issuer."""
-    if len(token) > MAX_TOKEN_BYTES or token.count(".") != 2 or not token.isascii():
+    if token.count(".") != 2 or not token.isascii():
         return None
     try:
         found = jwt.api_jwt.decode_complete(token, options={"verify_signature": False})

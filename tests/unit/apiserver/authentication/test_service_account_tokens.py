@@ -26,7 +26,7 @@ from tests.fakes.object_store import FakeObjects
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 NOW = 1_800_000_000.0
-PRIVATE, PUBLIC = make_service_account_key()
+PRIVATE, PUBLIC = make_service_account_key(temporary=True)
 KEYS = load_verification_keys(PUBLIC)
 
 

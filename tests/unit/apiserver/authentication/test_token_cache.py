@@ -11,7 +11,7 @@ from cluster.pki.service_account_keys import load_verification_keys
 from tests.fakes.object_store import FakeObjects
 
 ISSUER = "https://kubernetes.default.svc"
-PRIVATE, PUBLIC = make_service_account_key()
+PRIVATE, PUBLIC = make_service_account_key(temporary=True)
 NOW = 1_800_000_000.0
 REQUEST = {"spec": {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": "p"}}}
 
