@@ -7,7 +7,7 @@ client for URL paths.
 
 import functools
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -41,6 +41,8 @@ class Resource:
     subresources: tuple[Subresource, ...] = ()
     deprecation: str = ""
     """The deprecation warning sent to clients, if any."""
+    is_policy: bool = field(default=False, compare=False, kw_only=True)
+    """Whether its objects change rarely and decide how other requests are handled. A write waits until it applies."""
 
     @property
     def api_version(self) -> str:
@@ -101,6 +103,7 @@ def _load() -> tuple[Resource, ...]:
             categories=tuple(row["categories"]),
             verbs=frozenset(row["verbs"]),
             deprecation=row.get("deprecation", ""),
+            is_policy=row.get("policy", False),
             subresources=tuple(
                 Subresource(name, frozenset(sub["verbs"]), sub["kind"]) for name, sub in row["subresources"].items()
             ),

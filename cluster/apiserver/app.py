@@ -4,16 +4,14 @@ import asyncio
 import contextlib
 import logging
 import signal
-import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
-from cluster.api.resources import NODES, PODS, Resource
+from cluster.api.resources import NODES, PODS, Resource, by_path
 from cluster.apiserver import security, serving_certificate
-from cluster.apiserver.accepting import CLOSED_BOOT_SECONDS, Acceptor
 from cluster.apiserver.admission import configuration as admission_configuration
 from cluster.apiserver.admission.chain import build_admission
 from cluster.apiserver.admission.plugin import PluginContext
@@ -34,8 +32,7 @@ from cluster.apiserver.fast_path.writes import FastWrites
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.flow_control.controller import FlowControl
 from cluster.apiserver.in_flight import InFlight
-from cluster.apiserver.limits import share
-from cluster.apiserver.metrics_api.serving import MetricsApi
+from cluster.apiserver.limits.share import Share
 from cluster.apiserver.monitoring.connection import Prometheus
 from cluster.apiserver.monitoring.control_plane import ControlPlaneMetrics
 from cluster.apiserver.monitoring.custom_metrics import CustomMetricsApi
@@ -63,8 +60,8 @@ from cluster.apiserver.subresources.kubelet_proxy import KubeletProxy
 from cluster.apiserver.unstored_resources import ReviewServer
 from cluster.apiserver.verbs import Verbs
 from cluster.apiserver.webhooks.service_resolver import ServiceResolver
-from cluster.apiserver.worker_processes import event_limit, resource_usage
-from cluster.apiserver.worker_processes.policy_writes import WorkerStore
+from cluster.apiserver.worker_processes.policy_writes import PolicyStore
+from cluster.apiserver.worker_processes.roles import Role, SingleProcess, WorkerProcess
 from cluster.apiserver.worker_processes.worker import Assignment, Worker
 from cluster.machinery.decode import BODY_LIMIT
 from cluster.process import systemd
@@ -88,7 +85,6 @@ Seconds that streams get to finish at shutdown, and then again after they are ca
 Ordinary requests are drained first, for up to the request timeout. Watches and idle connections are closed immediately,
 and their clients reconnect to another server.
 """
-HANDSHAKE_SECONDS = 10.0
 MAX_HEADERS = 8192
 """The maximum number of header lines. A front proxy sends one for each of the user's groups."""
 
@@ -98,11 +94,9 @@ class Apiserver:
     An apiserver instance. `async with Apiserver(options).run()` starts it and enters the block once it is serving.
     """
 
-    def __init__(self, options: Options, profile: Profile = CLUSTER, worker: Worker | None = None) -> None:
-        """`worker` is set if this is one of several processes that serve the port."""
-        if worker is None and (options.workers or 1) > 1:
-            raise ValueError(f"--workers={options.workers} is not possible when the apiserver shares its process")
-        self.worker = worker
+    def __init__(self, options: Options, profile: Profile = CLUSTER, role: Role | None = None) -> None:
+        """By default, this process is the whole server."""
+        self.role = role = role or SingleProcess(options)
         self.options = options
         self.profile = profile
         self.files = FileChanges(_files(options))
@@ -115,11 +109,7 @@ class Apiserver:
         self.encryption = EncryptionAtRest(options)
         encryption = self.encryption.encryption
         self.cache = Cacher(self.backend, encryption=encryption)
-        self.store = (
-            ObjectStore(self.backend, encryption, self.cache.own_writes)
-            if worker is None
-            else WorkerStore(self.backend, encryption, self.cache, worker)
-        )
+        self.store = PolicyStore(self.backend, encryption, self.cache, role)
         self.registry = Registry(self.store, self.cache, Writer(self.store), event_ttl=int(options.event_ttl))
         allocator = None if profile.only_stores else _allocator(options, self.store, self.registry)
         self.registry.add_built_in(_strategies(profile, allocator))
@@ -132,8 +122,9 @@ class Apiserver:
         self.hooks = Webhooks(PluginContext(extensions, self.registry, authorizer), self._webhook_client, self.registry)
         kinds = ServedKinds(self.registry)
         enabled, more_plugins = set(options.enable_admission_plugins), profile.plugins
-        if worker is not None and event_limit.NAME in enabled - set(options.disable_admission_plugins):
-            enabled, more_plugins = enabled - {event_limit.NAME}, (*more_plugins, event_limit.plugin_for(worker))
+        for name, plugin in role.replaced_plugins().items():
+            if name in enabled - set(options.disable_admission_plugins):
+                enabled, more_plugins = enabled - {name}, (*more_plugins, plugin)
         admission = build_admission(
             enabled,
             {*options.disable_admission_plugins, *profile.plugins_off},
@@ -163,22 +154,21 @@ class Apiserver:
         )
         self.aggregator = Aggregator(self.registry, options, self.services, extensions)
         self.lister = Lister(self.cache, self.store)
-        self.watcher = Watcher(self.cache, self.lister, _converting_stream)
+        self.watcher = Watcher(self.cache, self.lister, _converting_stream, role.share)
         self.verbs = Verbs(self.writer, self.lister, self.watcher, authorizer)
         self.kubelets = KubeletProxy(options, self.registry)
         self.prometheus = Prometheus(options.prometheus_url, options) if options.prometheus_url else None
         self.views = profile.views(self.registry, authorizer, self.kubelets, self.verbs) if profile.views else None
-        if worker is not None and isinstance(self.views, MetricsApi):
-            resource_usage.share(self.views, worker)
-        self.audit = _recorder(options)
+        share = role.share
         seats = share.of(options.max_requests_inflight + options.max_mutating_requests_inflight)
         flow_control = FlowControl(self.registry, seats) if options.enable_priority_and_fairness else None
         self.in_flight = InFlight(
-            RequestMetrics(self.aggregator.gauges),
+            RequestMetrics(self.aggregator.gauges, self._served_resource),
             share.of(options.max_requests_inflight),
             share.of(options.max_mutating_requests_inflight),
             flow_control,
         )
+        self.audit = _recorder(options, self.in_flight, share)
         if flow_control is not None:
             self.in_flight.metrics.lines.append(flow_control.render)
         self.background = BackgroundTasks(
@@ -198,10 +188,9 @@ class Apiserver:
             audit=self.audit,
             files=self.files,
             views=self.views,
-            first=worker is None or worker.index == 0,
+            first=share.index == 0,
+            metrics=self.in_flight.metrics,
         )
-        self.port = 0 if worker is None else worker.port
-        """The port in use, which differs from the option if that is 0."""
         self.serving = serving_certificate.serving_files(options, post_start_hooks.service_address(options))
 
     def _prometheus_pages(self) -> PrometheusPages | None:
@@ -224,6 +213,11 @@ class Apiserver:
         return self.webhooks
 
     @property
+    def port(self) -> int:
+        """The port in use, which differs from the option if that is 0."""
+        return self.role.port
+
+    @property
     def advertised(self) -> str:
         return f"{post_start_hooks.advertise_address(self.options)}:{self.port or self.options.secure_port}"
 
@@ -243,8 +237,7 @@ class Apiserver:
             self.files.on_change(
                 "the certificates for Prometheus", [authority, *proxy], self.prometheus.reload_certificate
             )
-        booted = self.background.booted if self.worker is None else self.worker.started
-        checks = health.Health(own_checks(self.cache, booted, lambda: self.in_flight.draining))
+        checks = health.Health(own_checks(self.cache, self.role.started, lambda: self.in_flight.draining))
         tokens, prometheus = self.security.token_pages, self._prometheus_pages()
         more: list[Pages] = [self.views.pages] if self.views is not None and self.views.pages is not None else []
         if all(client) and authority:
@@ -252,9 +245,7 @@ class Apiserver:
         pages = NonResourceHandler(
             checks, metrics, tokens, self.advertised, self.custom, self.aggregator, prometheus, more
         )
-        if self.worker is not None:
-            pages.metrics_pages = {path: self.worker.summed(path, own) for path, own in pages.metrics_pages.items()}
-            pages.catch_up = self.cache.catch_up
+        self.role.adapt(pages, self.views, self.cache.catch_up)
         return RequestHandler(
             registry=self.registry,
             verbs=self.verbs,
@@ -279,6 +270,10 @@ class Apiserver:
         if isinstance(request.protocol, Connection):
             request.protocol.authenticated(user)
         return user
+
+    def _served_resource(self, group: str, version: str, plural: str) -> Resource | None:
+        kind = self.registry.find(group, version, plural)
+        return by_path(group, version, plural) if kind is None else kind.resource
 
     def _is_remote(self, found: Route) -> bool:
         """Return whether another server, rather than the watch cache, has the requested resource."""
@@ -326,6 +321,7 @@ class Apiserver:
             handle,
             reads,
             writes,
+            self.role.share,
             request_factory=request_factory,
             access_log=None,
             handler_cancellation=True,
@@ -337,20 +333,20 @@ class Apiserver:
             max_headers=MAX_HEADERS,
             auto_decompress=False,  # upstream does not decompress request bodies either
         )
-        listener = self._listen(server, context)
+        listener = self.role.listen(server, context)
         try:
             async with asyncio.TaskGroup() as tasks:
                 jobs = self.background.jobs(self.port)
                 running = {name: tasks.create_task(job, name=name) for name, job in jobs.items()}
                 try:
-                    if isinstance(listener, Acceptor):
-                        await self._open_port(listener, running["boot"])
+                    await self.role.open(running["boot"])
                     await self._until_booted(running["boot"])
+                    self.role.report_booted()
                     yield
                 finally:
                     self.in_flight.draining = True
                     running["endpoints"].cancel()
-                    if self.worker is None or self.worker.stop.is_set():  # otherwise only this worker has failed
+                    if self.role.server_stops():  # otherwise only this worker has failed
                         await self.background.leave(self.port)
                         await asyncio.sleep(self.options.shutdown_delay_duration)
                     listener.close()
@@ -399,25 +395,12 @@ class Apiserver:
             lambda: self.backend.use_endpoints(read_servers_file(options.etcd_servers_file)),
         )
 
-    async def _open_port(self, listener: Acceptor, boot: asyncio.Task[None]) -> None:
-        await asyncio.wait({boot}, timeout=CLOSED_BOOT_SECONDS)
-        listener.open()
-        log.info("serving on %s:%d", self.options.bind_address, self.port)
-
     async def _until_booted(self, boot: asyncio.Task[None]) -> None:
         waiting = asyncio.create_task(self.background.booted.wait())
         await asyncio.wait({waiting, boot}, return_when=asyncio.FIRST_COMPLETED)
         if not self.background.booted.is_set():
             waiting.cancel()
             await boot
-
-    def _listen(self, server: Listener, context: ssl.SSLContext) -> Acceptor | Worker:
-        if self.worker is not None:
-            self.worker.listen(server, context, HANDSHAKE_SECONDS)
-            return self.worker
-        listener = Acceptor(server, (self.options.bind_address, self.options.secure_port), context, HANDSHAKE_SECONDS)
-        self.port = listener.port
-        return listener
 
 
 def _files(options: Options) -> list[str]:
@@ -460,13 +443,13 @@ def _strategies(profile: Profile, allocator: Allocator | None) -> MakeStrategy:
     return strategy
 
 
-def _recorder(options: Options) -> "Recorder | None":
+def _recorder(options: Options, in_flight: InFlight, share: Share) -> "Recorder | None":
     """Return the audit recorder, or None if audit logging is not configured."""
     if not options.audit.policy_file and not options.audit.log.path and not options.audit.webhook_config_file:
         return None
     from cluster.apiserver.audit import recorder  # imported lazily to keep startup fast
 
-    return recorder.build(options.audit)
+    return recorder.build(options.audit, in_flight.delay_drain, share)
 
 
 def _converting_stream(*given: Any) -> WatchStream:
@@ -494,9 +477,7 @@ async def serve(options: Options, profile: Profile = CLUSTER) -> None:
 
 async def serve_as_worker(options: Options, assignment: Assignment) -> None:
     """Serve the connections that the supervisor passes, until it shuts down."""
-    share.assign(assignment.index, assignment.count)
     worker = Worker(assignment)
     await worker.connect()
-    async with Apiserver(options, CLUSTER, worker).run():
-        worker.report_ready()
+    async with Apiserver(options, CLUSTER, WorkerProcess(worker)).run():
         await worker.stop.wait()

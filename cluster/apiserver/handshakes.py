@@ -85,16 +85,18 @@ class Handshakes:
         self._schedule()
 
     async def _shake_hands(self, connection: socket.socket) -> None:
-        protocol = None
+        protocol, established = self._protocols(), False
         try:
-            _, protocol = await self._loop.connect_accepted_socket(
-                self._protocols, connection, ssl=self._context, ssl_handshake_timeout=self._seconds
+            # The result is not used, because uvloop returns its own TLS protocol.
+            await self._loop.connect_accepted_socket(
+                lambda: protocol, connection, ssl=self._context, ssl_handshake_timeout=self._seconds
             )
+            established = True
         except OSError as error:
             log.debug("TLS handshake failed: %s", error)
         finally:
             del self._running[connection]
-            self._on_done(protocol)
+            self._on_done(protocol if established else None)
 
 
 def _is_abandoned(connection: socket.socket) -> bool:

@@ -98,7 +98,7 @@ class InFlight:
             self._idle.set()
 
     def delay_drain(self) -> Callable[[], None]:
-        """Make `drained` wait for a request that has no slot yet. Call the result once, when it has ended."""
+        """Make `drained` wait for a request that has no slot. Call the result once, when it has ended."""
         self._arriving += 1
 
         def ended() -> None:
@@ -121,11 +121,11 @@ class InFlight:
 
     async def drained(self, seconds: float) -> bool:
         """Wait until no request is running. Return False on timeout."""
-        if self._is_busy():
-            self._idle.clear()
         try:
             async with asyncio.timeout(seconds):
-                await self._idle.wait()
+                while self._is_busy():  # a request can leave its slot and then delay the drain
+                    self._idle.clear()
+                    await self._idle.wait()
         except TimeoutError:
             return False
         return True

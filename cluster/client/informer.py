@@ -341,6 +341,8 @@ class Informer:
         if old is None:
             return
         self._reindex(key, old, None)
+        if self._sharer is not None:
+            self._sharer.forget(old)
         for handler in self._handlers:
             if handler.on_delete is not None:
                 self._call(handler.on_delete, last if last is not None else old)

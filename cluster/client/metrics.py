@@ -9,6 +9,7 @@ import bisect
 from collections.abc import Callable, Sequence
 
 from cluster import prometheus_text
+from cluster.machinery import memo
 
 DEFAULT_BUCKETS = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)  # seconds
 _METRICS: "list[Metric]" = []
@@ -133,7 +134,7 @@ def _process_metrics() -> list[str]:
 
 def exposition() -> str:
     """Return all metrics of this process in the Prometheus text format 0.0.4."""
-    lines = _process_metrics()
+    lines = _process_metrics() + memo.metric_lines()
     for metric in _METRICS:
         lines += prometheus_text.family(metric.name, metric.kind, metric.samples(), metric.text)
     return prometheus_text.page(lines)

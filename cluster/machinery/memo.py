@@ -8,6 +8,7 @@ import functools
 import gc
 import threading
 import weakref
+from collections import Counter
 from collections.abc import Callable, Hashable
 from enum import Enum
 from sys import getsizeof
@@ -15,6 +16,8 @@ from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any, Generic, ParamSpec, TypeVar
 
 import orjson
+
+from cluster import prometheus_text
 
 KIB, MIB = 1 << 10, 1 << 20
 ENTRY_OVERHEAD = 200
@@ -56,7 +59,8 @@ class Memo(Generic[_Key, _Result]):
         self._lock = threading.Lock()
         self.get = self._results.get
         """Return the remembered result, which is shared. This is as fast as a dictionary lookup."""
-        _memos.add(self)
+        with _memos_lock:
+            _memos.add(self)
 
     def __len__(self) -> int:
         return len(self._results)
@@ -133,11 +137,23 @@ class Memo(Generic[_Key, _Result]):
 
 
 _memos: weakref.WeakSet[Memo[Any, Any]] = weakref.WeakSet()
+_memos_lock = threading.Lock()
 
 
 def all_memos() -> list[Memo[Any, Any]]:
     """Return the memos of this process."""
-    return list(_memos)
+    with _memos_lock:
+        return list(_memos)
+
+
+def metric_lines() -> list[str]:
+    """Return the bytes in each cache of this process as Prometheus samples."""
+    sizes: Counter[str] = Counter()
+    for memo in all_memos():
+        sizes[memo.name] += memo.size
+    name = "hanse_cache_bytes"
+    samples = [prometheus_text.sample(name, {"cache": cache}, size) for cache, size in sorted(sizes.items())]
+    return prometheus_text.family(name, "gauge", samples, "Bytes in each in-memory cache.")
 
 
 def memoized(

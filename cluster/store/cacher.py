@@ -8,11 +8,14 @@ the cache has reached that revision.
 
 import asyncio
 import contextlib
+import copy
 import heapq
 import itertools
 import logging
+import time
 from collections import defaultdict
 from collections.abc import Callable
+from typing import Any
 
 from cluster.store.backend import Backend, Event, StoreError, WatchControl, range_end
 from cluster.store.encoding import Entry
@@ -21,7 +24,7 @@ from cluster.store.generated import etcd_pb2 as pb
 from cluster.store.keys import PREFIX
 from cluster.store.own_writes import OwnWrites
 from cluster.store.paging import read_pages
-from cluster.store.watch_cache import UnreadableValue, WatchCache
+from cluster.store.watch_cache import HistoryBudget, UnreadableValue, WatchCache
 
 log = logging.getLogger(__name__)
 
@@ -59,6 +62,11 @@ class Cacher:
         self._prefix = prefix.encode()
         self._caches: dict[str, WatchCache] = {}
         self._unclaimed: dict[str, tuple[bytes, int]] = {}
+        self._released: set[str] = set()
+        """The prefixes whose caches are no longer needed, but still hold objects."""
+        self.history = HistoryBudget()
+        self._last_put: tuple[Any, int] | None = None
+        """The newest key and value that was read, and a revision at which the store had it."""
         self.own_writes = OwnWrites()
         """Writes registered by the object store, which the cache then does not need to parse again."""
         self.revision = 0
@@ -94,15 +102,36 @@ class Cacher:
 
     def register(self, place: str) -> WatchCache:
         """Return the cache for a storage prefix, creating it if needed. Custom resources are added at run time."""
+        self._released.discard(place)
         found = self._caches.get(place)
         if found is None:
-            found = self._caches[place] = WatchCache(place)
+            found = self._caches[place] = WatchCache(place, self.history)
             entries: dict[str, Entry] = {}
             hidden: dict[str, UnreadableValue] = {}
             for path in [k for k in self._unclaimed if k.startswith(place + "/")]:
                 self._decode_into(place, path[len(place) + 1 :], *self._unclaimed.pop(path), entries, hidden)
             self._fill(found, entries, self.revision, hidden)
         return found
+
+    def release(self, place: str) -> None:
+        """Drop the cache of a deleted CRD with its history, as soon as it holds no objects."""
+        if place in self._caches:
+            self._released.add(place)
+            self._drop_if_empty(place)
+
+    def _drop_if_empty(self, place: str) -> None:
+        cache = self._caches[place]
+        if self.revision and len(cache) == 0 and not cache.unreadable:  # a reload in progress may find objects
+            cache.load({}, self.revision)
+            del self._caches[place]
+            self._released.remove(place)
+
+    def sweep(self) -> None:
+        """Release what has expired in the kinds that no longer change."""
+        for place in list(self._released):
+            self._drop_if_empty(place)
+        for cache in self._caches.values():
+            cache.expire_history(time.monotonic())
 
     # Reading.
 
@@ -138,6 +167,7 @@ class Cacher:
         while self._revision_future is not None or self._listeners:
             waiting, self._revision_future = self._revision_future, None
             listeners, self._listeners = self._listeners, []
+            cached = self.revision
             try:
                 revision = await self._client.current_revision()
             except StoreError as error:
@@ -147,10 +177,36 @@ class Cacher:
                 for callback in listeners:
                     callback(False)
             else:
+                if revision < cached <= self.revision:
+                    self._reload_after_restore(f"its revision went back from {cached} to {revision}")
                 if waiting is not None:
                     waiting.set_result(revision)
                 if listeners:
                     self._notify_at(revision, listeners)
+
+    def _reload_after_restore(self, evidence: str) -> None:
+        """Make readers wait, and the watch end, until the store has been loaded again."""
+        log.error("etcd was restored (%s); reloading the cache", evidence)
+        self.revision = self.compacted = 0
+        if self._control is not None:
+            self._control.abandon()
+
+    async def _evidence_of_restore(self) -> str:
+        """Return why the store's history differs from the cached one, or "". Raises StoreError."""
+        cached = self.revision
+        if (revision := await self._client.current_revision()) < cached:
+            return f"its revision went back from {cached} to {revision}"
+        if self._last_put is None:
+            return ""
+        known, at = self._last_put
+        try:
+            stored = (await self._client.range(known.key, revision=at)).kvs
+        except StoreError as error:
+            if error.compacted:
+                return ""  # the watch reports a compaction that concerns it
+            raise
+        same = stored and (stored[0].mod_revision, stored[0].value) == (known.mod_revision, known.value)
+        return "" if same else f"revision {at} has other contents"
 
     def _notify_at(self, revision: int, listeners: list[CatchUpCallback]) -> None:
         """Call the listeners when the cache reaches `revision`."""
@@ -223,13 +279,15 @@ class Cacher:
     # Keeping the cache current.
 
     async def run(self) -> None:
-        """Load the store, then watch it until cancelled. Resume broken watches, and reload after a compaction."""
+        """Load the store, then watch it until cancelled. Resume broken watches, or reload if that is not possible."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._send_bookmarks())
             failures = 0
             while True:
                 self._watch_responded = False
                 try:
+                    if self.revision and (evidence := await self._evidence_of_restore()):
+                        self._reload_after_restore(evidence)
                     if self.revision == 0:
                         await self._load()
                     await self._follow()
@@ -250,7 +308,7 @@ class Cacher:
 
     async def _load(self) -> None:
         """Replace the contents of all caches. Pages are decoded as they arrive, so the store is not held twice."""
-        revision = 0
+        revision, newest = 0, None
         entries: defaultdict[str, dict[str, Entry]] = defaultdict(dict)
         # Values without a cache or a key. Either can be added before the last page arrives.
         deferred: dict[str, tuple[bytes, int]] = {}
@@ -261,6 +319,8 @@ class Cacher:
                 for number, kv in enumerate(page.kvs, 1):
                     if number % _DECODED_TOGETHER == 0:
                         await asyncio.sleep(0)
+                    if newest is None or kv.mod_revision > newest.mod_revision:
+                        newest = kv
                     path = kv.key.decode()[len(self._prefix) :]
                     cache, rest = self._locate(path)
                     if cache is not None:
@@ -268,6 +328,7 @@ class Cacher:
                             entries[cache.place][rest] = self._entry(cache.place, kv.key, kv.value, kv.mod_revision)
                             continue
                     deferred[path] = (kv.value, kv.mod_revision)
+        self._last_put = None if newest is None else (copy.deepcopy(newest), revision)  # without the rest of its page
         self.own_writes.clear()
         hidden: defaultdict[str, dict[str, UnreadableValue]] = defaultdict(dict)
         self._unclaimed = {}
@@ -293,8 +354,9 @@ class Cacher:
                 self._last_response_at = loop.time()
                 self._watch_responded = True
                 if self._cluster_id and response.header.cluster_id != self._cluster_id:
-                    log.error("the etcd cluster ID changed, so etcd was restored; reloading the cache")
-                    self.revision = 0
+                    self._control = None  # the watch ends here
+                    self._reload_after_restore("its cluster ID changed")
+                if self.revision == 0:
                     return
                 for event in response.events:
                     newest = event.kv.mod_revision
@@ -330,6 +392,8 @@ class Cacher:
         revision = event.kv.mod_revision
         cache, rest = self._locate(path)
         deleted = event.type == pb.Event.DELETE
+        if not deleted:
+            self._last_put = event.kv, revision
         if cache is None:
             if deleted:
                 self._unclaimed.pop(path, None)

@@ -142,6 +142,15 @@ class Entry:
             self._decoded = self.decode()
         return self._decoded
 
+    def drop_derived(self) -> None:
+        """Release what was computed from the bytes and is rarely needed again once the object has been replaced."""
+        self._decoded = self.row = None
+
+    @property
+    def size(self) -> int:
+        """The bytes that the object takes, without the entry itself."""
+        return len(self.item) + 150 * len(self.labels)
+
     @property
     def value(self) -> bytes:
         """The stored form, as produced by `encode_stored`."""

@@ -6,11 +6,12 @@ the in-memory object without parsing, and the second reuses it. An event matches
 identical.
 """
 
+from cluster.machinery.memo import KIB, MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.store.encoding import Entry
 
-_LIMIT = 2000
-"""Far more than are ever in flight. Exceeding it means that writes of uncached kinds have accumulated."""
+_BYTES_PER_STORED_BYTE = 12
+"""An estimate for the decoded object, its entry and the stored value together."""
 
 
 class OwnWrite:
@@ -34,16 +35,13 @@ class OwnWrites:
     """The pending writes shared by a process's object store and cache. A pending object must not be modified."""
 
     def __init__(self) -> None:
-        self._writes: dict[bytes, OwnWrite] = {}
+        self._writes: Memo[bytes, OwnWrite] = Memo("own_writes", 64 * MIB, entry_limit=32 * MIB)
 
     def __len__(self) -> int:
         return len(self._writes)
 
     def begin(self, key: bytes, obj: Object, value: bytes, stored: bytes) -> OwnWrite:
-        if len(self._writes) >= _LIMIT:
-            self.clear()
-        write = self._writes[key] = OwnWrite(obj, value, stored)
-        return write
+        return self._writes.put(key, OwnWrite(obj, value, stored), KIB + _BYTES_PER_STORED_BYTE * len(value))
 
     def answered(self, key: bytes, write: OwnWrite) -> None:
         write.answered = True
@@ -57,12 +55,12 @@ class OwnWrites:
             return None
         write.seen = True
         if write.answered:
-            del self._writes[key]
+            self._writes.pop(key)
         return write.at(revision)
 
     def forget(self, key: bytes, write: OwnWrite) -> None:
         if self._writes.get(key) is write:
-            del self._writes[key]
+            self._writes.pop(key)
 
     def clear(self) -> None:
         """Drop all pending writes. Their events, if they arrive, are parsed like any other."""

@@ -24,14 +24,19 @@ def _unpack(block: bytes) -> bytes:
 class PackedEntry(Entry):
     """An entry whose bytes are a part of a compressed block."""
 
-    __slots__ = ("_block", "_end", "_start")
+    __slots__ = ("_block", "_end", "_share", "_start")
 
-    def __init__(self, entry: Entry, block: bytes, start: int) -> None:
+    def __init__(self, entry: Entry, block: bytes, start: int, share: int) -> None:
         for name in _COPIED:
             setattr(self, name, getattr(entry, name))
         for name in _RECOMPUTED:
             setattr(self, name, None)
         self._block, self._start, self._end = block, start, start + len(entry.item)
+        self._share = share
+
+    @property
+    def size(self) -> int:
+        return self._share + 150 * len(self.labels)
 
     @property
     def item(self) -> bytes:  # type: ignore[override]  # entries are immutable, so nothing sets it
@@ -51,6 +56,6 @@ def pack(entries: Sequence[Entry]) -> dict[Entry, Entry]:
     packed: dict[Entry, Entry] = {}
     start = 0
     for entry in suitable:
-        packed[entry] = PackedEntry(entry, block, start)
+        packed[entry] = PackedEntry(entry, block, start, len(block) // len(suitable))
         start += len(entry.item)
     return packed

@@ -10,6 +10,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
+from weakref import WeakSet
 
 from cluster.store.encoding import Entry
 from cluster.store.encryption import UnreadableError
@@ -19,11 +20,18 @@ ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
 
 RING_MIN_SECONDS = 300
 """Changes younger than this are kept, so that a disconnected client can resume its watch."""
-RING_MIN_EVENTS = 100
+RING_MIN_EVENTS, RING_MIN_BYTES = 100, 1 << 20
+"""Older changes are kept while the history of their kind is within both of these."""
 RING_MAX_EVENTS = 50_000
 UNPACKED_EVENTS = 100
 """The number of newest changes that are not compressed, because a watch that follows a list usually needs them."""
 PACKED_TOGETHER = 32
+HISTORY_BYTES = 256 << 20
+"""The limit for the histories of all kinds together."""
+_CHANGE_BYTES = 900
+"""A change and its entry, without the object."""
+
+_change_numbers = itertools.count(1)
 
 
 class UnreadableValue(NamedTuple):
@@ -37,7 +45,7 @@ class UnreadableValue(NamedTuple):
 class Change:
     """One change to one object. `frames` caches its encodings for all watchers."""
 
-    __slots__ = ("entry", "frames", "old", "revision", "time", "type")
+    __slots__ = ("entry", "frames", "old", "revision", "size", "time", "type")
 
     def __init__(self, kind: str, entry: Entry, old: Entry | None) -> None:
         self.type = kind
@@ -47,6 +55,12 @@ class Change:
         self.revision = entry.revision
         self.time = time.monotonic()
         self.frames: dict[Any, bytes] = {}
+        self.size = self.measure()
+
+    def measure(self) -> int:
+        """Return the bytes that only the history needs. An object counts for the change that replaces it."""
+        replaced = 0 if self.old is None else self.old.size
+        return _CHANGE_BYTES + replaced + (self.entry.size if self.type == DELETED else 0)
 
 
 class TooOldError(Exception):
@@ -64,15 +78,32 @@ def cache_key(namespace: str, name: str) -> str:
     return f"{namespace}/{name}" if namespace else name
 
 
+class HistoryBudget:
+    """Limits the histories of several caches. The largest is shortened first, so a kind cannot displace the others."""
+
+    def __init__(self, limit: int = HISTORY_BYTES) -> None:
+        self.limit = limit
+        self.used = 0
+        self.caches: WeakSet[WatchCache] = WeakSet()
+
+    def make_room(self) -> None:
+        while self.used > self.limit:
+            largest = max(self.caches, key=lambda cache: cache.history_bytes)
+            largest.shorten_history(largest.history_bytes - self.limit // 64)
+
+
 class WatchCache:
     """All objects under one storage prefix. Iteration is in key order, as in etcd."""
 
-    def __init__(self, location: str) -> None:
+    def __init__(self, location: str, budget: HistoryBudget | None = None) -> None:
+        self._budget = budget or HistoryBudget()
+        self._budget.caches.add(self)
+        self.history_bytes = 0
         self.place = location
         self.version = 0
         """The revision of the last change to any object in this cache."""
         self.changes = 0
-        """The number of changes so far. Unlike `version`, it distinguishes changes within one revision."""
+        """A number that rises with each change. Unlike `version`, it never repeats, even after a restore."""
         self.unreadable: dict[str, UnreadableValue] = {}
         """The objects that exist but cannot be read. Usually empty."""
         self._entries: dict[str, Entry] = {}
@@ -195,33 +226,56 @@ class WatchCache:
         self._reset(revision)
 
     def _reset(self, revision: int) -> None:
+        self._charge(-self.history_bytes)
         self._ring.clear()
         self._unpacked.clear()
         self._origins.clear()
-        self.changes += 1
+        self.changes = next(_change_numbers)
         self._complete_since = revision
         self.version = revision
         self.end_watches()
 
     def _announce(self, change: Change) -> None:
         self.version = change.revision
-        self.changes += 1
-        ring = self._ring
-        ring.append(change)
+        self.changes = next(_change_numbers)
+        self._ring.append(change)
+        self._charge(change.size)
         self._unpacked.append(change)
         if len(self._unpacked) >= UNPACKED_EVENTS + PACKED_TOGETHER:
             self._pack([self._unpacked.popleft() for _ in range(PACKED_TOGETHER)])
-        while len(ring) > RING_MIN_EVENTS and (
-            len(ring) > RING_MAX_EVENTS or change.time - ring[0].time > RING_MIN_SECONDS
-        ):
-            dropped = ring.popleft()
-            dropped.frames.clear()
-            self._origins.pop(dropped.entry, None)
-            if self._unpacked[0] is dropped:
-                self._unpacked.popleft()
-            self._complete_since = dropped.revision
+        self.expire_history(change.time)
+        if self._budget.used > self._budget.limit:
+            self._budget.make_room()
         for deliver in tuple(self._watchers.values()):
             deliver(change)
+        if change.old is not None:
+            change.old.drop_derived()
+
+    def expire_history(self, now: float) -> None:
+        """Discard the changes that are too many or too old. `now` is a `time.monotonic` value."""
+        ring = self._ring
+        while (len(ring) > RING_MIN_EVENTS or self.history_bytes > RING_MIN_BYTES) and (
+            len(ring) > RING_MAX_EVENTS or now - ring[0].time > RING_MIN_SECONDS
+        ):
+            self._drop_oldest()
+
+    def shorten_history(self, size: int) -> None:
+        """Discard the oldest changes until the rest take at most `size` bytes."""
+        while self._ring and self.history_bytes > size:
+            self._drop_oldest()
+
+    def _drop_oldest(self) -> None:
+        dropped = self._ring.popleft()
+        dropped.frames.clear()
+        self._charge(-dropped.size)
+        self._origins.pop(dropped.entry, None)
+        if self._unpacked[0] is dropped:
+            self._unpacked.popleft()
+        self._complete_since = dropped.revision
+
+    def _charge(self, size: int) -> None:
+        self.history_bytes += size
+        self._budget.used += size
 
     def _pack(self, changes: list[Change]) -> None:
         """Compress the objects that these changes replaced or deleted, wherever the ring refers to them."""
@@ -242,3 +296,5 @@ class WatchCache:
                 change.old = packed.get(change.old, change.old)
                 if origin is not None:
                     origin.entry = change.old
+            before, change.size = change.size, change.measure()
+            self._charge(change.size - before)

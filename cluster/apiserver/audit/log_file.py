@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.apiserver.limits import share
+from cluster.apiserver.limits.share import WHOLE, Share
 
 log = logging.getLogger(__name__)
 
@@ -42,7 +42,8 @@ class LogSettings:
 
 
 class LogFile:
-    def __init__(self, settings: LogSettings) -> None:
+    def __init__(self, settings: LogSettings, share: Share = WHOLE) -> None:
+        self._shared = share.processes > 1
         self._settings = settings
         self._path = Path(settings.path)
         self._limit = settings.max_size * _MEGABYTE or _DEFAULT_SIZE
@@ -60,7 +61,7 @@ class LogFile:
     def _write(self, events: Sequence[bytes]) -> None:
         data = b"\n".join(events) + b"\n"
         if self._settings.path == "-":
-            _write_to_standard_output(data)
+            _write_to_standard_output(data, shared=self._shared)
             return
         # The file is opened for each batch, so it is recreated after being moved or deleted.
         if self._append(data, self._limit):
@@ -90,7 +91,7 @@ class LogFile:
 
     def _open_current(self) -> int:
         """Open the file. A worker holds a shared lock on it, which delays its compression after a rotation."""
-        if share.processes() == 1:
+        if not self._shared:
             return self._open()
         while True:
             descriptor = self._open()
@@ -104,7 +105,7 @@ class LogFile:
     @contextlib.contextmanager
     def _turn_to_rotate(self) -> Iterator[bool]:
         """Yield whether this process may rotate the file. It never waits, because another worker can be stalled."""
-        if share.processes() == 1:
+        if not self._shared:
             yield True
             return
         directory = os.open(self._path.parent, os.O_RDONLY | os.O_CLOEXEC)
@@ -124,7 +125,7 @@ class LogFile:
         old = self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
         self._path.rename(old)
         if self._settings.compress:
-            _compress(old)
+            _compress(old, shared=self._shared)
         self._remove_old(now)
 
     def _remove_old(self, now: dt.datetime) -> None:
@@ -146,8 +147,7 @@ class LogFile:
             return None
 
 
-def _write_to_standard_output(data: bytes) -> None:
-    shared = share.processes() > 1
+def _write_to_standard_output(data: bytes, *, shared: bool) -> None:
     if shared:
         fcntl.lockf(sys.stdout, fcntl.LOCK_EX)  # a large write to a pipe is not atomic
     try:
@@ -172,11 +172,11 @@ def _write_all(descriptor: int, data: bytes) -> None:
         raise
 
 
-def _compress(part: Path) -> None:
+def _compress(part: Path, *, shared: bool) -> None:
     packed = part.with_name(part.name + ".gz")
     descriptor = os.open(packed, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with part.open("rb") as source, os.fdopen(descriptor, "wb") as target, gzip.GzipFile("", "wb", 6, target) as zipped:
-        if share.processes() > 1:
+        if shared:
             # Wait for the writes that began before the rotation. Later ones notice it and use the new file.
             fcntl.flock(source, fcntl.LOCK_EX)
             fcntl.flock(source, fcntl.LOCK_UN)

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 import orjson
 
-from cluster.apiserver.limits import share
+from cluster.apiserver.limits.share import WHOLE, Share
 from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
@@ -48,7 +48,8 @@ class QueueSettings:
 class AuditQueue:
     """Buffers audit events. Requests call `put`, a task calls `run`, and shutdown calls `drain`."""
 
-    def __init__(self, name: str, settings: QueueSettings, deliver: Deliver) -> None:
+    def __init__(self, name: str, settings: QueueSettings, deliver: Deliver, share: Share = WHOLE) -> None:
+        self._share = share
         self._name = name
         self._settings = settings
         self._deliver = deliver
@@ -113,10 +114,12 @@ class AuditQueue:
 
     async def _until_allowed(self) -> None:
         """Wait for the rate limiter, a token bucket with one token per batch."""
-        rate = self._settings.throttle_qps / share.processes()
+        rate = self._settings.throttle_qps / self._share.processes
         while rate:
             now = time.monotonic()
-            self._tokens = min(share.of(self._settings.throttle_burst), self._tokens + (now - self._refilled) * rate)
+            self._tokens = min(
+                self._share.of(self._settings.throttle_burst), self._tokens + (now - self._refilled) * rate
+            )
             self._refilled = now
             if self._tokens >= 1:
                 self._tokens -= 1

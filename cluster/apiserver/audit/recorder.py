@@ -24,6 +24,7 @@ from cluster.apiserver.audit.policy import AuditConfig, Level, Stage
 from cluster.apiserver.audit.queue import AuditQueue
 from cluster.apiserver.audit.trail import HEADER, KEY, Origin, Trail, trail_of
 from cluster.apiserver.authentication.impersonation import Impersonation
+from cluster.apiserver.limits.share import Share
 from cluster.apiserver.requests import Attributes, Decision, UserInfo
 from cluster.apiserver.webhooks.kubeconfig import KubeconfigWebhook, load_config
 from cluster.machinery.decode import BODY_LIMIT
@@ -35,6 +36,8 @@ _ATTRIBUTES = web.RequestKey("asked", Attributes)
 DRAIN_SECONDS = 3.0
 """Seconds allowed for delivering the remaining events at shutdown."""
 Handle = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+DelayDrain = Callable[[], Callable[[], None]]
+"""Makes a shutdown wait until its result is called."""
 
 
 class AuditedRequest(web.BaseRequest):
@@ -61,7 +64,10 @@ class Recorder:
         """Save the request's attributes before authentication, so that a failed authentication can be audited."""
         request[_ATTRIBUTES] = attributes
 
-    def __init__(self, rules: policy.Policy, queues: list[AuditQueue], hook: webhook.AuditWebhook | None) -> None:
+    def __init__(
+        self, rules: policy.Policy, queues: list[AuditQueue], hook: webhook.AuditWebhook | None, delay_drain: DelayDrain
+    ) -> None:
+        self._delay_drain = delay_drain
         self.policy = rules
         self._queues = queues
         self._hook = hook
@@ -185,8 +191,14 @@ class Recorder:
         for queue in self._queues:
             done = queue.put(event)
             if done is not None:
+                self._hold_shutdown(done)
                 waiting.append((queue, done))
         return waiting
+
+    def _hold_shutdown(self, done: asyncio.Future[bool]) -> None:
+        """A request has no slot while it waits for a blocking backend, but it must get its response."""
+        release = self._delay_drain()
+        done.add_done_callback(lambda _: done.get_loop().call_soon(release))  # after the request has continued
 
     def _unauthenticated(self, request: web.BaseRequest) -> Trail | None:
         attributes = request.get(_ATTRIBUTES)
@@ -222,7 +234,7 @@ def _attempted(request: web.BaseRequest) -> str:
     )
 
 
-def build(options: AuditOptions) -> Recorder | None:
+def build(options: AuditOptions, delay_drain: DelayDrain, share: Share) -> Recorder | None:
     """Return a recorder, or None without a policy or backend. Raises OSError or ValueError for unusable files."""
     if not options.policy_file:
         if options.log.path or options.webhook_config_file:
@@ -231,11 +243,11 @@ def build(options: AuditOptions) -> Recorder | None:
     rules = policy.load(Path(options.policy_file).read_bytes(), options.policy_file)
     queues, hook = [], None
     if options.log.path:
-        file = LogFile(options.log)
+        file = LogFile(options.log, share)
         file.check()
-        queues.append(AuditQueue("log", options.log_queue, file.deliver))
+        queues.append(AuditQueue("log", options.log_queue, file.deliver, share))
     if options.webhook_config_file:
         client = KubeconfigWebhook(load_config(options.webhook_config_file))
         hook = webhook.AuditWebhook(client, initial_backoff=options.webhook_initial_backoff)
-        queues.append(AuditQueue("webhook", options.webhook_queue, hook.deliver))
-    return Recorder(rules, queues, hook) if queues else None
+        queues.append(AuditQueue("webhook", options.webhook_queue, hook.deliver, share))
+    return Recorder(rules, queues, hook, delay_drain) if queues else None

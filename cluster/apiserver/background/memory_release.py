@@ -3,7 +3,7 @@
 import asyncio
 import ctypes
 import gc
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 FIRST, INTERVAL = 5.0, 60.0
 """Seconds until the first run, and between runs."""
@@ -17,15 +17,16 @@ def use_one_heap() -> None:
         configure(_M_ARENA_MAX, 1)
 
 
-async def run(sweep: Callable[[], None]) -> None:
-    """Release memory until cancelled. `sweep` evicts unused cache entries."""
+async def run(sweeps: Sequence[Callable[[], None]]) -> None:
+    """Release memory until cancelled. The `sweeps` evict unused cache entries."""
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     await asyncio.sleep(FIRST)
     # Objects created at startup are permanent, so exclude them from garbage collection.
     gc.collect()
     gc.freeze()
     while True:
-        sweep()
+        for sweep in sweeps:
+            sweep()
         if trim is not None:  # not every C library has malloc_trim
             trim(0)
         await asyncio.sleep(INTERVAL)

@@ -16,6 +16,7 @@ from cluster.apiserver.custom_resources.serving import CustomResources
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.flow_control.conditions import FlowSchemaConditions
 from cluster.apiserver.flow_control.controller import FlowControl
+from cluster.apiserver.non_resource.metrics import RequestMetrics
 from cluster.apiserver.profile import Profile, Views
 from cluster.apiserver.reads.list import Lister
 from cluster.apiserver.registry import service_repair
@@ -59,6 +60,7 @@ class BackgroundTasks:
     audit: "Recorder | None"
     files: FileChanges
     views: Views | None
+    metrics: RequestMetrics
     first: bool
     """False in all worker processes but one, which runs the jobs that a server needs only once."""
     booted: asyncio.Event = field(default_factory=asyncio.Event)
@@ -76,7 +78,7 @@ class BackgroundTasks:
             "aggregator": self.aggregator.run(),
             "compaction": compaction.run(self.backend, self.options.etcd_compaction_interval, self._on_compaction),
             "file-changes": self.files.run(),
-            "memory": memory_release.run(self.lister.bodies.sweep),
+            "memory": memory_release.run([self.lister.bodies.sweep, self.cache.sweep, self.metrics.sweep]),
             "etcd-certificate": self._renew_etcd_channels(),
             "authorities": self._publish_authorities(),
         }

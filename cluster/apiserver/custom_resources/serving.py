@@ -169,6 +169,7 @@ class CustomResources:
         self._withdraw(name)
         self._resources = self._openapi = None
         if definition is None:
+            self._release(name)
             return
         try:
             self._serve(name, state, definition)
@@ -219,6 +220,12 @@ class CustomResources:
             schemas().remove_custom(resource.api_version, resource.kind)
             if kind is not None:
                 kind.cache.end_watches()
+
+    def _release(self, name: str) -> None:
+        plural, _, group = name.partition(".")
+        place = f"{group}/{plural}"
+        if all(kind.place != place for kind in self._registry.kinds):
+            self._cache.release(place)
 
     # CRD status and finalization.
 

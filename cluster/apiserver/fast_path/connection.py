@@ -24,6 +24,8 @@ from cluster.apiserver.fast_path.heads import Boundary, split, split_write
 from cluster.apiserver.fast_path.reads import FastReads, ReadRequest
 from cluster.apiserver.fast_path.response_heads import CHUNK_SIZE, ResponseHead, chunks
 from cluster.apiserver.fast_path.writes import BODY_LIMIT, FastWrites, WriteRequest
+from cluster.apiserver.limits import library_caches
+from cluster.apiserver.limits.share import WHOLE, Share
 from cluster.apiserver.limits.unauthenticated import UnauthenticatedConnections
 from cluster.apiserver.requests import ANONYMOUS, UserInfo
 
@@ -360,6 +362,8 @@ class Connection(RequestHandler):
         before = self._request_count
         self._boundary.passed(data)
         super().data_received(data)
+        if self._request_count != before:
+            library_caches.forget_if_long(message for message, _ in self._messages)
         complete = self._request_count != before or self._handler_is_busy()
         self._head_bytes = 0 if complete else self._head_bytes + len(data)
         if complete:
@@ -398,12 +402,14 @@ class Connection(RequestHandler):
 class Listener(web.Server):
     """Creates a Connection for each client."""
 
-    def __init__(self, handler: Any, reads: FastReads | None, writes: FastWrites | None, **options: Any) -> None:
+    def __init__(
+        self, handler: Any, reads: FastReads | None, writes: FastWrites | None, share: Share = WHOLE, **options: Any
+    ) -> None:
         """If `reads` and `writes` are None, every request goes to the handler."""
         super().__init__(handler, **options)
         self._reads = reads
         self._writes = writes
-        self._unauthenticated = UnauthenticatedConnections()
+        self._unauthenticated = UnauthenticatedConnections(share)
 
     def __call__(self) -> RequestHandler:
         return Connection(self, self._reads, self._writes, self._unauthenticated, loop=self._loop, **self._kwargs)

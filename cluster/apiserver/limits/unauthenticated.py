@@ -7,7 +7,7 @@ from one address does not lock out the others.
 
 from typing import Protocol
 
-from cluster.apiserver.limits import share
+from cluster.apiserver.limits.share import WHOLE, Share
 
 CONNECTION_LIMIT = 2048
 HEAD_BYTES_LIMIT = 16 << 20
@@ -19,14 +19,15 @@ class Closable(Protocol):
 
 
 class UnauthenticatedConnections:
-    def __init__(self) -> None:
+    def __init__(self, share: Share = WHOLE) -> None:
+        self._share = share
         self._sources: dict[Closable, str] = {}
         self._by_source: dict[str, dict[Closable, int]] = {}
         """The connections of each address, oldest first, with the size of their incomplete heads."""
         self._bytes = 0
 
     def add(self, connection: Closable, source: str) -> None:
-        if len(self._sources) >= share.of(CONNECTION_LIMIT):
+        if len(self._sources) >= self._share.of(CONNECTION_LIMIT):
             most: dict[Closable, int] = max(self._by_source.values(), key=len)
             self._close(next(iter(most)))
         self._sources[connection] = source
@@ -40,7 +41,7 @@ class UnauthenticatedConnections:
         sizes = self._by_source[source]
         self._bytes += size - sizes[connection]
         sizes[connection] = size
-        while self._bytes > max(share.of(HEAD_BYTES_LIMIT), HEAD_BYTES_LIMIT // 8):
+        while self._bytes > max(self._share.of(HEAD_BYTES_LIMIT), HEAD_BYTES_LIMIT // 8):
             largest = max(self._by_source.values(), key=lambda heads: sum(heads.values()))
             self._close(max(largest, key=largest.__getitem__))
 

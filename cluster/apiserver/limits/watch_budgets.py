@@ -5,7 +5,7 @@ import logging
 from collections.abc import Iterator
 from typing import Protocol
 
-from cluster.apiserver.limits import share
+from cluster.apiserver.limits.share import WHOLE, Share
 from cluster.apiserver.limits.tenants import tenant_of
 from cluster.apiserver.requests import UserInfo
 from cluster.machinery.status_errors import TooManyRequests
@@ -31,7 +31,7 @@ class Buffered(Protocol):
 class WatchBudget:
     """The watches of one tenant."""
 
-    def __init__(self, tenant: str) -> None:
+    def __init__(self, tenant: str, share: Share = WHOLE) -> None:
         self._tenant = tenant
         self.watches = 0
         self._unsent: dict[Buffered, int] = {}
@@ -62,17 +62,18 @@ class WatchBudget:
 
 
 class WatchBudgets:
-    def __init__(self) -> None:
+    def __init__(self, share: Share = WHOLE) -> None:
+        self._share = share
         self._budgets: dict[str, WatchBudget] = {}
 
     @contextlib.contextmanager
     def watching(self, user: UserInfo) -> Iterator[WatchBudget]:
         """Count a watch while the block runs. Raises TooManyRequests."""
         tenant = tenant_of(user)
-        budget = self._budgets.setdefault(tenant, WatchBudget(tenant))
+        budget = self._budgets.setdefault(tenant, WatchBudget(tenant, self._share))
         # The garbage collector and the quota controller watch every kind.
         exempt = "system:masters" in user.groups or user.name == _CONTROLLER_MANAGER
-        if budget.watches >= share.of(WATCH_LIMIT) and not exempt:
+        if budget.watches >= self._share.of(WATCH_LIMIT) and not exempt:
             raise TooManyRequests(f"too many open watches for {tenant}: limit is {WATCH_LIMIT}", retry_after=10)
         budget.watches += 1
         try:

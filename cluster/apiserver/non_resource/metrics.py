@@ -4,9 +4,12 @@ import asyncio
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
+from http import HTTPStatus
 
 from cluster import prometheus_text
+from cluster.api.resources import Resource, by_path
 from cluster.apiserver.router import Route
+from cluster.machinery.memo import KIB, MIB, Memo, metric_lines, size_of
 
 _BUCKETS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
 _FEW_BUCKETS = frozenset({0.1, 1.0, 5.0, 30.0})
@@ -14,30 +17,42 @@ _FEW_BUCKETS = frozenset({0.1, 1.0, 5.0, 30.0})
 Labels = tuple[str, str, str, str, str, str]
 _VERBS = {"create": "POST", "update": "PUT"}
 """The verbs that upstream labels with the HTTP method."""
+_KNOWN_VERBS = frozenset(
+    {"GET", "LIST", "WATCH", "POST", "PUT", "PATCH", "DELETE", "DELETECOLLECTION", "HEAD", "OPTIONS", "CONNECT"}
+)
+_SERIES_BYTES = 1500
+
+FindResource = Callable[[str, str, str], Resource | None]
+"""Returns the resource that is served under a group, version and plural."""
 
 
-class Durations:
-    """A histogram."""
+class _Series:
+    """The responses of one verb on one resource."""
 
-    __slots__ = ("buckets", "sum")
+    __slots__ = ("buckets", "of_served_kind", "sum", "totals")
 
-    def __init__(self) -> None:
+    def __init__(self, *, of_served_kind: bool) -> None:
+        self.of_served_kind = of_served_kind
+        self.totals: dict[int, int] = defaultdict(int)
+        """By status code."""
         self.buckets = [0] * (len(_BUCKETS) + 1)
         self.sum = 0.0
 
-    def add(self, seconds: float) -> None:
-        self.buckets[bisect_left(_BUCKETS, seconds)] += 1
-        self.sum += seconds
+    def add(self, status: int, seconds: float | None) -> None:
+        self.totals[status] += 1
+        if seconds is not None:
+            self.buckets[bisect_left(_BUCKETS, seconds)] += 1
+            self.sum += seconds
 
 
 class RequestMetrics:
     """Counts requests and their durations. Watches are counted and not timed."""
 
-    def __init__(self, gauges: Mapping[str, float] | None = None) -> None:
+    def __init__(self, gauges: Mapping[str, float] | None = None, find_resource: FindResource = by_path) -> None:
         """`gauges` holds additional gauges by name and labels. It is read on every scrape."""
         self._more = {} if gauges is None else gauges
-        self._totals: dict[tuple[Labels, int], int] = defaultdict(int)
-        self._durations: dict[Labels, Durations] = {}
+        self._find_resource = find_resource
+        self._series: Memo[Labels, _Series] = Memo("request_metrics", 16 * MIB, entry_limit=4 * KIB)
         self.gauges: dict[str, float] = {}
         self.others: list[Callable[[], list[str]]] = []
         """Callbacks that return the metric lines of other components."""
@@ -48,34 +63,42 @@ class RequestMetrics:
 
     def count(self, found: Route, status: int, seconds: float) -> None:
         labels = _labels(found)
-        self._totals[labels, status] += 1
-        if found.verb != "watch":
-            self.durations(labels).add(seconds)
-
-    def durations(self, labels: Labels) -> "Durations":
-        known = self._durations.get(labels)
-        if known is None:
-            known = self._durations[labels] = Durations()
-        return known
+        series = self._series.get(labels) or self._new_series(labels, status)
+        series.add(status, None if found.verb == "watch" else seconds)
 
     def counter(self, found: Route, status: int) -> Callable[[float], None]:
-        """Return a faster form of `count` for one route and status, which looks up the series only once."""
-        labels = _labels(found)
-        key, totals, add = (labels, status), self._totals, self.durations(labels).add
+        """Return a faster form of `count` for one route and status, which computes the labels only once."""
+        labels, get = _labels(found), self._series.get
+        return lambda seconds: (get(labels) or self._new_series(labels, status)).add(status, seconds)
 
-        def count(seconds: float) -> None:
-            totals[key] += 1
-            add(seconds)
+    def _new_series(self, labels: Labels, status: int) -> _Series:
+        """Any client can name any resource, so a failed request is labelled only with what is known to be served."""
+        verb, group, version, plural, subresource, scope = labels
+        resource = self._find_resource(group, version, plural)
+        if status >= HTTPStatus.BAD_REQUEST:
+            if resource is None:
+                labels = verb, "", "", "", "", ""
+            elif resource.subresource(subresource) is None:
+                labels = verb, group, version, plural, "", scope
+        return self._series.get(labels) or self._series.put(
+            labels, _Series(of_served_kind=resource is not None), _SERIES_BYTES + size_of(labels)
+        )
 
-        return count
+    def sweep(self) -> None:
+        """Drop the series of custom resources that are no longer served."""
+        for labels, series in self._series.entries():
+            if series.of_served_kind and self._find_resource(*labels[1:4]) is None:
+                self._series.pop(labels)
 
     def render(self) -> str:
         import psutil  # imported lazily to keep startup fast
 
+        all_series = self._series.entries()
         name = "apiserver_request_total"
         totals = [
             prometheus_text.sample(name, {**_label_dict(labels), "code": str(status)}, total)
-            for (labels, status), total in self._totals.items()
+            for labels, series in all_series
+            for status, total in series.totals.items()
         ]
         lines = prometheus_text.family(name, "counter", totals)
         # Service level objectives are based on the second histogram.
@@ -84,7 +107,7 @@ class RequestMetrics:
             ("apiserver_request_sli_duration_seconds", None),
         ):
             lines += prometheus_text.family(name, "histogram", ())
-            for labels, durations in self._durations.items():
+            for labels, durations in (entry for entry in all_series if any(entry[1].buckets)):
                 lines += prometheus_text.histogram(
                     name, _label_dict(labels), _BUCKETS, durations.buckets, durations.sum, only
                 )
@@ -102,7 +125,7 @@ class RequestMetrics:
             "process_open_fds": process.num_fds(),
             "go_goroutines": len(asyncio.all_tasks()),
         }
-        lines += [*_families(counters, "counter"), *_families(gauges, "gauge")]
+        lines += [*_families(counters, "counter"), *_families(gauges, "gauge"), *metric_lines()]
         for source in (*self.others, *self.lines):
             lines += source()
         return prometheus_text.page(lines)
@@ -123,7 +146,14 @@ def _labels(found: Route) -> Labels:
         one = found.name or found.verb == "create"
         scope = "resource" if one else "namespace" if found.namespace else "cluster"
     verb = _VERBS.get(found.verb, found.verb.upper())
-    return verb, found.group, found.version, found.resource, found.subresource, scope
+    return (
+        verb if verb in _KNOWN_VERBS else "other",
+        found.group,
+        found.version,
+        found.resource,
+        found.subresource,
+        scope,
+    )
 
 
 def _label_dict(labels: Labels) -> dict[str, str]:

@@ -15,6 +15,7 @@ import orjson
 from aiohttp import web
 
 from cluster.api import protobuf_encoding
+from cluster.apiserver.limits.share import WHOLE, Share
 from cluster.apiserver.limits.watch_budgets import WatchBudget, WatchBudgets
 from cluster.apiserver.negotiation import OBJECT, TABLE, View
 from cluster.apiserver.reads import representations
@@ -223,7 +224,13 @@ class WatchStream:
 class Watcher:
     """Serves watches from the cache."""
 
-    def __init__(self, cache: Cacher, lister: Lister, converting: "Callable[..., WatchStream] | None" = None) -> None:
+    def __init__(
+        self,
+        cache: Cacher,
+        lister: Lister,
+        converting: "Callable[..., WatchStream] | None" = None,
+        share: Share = WHOLE,
+    ) -> None:
         """`converting` creates the streams for kinds that need webhook conversion."""
         self._cache = cache
         self._converting = converting or WatchStream
@@ -231,7 +238,7 @@ class Watcher:
         self._streams: set[WatchStream] = set()
         self._ending = False
         self._batcher = WatchBatcher()
-        self._budgets = WatchBudgets()
+        self._budgets = WatchBudgets(share)
 
     @property
     def watching(self) -> int:

@@ -11,6 +11,7 @@ from typing import Any
 from aiohttp import web
 
 from cluster.apiserver.handshakes import Handshakes
+from cluster.apiserver.limits.share import Share
 from cluster.apiserver.worker_processes.channel import Channel
 
 log = logging.getLogger(__name__)
@@ -34,6 +35,7 @@ class Assignment:
 class Worker:
     def __init__(self, assignment: Assignment) -> None:
         self.index, self.port = assignment.index, assignment.port
+        self.share = Share(assignment.index, assignment.count)
         self._assignment = assignment
         self._loop = asyncio.get_running_loop()
         self.started = asyncio.Event()

@@ -26,12 +26,21 @@ class Sharer:
 
     def share(self, obj: Object, previous: Object | None) -> None:
         """Replace parts of `obj`, which nothing else may refer to yet, with equal parts of earlier objects."""
-        owners = obj["metadata"].get("ownerReferences")
-        owner = owners[0].get("uid", "") if owners else ""
+        owner = _owner_of(obj)
         _share_fields(obj, previous or _NOTHING, self._last_by_owner.pop(owner, self._last))
         self._last = self._last_by_owner[owner] = obj
         if len(self._last_by_owner) > _KEPT_MODELS:
             del self._last_by_owner[next(iter(self._last_by_owner))]
+
+    def forget(self, obj: Object) -> None:
+        """Stop using a deleted object as a model, so that the models take no memory besides the informer's objects."""
+        if self._last_by_owner.get(owner := _owner_of(obj)) is obj:
+            del self._last_by_owner[owner]
+
+
+def _owner_of(obj: Object) -> str:
+    owners = obj["metadata"].get("ownerReferences")
+    return str(owners[0].get("uid", "")) if owners else ""
 
 
 def _share_fields(fields: Object, first: Object, second: Object) -> None:

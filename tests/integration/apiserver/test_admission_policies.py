@@ -58,7 +58,6 @@ async def install(api: "Api", *objects: dict[str, Any]) -> None:
         )
         status, body = await api.call("POST", f"{GROUP}/{plural}", obj)
         assert status == 201, body
-    await api.server.cache.catch_up()  # a create returns as soon as etcd has the object
 
 
 def config_map(name: str, **data: str) -> dict[str, Any]:

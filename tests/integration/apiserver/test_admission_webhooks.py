@@ -72,7 +72,6 @@ class Configured:
         status, made = await self._api.call("POST", path, body)
         assert status == 201, made
         self._paths.append(f"{path}/{name}")
-        await self._api.server.cache.catch_up()
 
     async def remove_all(self) -> None:
         for path in self._paths:

@@ -144,7 +144,6 @@ async def let(api: Api, user: str, name: str, rules: list[dict[str, Any]]) -> No
         "roleRef": {"kind": "ClusterRole", "name": name, "apiGroup": "rbac.authorization.k8s.io"},
     }
     assert (await api.call("POST", f"{base}/clusterrolebindings", binding))[0] == 201
-    await api.server.cache.catch_up()
 
 
 async def test_unauthorized_requests_are_not_proxied(ready: Extended) -> None:

@@ -99,7 +99,6 @@ async def test_changed_authorizer_chain_is_reloaded(etcd_url: str, tmp_path: Pat
         }  # fmt: skip
         path = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
         assert (await api.call("POST", path, binding))[0] == 201
-        await api.server.cache.catch_up()
         for _ in range(3):
             assert (await get(api, "/api/v1/services"))[0] == 200
         hook.answer = lambda asked: {**asked, "status": {"denied": True}}

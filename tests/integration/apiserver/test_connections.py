@@ -227,7 +227,6 @@ async def test_fast_path_accepts_service_account_token_until_the_account_is_dele
         assert [(await client.ask(accounts, token=token)).status for _ in range(3)] == [200] * 3
         assert len(fast_path_calls) == 2
         assert (await client.ask(f"{accounts}/cached", method="DELETE")).status == 200
-        await server.cache.catch_up()
         assert (await client.ask(accounts, token=token)).status == 401
 
 

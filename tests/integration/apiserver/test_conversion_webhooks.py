@@ -342,7 +342,6 @@ async def test_admission_webhooks_receive_custom_resources_in_the_rule_version(a
     }  # fmt: skip
     path = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
     assert (await api.call("POST", path, configuration))[0] == 201
-    await api.server.cache.catch_up()
     status, made = await api.call("POST", base(group, "v2"), gate(group, "a", "v2", host="web", port="8"))
     assert (status, made["apiVersion"], made["spec"]) == (201, f"{group}/v2", {"host": "web", "port": "80"})
     [asked] = hook.asked("/move")

@@ -136,7 +136,6 @@ async def test_changed_schema_applies_to_stored_objects(api: "Api") -> None:
     made["spec"]["versions"][0]["schema"] = schema(properties=properties)
     status, changed = await api.call("PUT", f"{CRDS}/ships.{group}", made)
     assert status == 200, changed
-    await api.server.cache.catch_up()
     _, found = await api.call("GET", f"{base}/a")
     assert found["spec"] == {"flag": "red", "sails": 7}
     _, listed = await api.call("GET", base)

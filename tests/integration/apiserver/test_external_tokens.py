@@ -295,9 +295,8 @@ async def test_service_account_keys_are_published(etcd_url: str, tmp_path: Path)
         claims = jwt.decode(token, jwt.PyJWK(keys[0]), audience=name)
         assert claims["sub"] == "system:serviceaccount:published:default"
         assert await authenticated_name(api, token) == "system:serviceaccount:published:default"
-        # Deleting the service account invalidates its tokens as soon as the watch cache has the deletion.
+        # Deleting the service account invalidates its tokens.
         assert (await api.call("DELETE", f"{core}/serviceaccounts/default"))[0] == 200
-        await api.server.cache.catch_up()
         assert await authenticated_name(api, token) == "401"
 
 

@@ -46,7 +46,6 @@ async def grant(api, namespace, name, subject, **restriction):
     assert (await api.call("POST", f"{base}/roles", {"metadata": metadata, "rules": [rule]}))[0] == 201
     binding = {"metadata": metadata, "roleRef": {"kind": "Role", "name": name}, "subjects": [subject]}
     assert (await api.call("POST", f"{base}/rolebindings", binding))[0] == 201
-    await api.server.cache.catch_up()
 
 
 async def send(client, method, path, token, body=None, *headers):

@@ -96,7 +96,6 @@ async def test_get_permission_on_exec_does_not_allow_exec_over_websocket(api: "A
     binding = {**role, "kind": "RoleBinding", "subjects": [subject], "roleRef": reference}
     del binding["rules"]
     assert (await api.call("POST", f"{base}/rolebindings", binding))[0] == 201
-    await api.server.cache.catch_up()
     as_reader = {"Impersonate-User": "reader"}
 
     code, rejection = await api.call("GET", f"{pod}/exec?command=id&stdout=true", **as_reader)

@@ -7,7 +7,7 @@ import pytest
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags import options
 from cluster.apiserver.flags.upstream_defaults import with_upstream_defaults
-from cluster.apiserver.limits import share
+from cluster.apiserver.limits.share import Share
 from cluster.apiserver.worker_processes import count
 
 GIB = 1 << 30
@@ -76,9 +76,4 @@ def test_a_server_inside_another_program_has_no_workers() -> None:
 
 @pytest.mark.parametrize(("total", "parts"), [(10, [4, 3, 3]), (2, [1, 1, 1]), (0, [0, 0, 0])])
 def test_shares_add_up_to_the_limit(total: int, parts: list[int]) -> None:
-    try:
-        for index, part in enumerate(parts):
-            share.assign(index, len(parts))
-            assert share.of(total) == part
-    finally:
-        share.assign(0, 1)
+    assert [Share(index, len(parts)).of(total) for index in range(len(parts))] == parts
