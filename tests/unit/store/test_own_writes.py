@@ -75,13 +75,13 @@ def test_other_writers_event_does_not_match() -> None:
 
 
 def test_writes_without_events_do_not_accumulate() -> None:
-    writes = OwnWrites()
+    writes, value = OwnWrites(), bytes(10_000)
     for number in range(5000):
         obj = thing(name=str(number))
-        write = writes.begin(b"/%d" % number, obj, b"", b"")
+        write = writes.begin(b"/%d" % number, obj, value, value)
         writes.answered(b"/%d" % number, write)
 
-    assert len(writes) <= 2000
+    assert 0 < len(writes) <= 1000
     last = writes.begin(KEY, thing(), b"", b"")
     writes.forget(KEY, last)
     writes.clear()
