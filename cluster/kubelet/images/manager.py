@@ -123,11 +123,11 @@ class ImagePuller:
     async def _may_use(self, reference: str, image: Image, credentials: _Credentials) -> bool:
         """Return whether the pod may use an image on the node without a pull that verifies its credentials."""
         pulled, repository = self._records.find(image), repository_of(reference)
-        if self._policy.exempts(reference, preloaded=pulled is None or repository in pulled.preloaded):
+        preloaded = self._records.is_preloaded(image, repository)
+        if repository in pulled.public or self._policy.exempts(reference, preloaded=preloaded):
             return True
-        if pulled is None or repository not in pulled.sources:
-            return pulled is not None and repository in pulled.public
-        recorded = pulled.sources[repository]
+        if not (recorded := pulled.sources.get(repository)):
+            return False
         try:
             source = matching_source((login.source for login in await credentials.logins()), recorded)
         except PullSecretError:

@@ -40,16 +40,27 @@ class PullRecords:
         self._pulling, self._pulled = directory / "pulling", directory / "pulled"
         self._intents = _read_all(self._pulling, lambda content: str(content["previous_id"]), "")
         """Digest of a name -> the ID of the image that had the name before the pull."""
-        self._records = _read_all(self._pulled, _parse_record, PulledImage())
+        self._records: dict[str, PulledImage | None] = _read_all(self._pulled, _parse_record, None)
+        """Digest of an image ID -> its record, or None if the file cannot be read."""
+        self._unsaved: set[str] = set()
+        """The records whose write has failed or is in progress."""
         self._running: set[str] = set()
         self._recently_used: set[str] = set()
         """The intents and records that were used after `prune` asked for the runtime's images."""
         self._writing = asyncio.Lock()
 
-    def find(self, image: Image) -> PulledImage | None:
-        """Return the image's record, or None if it was preloaded."""
-        record = self._records.get(_digest(image.id))
-        return PulledImage() if record is None and self._names_being_pulled(image) else record
+    def find(self, image: Image) -> PulledImage:
+        """Return what is known about the image's pulls, including those that have not finished."""
+        record = self._records.get(_digest(image.id), PulledImage())
+        if record is None:
+            return PulledImage().with_unknown_pulls(_repositories(image))
+        return record.with_unknown_pulls(map(repository_of, self._names_being_pulled(image)))
+
+    def is_preloaded(self, image: Image, repository: str) -> bool:
+        """Return whether the image got this name without a pull. Its other names may have been pulled."""
+        record = self.find(image)
+        pulled_from = record.public | record.sources.keys()
+        return not pulled_from or repository in _repositories(image) - pulled_from
 
     @contextlib.asynccontextmanager
     async def pulling(self, reference: str, present: Image | None) -> AsyncIterator[None]:
@@ -74,9 +85,7 @@ class PullRecords:
 
     async def add(self, reference: str, image: Image, source: CredentialSource | None) -> None:
         """Record that these credentials give access to the image."""
-        repository = repository_of(reference)
-        record = self._records.get(_digest(image.id)) or self._first_record(image, repository)
-        await self._store(image, record.with_pull(repository, source))
+        await self._store(image, self.find(image).with_pull(repository_of(reference), source))
 
     async def prune(self, list_images: Callable[[], Awaitable[Sequence[Image]]]) -> None:
         """Remove the records of images that are gone, and turn the intents of interrupted pulls into records."""
@@ -90,7 +99,8 @@ class PullRecords:
             if key not in self._running and key not in self._recently_used:
                 await self._remove_intent(key)
         for key in self._records.keys() - {_digest(image.id) for image in images}:
-            if key not in self._recently_used and self._records.pop(key, None) is not None:
+            if key not in self._recently_used:
+                self._records.pop(key, None)
                 await self._remove(self._pulled, key)
 
     def _names_being_pulled(self, image: Image) -> list[str]:
@@ -106,27 +116,19 @@ class PullRecords:
             and (key in self._running or repository_of(name) in pulled_from)
         ]
 
-    def _first_record(self, image: Image, *pulled_from: str) -> PulledImage:
-        """Keep the image's other names usable, or pulling a private copy of a preloaded image would block it."""
-        pulled = {*pulled_from, *map(repository_of, self._names_being_pulled(image))}
-        return PulledImage(preloaded=frozenset(map(repository_of, (*image.tags, *image.digests))) - pulled)
-
     async def _record_interrupted_pull(self, image: Image) -> None:
         if self._names_being_pulled(image):
-            await self._store(image, self._records.get(_digest(image.id)) or self._first_record(image))
+            await self._store(image, self.find(image))
 
     async def _store(self, image: Image, record: PulledImage) -> None:
         key = _digest(image.id)
         self._recently_used.add(key)
-        if (before := self._records.get(key)) == record:
+        if self._records.get(key) == record and key not in self._unsaved:
             return
         self._records[key] = record
-        try:
-            await self._write(self._pulled, key, {"id": image.id, **_format_record(record)})
-        except OSError:
-            if before is None:  # the intent remains, and the next pull writes the record
-                self._records.pop(key, None)
-            raise
+        self._unsaved.add(key)
+        await self._write(self._pulled, key, {"id": image.id, **_format_record(record)})
+        self._unsaved.discard(key)
 
     async def _remove_intent(self, key: str) -> None:
         self._intents.pop(key, None)
@@ -146,6 +148,10 @@ def _digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
+def _repositories(image: Image) -> set[str]:
+    return set(map(repository_of, (*image.tags, *image.digests)))
+
+
 def _read_all(directory: Path, parse: Callable[[Content], Stored], unreadable: Stored) -> dict[str, Stored]:
     stored = {}
     for path in directory.glob("*.json"):
@@ -159,7 +165,7 @@ def _read_all(directory: Path, parse: Callable[[Content], Stored], unreadable: S
 
 def _format_record(record: PulledImage) -> Content:
     sources = {repository: list(map(asdict, sources)) for repository, sources in record.sources.items()}
-    return {"public": sorted(record.public), "sources": sources, "preloaded": sorted(record.preloaded)}
+    return {"public": sorted(record.public), "sources": sources}
 
 
 def _parse_record(content: Content) -> PulledImage:
@@ -167,4 +173,4 @@ def _parse_record(content: Content) -> PulledImage:
         repository: tuple(CredentialSource(**source) for source in sources)
         for repository, sources in content["sources"].items()
     }
-    return PulledImage(frozenset(content["public"]), sources, frozenset(content["preloaded"]))
+    return PulledImage(frozenset(content["public"]), sources)

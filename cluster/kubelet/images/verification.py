@@ -73,8 +73,11 @@ class PulledImage:
     public: frozenset[str] = frozenset()
     """Pulled without credentials, or with those of the node."""
     sources: Mapping[str, tuple[CredentialSource, ...]] = field(default_factory=dict)
-    preloaded: frozenset[str] = frozenset()
-    """The other repositories under which the node had the image before its first pull."""
+    """Empty for a repository after a pull whose credentials are unknown."""
+
+    def with_unknown_pulls(self, repositories: Iterable[str]) -> "PulledImage":
+        unknown = dict.fromkeys(set(repositories) - self.public, ())
+        return replace(self, sources={**unknown, **self.sources}) if unknown else self
 
     def with_pull(self, repository: str, source: CredentialSource | None) -> "PulledImage":
         """Return the record after a pull with these credentials. None stands for those that every Pod has."""

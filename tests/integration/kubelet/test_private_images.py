@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import subprocess
 import uuid
 
 import pytest
@@ -16,6 +17,7 @@ from tests.fakes.oci_images import BUSYBOX, busybox_image, image_archive
 from tests.fakes.private_registry import PASSWORD, USER, private_registry
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE
 from tests.integration.kubelet.node import is_running, running_node, state
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -161,6 +163,17 @@ async def test_private_copy_does_not_block_a_preloaded_image(images, registry):
 
     assert await images.use(SHELL_IMAGE, policy="Never") == "cached"
     assert await images.use(copy) == "ErrImagePull"
+
+
+async def test_image_that_is_imported_after_a_pull_is_preloaded_under_its_new_name(images, host, registry):
+    image = registry.push("team/app", unique_image())
+    assert await images.use(image, registry.secret()) == "pulled"
+    ctr = ["ctr", f"--address={host.directory}/c.sock", "--namespace=k8s.io"]
+    await asyncio.to_thread(subprocess.run, [*ctr, "images", "tag", image, "hanse.local/imported:1"], check=True)
+    await until(lambda: images.runtime.image_status("hanse.local/imported:1"), "the runtime knows the name")
+
+    assert await images.use("hanse.local/imported:1", policy="Never") == "cached"
+    assert await images.use(image) == "ErrImagePull"
 
 
 async def test_interrupted_pull_does_not_leave_a_preloaded_image(images, registry, monkeypatch):
