@@ -1,7 +1,7 @@
 """
 ServiceAccount tokens and the security settings on real hosts.
 
-The cluster starts with an ECDSA key, as earlier releases made. The tests change its issuer and rotate its key, in order.
+The cluster starts with an ECDSA key, as earlier releases made. In order, the tests change its issuer and its key.
 """
 
 import json

@@ -15,6 +15,8 @@ from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest,
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import not_found
+from cluster.pki.authority import PkiError
+from cluster.pki.signing_request import KUBELET_CLIENT, KUBELET_SERVING, decode_request_field, read_signing_request
 
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 RESTRICTED_PREFIX = "node-restriction.kubernetes.io"
@@ -50,6 +52,7 @@ class NodeRestriction(Plugin):
             "leases.coordination.k8s.io",
             "csinodes.storage.k8s.io",
             "resourceslices.resource.k8s.io",
+            "certificatesigningrequests.certificates.k8s.io",
         }
     )
 
@@ -76,6 +79,8 @@ class NodeRestriction(Plugin):
             case "csinodes":
                 if _name(request) != node:
                     raise refuse(request, "can only access CSINode with the same name as the requesting node")
+            case "certificatesigningrequests":
+                _signing_request(request, node)
             case _:
                 _resource_slice(request, node)
 
@@ -123,6 +128,9 @@ class NodeRestriction(Plugin):
         claims = [(pod.get("status") or {}).get("resourceClaimStatuses") or [] for pod in (old, new)]
         if claims[0] != claims[1]:
             raise refuse(request, f"node {quoted_node} cannot update resource claim statues")
+        extended = [(pod.get("status") or {}).get("extendedResourceClaimStatus") for pod in (old, new)]
+        if extended[0] != extended[1]:
+            raise refuse(request, f"node {quoted_node} cannot update extended resource claim status")
 
     async def _existing_pod(self, request: AdmissionRequest, name: str) -> Object:
         pod = self.reader.get(resources.PODS, request.namespace, name)
@@ -199,6 +207,7 @@ def _forbidden_reference(spec: Object) -> str:
         return "a service account"
     volumes = spec.get("volumes") or ()
     projected = [s for v in volumes for s in (v.get("projected") or {}).get("sources") or ()]
+    sources = [source for volume in volumes for source in volume.values() if isinstance(source, dict)]
     variables = [e.get("valueFrom") or {} for c in containers_of(spec) for e in c.get("env") or ()]
     imported = [e for c in containers_of(spec) for e in c.get("envFrom") or ()]
     checks = {
@@ -207,6 +216,7 @@ def _forbidden_reference(spec: Object) -> str:
             or any("secretKeyRef" in source for source in variables)
             or any("secretRef" in source for source in imported)
             or bool(spec.get("imagePullSecrets"))
+            or any(key in source for source in sources for key in ("secretRef", "secretName", "nodePublishSecretRef"))
         ),
         "configmaps": (
             any("configMap" in source for source in (*volumes, *projected))
@@ -216,6 +226,10 @@ def _forbidden_reference(spec: Object) -> str:
         "clustertrustbundles": any("clusterTrustBundle" in source for source in projected),
         "persistentvolumeclaims": any("persistentVolumeClaim" in source for source in volumes),
         "resourceclaims": bool(spec.get("resourceClaims")),
+        "csidrivers (via CSI volumes)": any("csi" in source for source in volumes),
+        "endpoints (via glusterFS volumes)": any("glusterfs" in source for source in volumes),
+        "persistentvolumeclaims (via ephemeral volumes)": any("ephemeral" in source for source in volumes),
+        "serviceaccounts (via projected volumes)": any("serviceAccountToken" in source for source in projected),
     }
     return next((what for what, found in checks.items() if found), "")
 
@@ -280,6 +294,19 @@ def _claim(request: AdmissionRequest, node: str) -> None:
             request,
             f"node {quoted(node)} is not allowed to update fields other than status.capacity and status.conditions",
         )
+
+
+def _signing_request(request: AdmissionRequest, node: str) -> None:
+    """Reject a request for another node's certificate, so that no approver can grant it by mistake."""
+    spec = spec_of(request.obj)
+    if request.operation != CREATE or spec.get("signerName") not in (KUBELET_CLIENT, KUBELET_SERVING):
+        return
+    try:
+        content = read_signing_request(decode_request_field(spec.get("request"))).content
+    except PkiError as error:
+        raise refuse(request, f"unable to parse csr: {error}") from error
+    if content.common_name != f"system:node:{node}":
+        raise refuse(request, f"can only create a node CSR with CN=system:node:{node}")
 
 
 def _resource_slice(request: AdmissionRequest, node: str) -> None:

@@ -340,6 +340,10 @@ class TokenIssuer:
         """
         _check_names(request.get("metadata") or {}, namespace, name)
         account = await self._get(resources.SERVICE_ACCOUNTS, namespace, name)
+        uid = account["metadata"]["uid"]
+        if (given_uid := (request.get("metadata") or {}).get("uid") or uid) != uid:
+            why = f"the UID in the token request ({given_uid}) does not match the UID of the service account ({uid})"
+            raise conflict(_TOKEN_REQUESTS.group, _TOKEN_REQUESTS.kind, name, why)
         spec = dict(request.get("spec") or {})
         seconds = spec.get("expirationSeconds")
         seconds = DEFAULT_EXPIRATION if seconds is None else seconds
@@ -349,7 +353,7 @@ class TokenIssuer:
         audiences = list(spec.get("audiences") or self.audiences)
         private: Object = {
             "namespace": namespace,
-            "serviceaccount": {"name": name, "uid": account["metadata"]["uid"]},
+            "serviceaccount": {"name": name, "uid": uid},
             **await self._bound_object(spec.get("boundObjectRef"), namespace, name),
         }
         issued = int(self._clock())
@@ -375,6 +379,7 @@ class TokenIssuer:
                 **(request.get("metadata") or {}),
                 "name": name,
                 "namespace": namespace,
+                "uid": uid,
                 "creationTimestamp": format_time(dt.datetime.fromtimestamp(issued, dt.UTC)),
             },
             "spec": {

@@ -1,5 +1,6 @@
 """Tests the admission chain's defaults and rejections, with upstream's messages."""
 
+import base64
 from typing import Any
 
 import pytest
@@ -9,6 +10,9 @@ from cluster.apiserver.admission.chain import build_admission
 from cluster.apiserver.requests import AdmissionRequest, UserInfo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden, NotFound
+from cluster.pki.authority import make_private_key
+from cluster.pki.issue import CertificateContent
+from cluster.pki.signing_request import KUBELET_CLIENT, KUBELET_SERVING, make_signing_request
 from tests.fakes.object_store import FakeObjects
 from tests.unit.apiserver.admission.chain_requests import (
     KUBELET,
@@ -169,6 +173,34 @@ def mirror(change: Object | None = None, **spec: Any) -> Object:
 
 async def test_kubelet_can_create_its_mirror_pods() -> None:
     await admit(world(), request(mirror(), user=KUBELET), "NodeRestriction")
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        {"csi": {"driver": "d"}},
+        {"ephemeral": {}},
+        {"azureFile": {"secretName": "s"}},
+        {"rbd": {"secretRef": {"name": "s"}}},
+        {"projected": {"sources": [{"serviceAccountToken": {}}]}},
+    ],
+)
+async def test_mirror_pod_cannot_reference_objects_through_any_volume(source: Object) -> None:
+    create = request(mirror(volumes=[{"name": "v", **source}]), user=KUBELET)
+
+    assert "can not create pods that reference" in await refused(world(), create, "NodeRestriction")
+
+
+@pytest.mark.parametrize("signer", [KUBELET_CLIENT, KUBELET_SERVING])
+async def test_node_can_request_only_its_own_certificate(signer: str) -> None:
+    def asking_for(node: str) -> AdmissionRequest:
+        pem = make_signing_request(CertificateContent(f"system:node:{node}", ("system:nodes",)), make_private_key())
+        spec = {"signerName": signer, "request": base64.b64encode(pem).decode()}
+        csr = named("CertificateSigningRequest", "r", spec=spec)
+        return request(csr, resource="certificatesigningrequests.certificates.k8s.io", user=KUBELET)
+
+    await admit(world(), asking_for("n1"), "NodeRestriction")
+    assert "with CN=system:node:n1" in await refused(world(), asking_for("n2"), "NodeRestriction")
 
 
 OWN_POD = pod(nodeName="n1")

@@ -376,3 +376,13 @@ def test_key_files_can_contain_several_keys_and_reject_garbage() -> None:
     assert len(load_verification_keys(PUBLIC + PRIVATE)) == 2
     with pytest.raises(ValueError, match="no PEM key"):
         load_verification_keys(b"junk")
+
+
+async def test_request_for_a_recreated_service_account_is_a_conflict() -> None:
+    response = await issuer(objects()).create_token({}, "ns", "sa")
+    assert response["metadata"]["uid"] == "uid-sa"
+    await issuer(objects()).create_token({"metadata": {"uid": "uid-sa"}}, "ns", "sa")
+
+    with pytest.raises(ApiError, match=r"the UID in the token request \(old\) does not match") as caught:
+        await issuer(objects()).create_token({"metadata": {"uid": "old"}}, "ns", "sa")
+    assert caught.value.code == 409
