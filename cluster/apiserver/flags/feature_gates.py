@@ -30,5 +30,5 @@ def parse(flags: Sequence[str]) -> FeatureGates:
         if field := _FIELDS.get(name.removeprefix("kube:")):
             fields[field] = _VALUES[value.lower()]
         else:
-            sys.stderr.write(f"feature gate {name} has no effect here\n")
+            sys.stderr.write(f"flag --feature-gates={name} has no effect here\n")
     return FeatureGates(**fields)

@@ -70,6 +70,6 @@ async def test_restriction_can_be_turned_off(audiences):
 def test_feature_gates_flag(capsys):
     gates = feature_gates.parse(["ConstrainedImpersonation=true,Other=true", "ConstrainedImpersonation=False"])
     assert gates == feature_gates.FeatureGates(constrained_impersonation=False)
-    assert capsys.readouterr().err == "feature gate Other has no effect here\n"
+    assert capsys.readouterr().err == "flag --feature-gates=Other has no effect here\n"
     with pytest.raises(ValueError, match="neither NAME=true nor NAME=false"):
         feature_gates.parse(["ConstrainedImpersonation"])
