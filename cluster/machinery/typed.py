@@ -18,6 +18,7 @@ from cluster.machinery import quantity, timestamps
 from cluster.machinery.given_empty import GivenEmpty
 from cluster.machinery.go_compat.go_structs import embedding, string_type
 from cluster.machinery.json_document import go_kind
+from cluster.machinery.json_values import plain_numbers
 from cluster.machinery.memo import KIB, Memo, content_key, memoized, trimmed
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import ALWAYS, NONNULL, NONZERO, Field, Shape, zero_value
@@ -27,10 +28,7 @@ _INT_RANGES = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
 _NULLABLE = frozenset({"list", "map"})
 _TERSE = frozenset({"v1.LabelSelector", "v1.LabelSelectorRequirement"})
 """Types that error messages show in serialized form, without empty fields."""
-_NUMBERED = (float, dict, list)
 _MICRO_TIME = re.compile(r"[-0-9]{10}T[:0-9]{8}\.[0-9]{6}Z")
-_LONG_FORM = 1e21
-"""The magnitude from which Go uses exponent notation."""
 _ERROR_LIMIT = 100
 """The maximum number of strict decoding errors per object, as upstream."""
 _canonical_specs: Memo[bytes | None, bytes] = Memo("canonical_pod_specs", 512 * KIB)
@@ -169,8 +167,8 @@ def _object(shape: Shape, obj: Object, place: Place, errors: _StrictErrors) -> N
                 dropped.append(name)
                 if len(errors) < _ERROR_LIMIT:
                     errors.append(f'unknown field "{shortened(_path((place, name, shape)))}"')
-            elif shape.lenient and type(value) in _NUMBERED:
-                obj[name] = _plain_numbers(value)
+            elif shape.lenient and type(value) is not str:
+                obj[name] = plain_numbers(value)
         elif value is None:
             if not shape.lenient:
                 dropped.append(name)
@@ -259,23 +257,10 @@ def _value(owner: Shape, shape: Shape, value: Any, location: Place, errors: _Str
     if kind == "any":
         if shape.fields:
             _schema_union(shape, value, location, errors)
-        return _plain_numbers(value) if shape.lenient else value
+        return plain_numbers(value) if shape.lenient else value
     if shape.lenient:
-        return _plain_numbers(value) if type(value) in _NUMBERED else value
+        return plain_numbers(value)
     return _scalar(owner, shape, value, location)
-
-
-def _plain_numbers(value: Any) -> Any:
-    """Convert 1.0 to 1 in custom resources, as Go serializes it. Nested values are changed in place."""
-    if type(value) is float:
-        return int(value) if value.is_integer() and abs(value) < _LONG_FORM else value
-    if type(value) is dict:
-        for key, inner in value.items():
-            if type(inner) in _NUMBERED:
-                value[key] = _plain_numbers(inner)
-    elif type(value) is list:
-        value[:] = [_plain_numbers(inner) if type(inner) in _NUMBERED else inner for inner in value]
-    return value
 
 
 def _schema_union(shape: Shape, value: Any, location: Place, errors: _StrictErrors) -> None:

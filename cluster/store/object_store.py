@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.store import backend
@@ -271,4 +272,4 @@ def _objects_equal(wanted: bytes, current: bytes) -> bool:
     # Reordering keys changes neither the length nor the sum of the bytes, which is the low half of Adler-32.
     if len(wanted) != len(current) or zlib.adler32(wanted) & 0xFFFF != zlib.adler32(current) & 0xFFFF:
         return False
-    return wanted == current or bool(orjson.loads(wanted) == orjson.loads(current))
+    return wanted == current or json_equal(orjson.loads(wanted), orjson.loads(current))

@@ -10,6 +10,7 @@ import logging
 
 from cluster.client.controller import run_workers
 from cluster.client.rest import ApiClient
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import VERSION
@@ -72,7 +73,7 @@ class AgentReporter:
         found = self._found.pop(home)
         stored = [one for one in (placement.get("status") or {}).get("clusters") or () if one["name"] == self._cluster]
         wanted = [found.entry(self._cluster, next(iter(stored), None))] if found is not None else []
-        if wanted == stored:
+        if json_equal(wanted, stored):
             return
         try:
             await self._apply(home, placement, wanted)

@@ -9,6 +9,7 @@ import datetime as dt
 
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, metadata_of, refuse
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.timestamps import format_time
 from federation.controllers.assignments import clusters_of
@@ -105,7 +106,7 @@ def _confirmation_used(request: AdmissionRequest, cluster: str) -> None:
         return {**found, "annotations": annotations}
 
     kept = CONFIRM in (metadata_of(request).get("annotations") or {})
-    if request.name != cluster or request.old is None or kept or rest(request.obj) != rest(request.old):
+    if request.name != cluster or request.old is None or kept or not json_equal(rest(request.obj), rest(request.old)):
         raise refuse(request, f"cluster {cluster} may only remove {CONFIRM} from its own Cluster")
 
 
@@ -130,7 +131,7 @@ def _check_placement_update(request: AdmissionRequest, cluster: str) -> None:
     # Any writer may drop the entries of clusters that the Placement no longer references.
     kept = {name: one for name, one in before.items() if name in after}
     named = clusters_of(request.old) if request.old is not None else set()
-    if rest(old) != rest(new) or after != kept or (before.keys() - after.keys()) & named:
+    if not json_equal(rest(old), rest(new)) or not json_equal(after, kept) or (before.keys() - after.keys()) & named:
         raise refuse(request, f"cluster {cluster} may only report its own entry")
 
 

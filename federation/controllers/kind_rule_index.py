@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 
 from cluster.client.informer import Informer
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, effective_rules, kind_rule_of
 
@@ -53,7 +54,7 @@ class KindRuleIndex:
         self._recompute()
 
     def _replace(self, old: Object, new: Object) -> None:
-        if old["spec"] != new["spec"] or old["metadata"]["uid"] != new["metadata"]["uid"]:
+        if not json_equal(old["spec"], new["spec"]) or old["metadata"]["uid"] != new["metadata"]["uid"]:
             self._put(new)
 
     def _remove(self, obj: Object) -> None:

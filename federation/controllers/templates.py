@@ -19,6 +19,7 @@ from cluster.api.resources import Resource
 from cluster.client.discovery import preferred_resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref, ref_of
@@ -308,7 +309,7 @@ def _is_served(definition: Object) -> bool:
 
 
 def _same_but_status(old: Object | None, new: Object) -> bool:
-    return old is not None and _without_status(old) == _without_status(new)
+    return old is not None and json_equal(_without_status(old), _without_status(new))
 
 
 def _without_status(obj: Object) -> dict[str, Any]:

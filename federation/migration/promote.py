@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Invalid, NotFound
 from federation.api.refs import Ref, ref_of
@@ -310,7 +311,7 @@ class Promoter:
         metadata = one.live["metadata"]
         now = await self.member.get(one.resource, metadata["name"], namespace=one.ref.namespace)
         # Compare specs, because even an annotation change increments a Deployment's generation.
-        same = now["metadata"]["uid"] == metadata["uid"] and now.get("spec") == one.live.get("spec")
+        same = now["metadata"]["uid"] == metadata["uid"] and json_equal(now.get("spec"), one.live.get("spec"))
         self.report(f"{one.ref} is adopted in {self.cluster}{', unchanged' if same else ''}.")
 
     async def _roll_back(self, promotion: Promotion, made: Sequence[Promoted]) -> str:

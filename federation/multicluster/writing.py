@@ -4,6 +4,7 @@ from typing import Any
 
 from cluster.api import resources
 from cluster.api.resources import Resource
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import NotFound
 from federation.multicluster.imported import Imported
@@ -85,7 +86,7 @@ def contains(present: Any, wanted: Any) -> bool:
     if isinstance(wanted, list):
         same = isinstance(present, list) and len(present) == len(wanted)
         return same and all(contains(one, other) for one, other in zip(present, wanted, strict=True))
-    return bool(present == wanted)
+    return json_equal(present, wanted)
 
 
 async def _delete(member: MulticlusterMember, resource: Resource, key: Key) -> None:

@@ -11,6 +11,7 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.cli_support.grafana.login import QUERY_RULES
 from cluster.client.rest import ApiClient
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.status_errors import NotFound
 from inventory.model import ClusterSpec
 
@@ -192,7 +193,7 @@ def contains(have: Any, wanted: Any) -> bool:
         return isinstance(have, Mapping) and all(key in have and contains(have[key], wanted[key]) for key in wanted)
     if isinstance(wanted, list):
         return isinstance(have, list) and len(have) == len(wanted) and all(map(contains, have, wanted))
-    return bool(have == wanted)
+    return json_equal(have, wanted)
 
 
 def _name(wanted: Mapping[str, Any]) -> str:

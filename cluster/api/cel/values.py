@@ -9,6 +9,8 @@ import datetime
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
+from cluster.machinery.json_values import json_equal
+
 INT_MIN, INT_MAX, UINT_MAX = -(2**63), 2**63 - 1, 2**64 - 1
 NANOS = 1_000_000_000
 TIME_MIN, TIME_MAX = -62_135_596_800 * NANOS, 253_402_300_800 * NANOS - 1
@@ -105,6 +107,32 @@ _TYPE_NAMES: tuple[tuple[type, str], ...] = (
 )  # fmt: skip
 
 
+class OpenObject(dict[str, Any]):
+    """An object with fields that its schema does not declare. A rule cannot read them, but they count for equality."""
+
+    def __init__(self, declared: dict[str, Any], unknown: dict[str, Any]) -> None:
+        super().__init__(declared)
+        self.unknown = unknown
+
+
+class UnorderedList(list[Any]):
+    """A list of the type set or map, which equals a list with the same items in any order."""
+
+    def __init__(self, items: list[Any], keys: list[str]) -> None:
+        super().__init__(items)
+        self._keys = keys
+
+    def position(self, item: Any) -> str:
+        """Return a sort key that is the same for equal items."""
+        if isinstance(item, dict):
+            return repr([item.get(key) for key in self._keys] if self._keys else sorted(item.items()))
+        return repr(item)
+
+
+def _unknown_fields(value: dict[Any, Any]) -> dict[str, Any]:
+    return value.unknown if isinstance(value, OpenObject) else {}
+
+
 def equal(left: Any, right: Any) -> bool:
     """Compare for equality: numbers by value across types, other values (including bools) only within their type."""
     if isinstance(left, (str, bytes)):
@@ -114,6 +142,8 @@ def equal(left: Any, right: Any) -> bool:
     if isinstance(left, (int, float)):
         return isinstance(right, (int, float)) and left == right
     if isinstance(left, list):
+        if isinstance(left, UnorderedList) and isinstance(right, list) and len(left) == len(right):
+            left, right = sorted(left, key=left.position), sorted(right, key=left.position)
         return (
             isinstance(right, list)
             and len(left) == len(right)
@@ -124,6 +154,7 @@ def equal(left: Any, right: Any) -> bool:
             isinstance(right, dict)
             and len(left) == len(right)
             and all(key in right and equal(value, right[key]) for key, value in left.items())
+            and json_equal(_unknown_fields(left), _unknown_fields(right))
         )
     if isinstance(left, Maybe):
         return isinstance(right, Maybe) and left.present == right.present and equal(left.value, right.value)

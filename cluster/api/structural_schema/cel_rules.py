@@ -18,10 +18,19 @@ from cluster.api.cel import costs, estimates, sizes
 from cluster.api.cel.environment import Environment, Program, dynamic
 from cluster.api.cel.schema_types import SchemaTypes, escaped
 from cluster.api.cel.times import read_duration, read_timestamp
-from cluster.api.cel.values import CelError, CompileError, CostExceededError, EvaluationError, Maybe
-from cluster.api.structural_schema.values import Schema, item_key, same
+from cluster.api.cel.values import (
+    CelError,
+    CompileError,
+    CostExceededError,
+    EvaluationError,
+    Maybe,
+    OpenObject,
+    UnorderedList,
+)
+from cluster.api.structural_schema.values import Schema, item_key
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import FieldError
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.memo import MIB, memoized, trimmed
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import CAUSE_LIMIT
@@ -227,7 +236,7 @@ def _check(schema: Schema, value: Any, old: Any, path: str, budget: _Budget) -> 
         return
     entries = schema.get(KEY) or ()
     if entries:
-        unchanged = old is not _ABSENT and same(value, old)
+        unchanged = old is not _ABSENT and json_equal(value, old)
         variables: dict[str, Any] = {"self": cel_value(schema, value)}
         if old is not _ABSENT:
             variables["oldSelf"] = cel_value(schema, old)
@@ -333,10 +342,13 @@ def cel_value(schema: Schema, value: Any) -> Any:
                 found[name] = cel_value(rest, inner)
             elif rest is True:
                 found[name] = cel_value({}, inner)
-        return found
+        return found if len(found) == len(value) else OpenObject(found, _unknown_fields(value, properties))
     if isinstance(value, list):
         items = schema.get("items")
-        return [cel_value(items if isinstance(items, dict) else {}, inner) for inner in value]
+        converted = [cel_value(items if isinstance(items, dict) else {}, inner) for inner in value]
+        if schema.get("x-kubernetes-list-type") in ("set", "map"):
+            return UnorderedList(converted, [escaped(key) for key in schema.get("x-kubernetes-list-map-keys") or ()])
+        return converted
     if isinstance(value, str):
         return _text_value(schema.get("format") or "", value)
     if schema.get("type") == "number" and not isinstance(value, bool):
@@ -344,6 +356,10 @@ def cel_value(schema: Schema, value: Any) -> Any:
     if schema.get("type") == "integer" and isinstance(value, float):
         return int(value)
     return value
+
+
+def _unknown_fields(value: dict[str, Any], properties: Schema) -> dict[str, Any]:
+    return {name: inner for name, inner in value.items() if name not in properties}
 
 
 def _text_value(form: str, text: str) -> Any:

@@ -7,9 +7,9 @@ Source: k8s.io/apiextensions-apiserver, pkg/apiserver/schema/listtype.
 from collections.abc import Mapping
 from typing import Any
 
-from cluster.api.structural_schema.values import canonical
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import FieldError
+from cluster.machinery.json_values import json_key
 from cluster.machinery.status_errors import CAUSE_LIMIT, shortened
 
 Schema = Mapping[str, Any]
@@ -51,7 +51,7 @@ def _check(schema: Schema, items: list[Any], path: str) -> list[FieldError]:
                 continue
             shown = {key: item.get(key, defaults.get(key)) for key in sorted(keys)}
             shown = {key: value for key, value in shown.items() if value is not None}
-        text = canonical(shown)
+        text = json_key(shown)
         if text in seen and len(errors) <= CAUSE_LIMIT:
             errors.append(field_errors.duplicate(f"{path}[{index}]", shown))
         seen.add(text)

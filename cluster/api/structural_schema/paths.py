@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.memo import MIB, memoized
 
 Step = Callable[[Any], Iterable[Any]]
@@ -85,8 +86,8 @@ def _every(value: Any) -> Iterable[Any]:
 
 
 _COMPARE: dict[str, Callable[[Any, Any], bool]] = {
-    "==": lambda left, right: bool(left == right),
-    "!=": lambda left, right: bool(left != right),
+    "==": json_equal,
+    "!=": lambda left, right: not json_equal(left, right),
     "<": lambda left, right: bool(left < right),
     ">": lambda left, right: bool(left > right),
     "<=": lambda left, right: bool(left <= right),

@@ -12,9 +12,10 @@ from cluster.api.structural_schema.field_paths import leads_to_field
 from cluster.api.structural_schema.keywords import COMBINERS, RULES, check_keywords, check_root
 from cluster.api.structural_schema.lists import validate_lists
 from cluster.api.structural_schema.patterns import BadPatternError, searcher
-from cluster.api.structural_schema.values import Schema, canonical, validate
+from cluster.api.structural_schema.values import Schema, validate
 from cluster.machinery import field_errors, typed
 from cluster.machinery.field_errors import FieldError
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import copy_object
 from cluster.machinery.shapes import Shape
 
@@ -254,7 +255,7 @@ def _check_default(schema: Schema, path: str) -> list[FieldError]:
     holder = {"value": copy_object(value)}
     wrapper = {"type": "object", "properties": {"value": {k: v for k, v in schema.items() if k != "default"}}}
     typed.normalize(Shape({**wrapper, "x-lenient": True}, _no_reference), holder)
-    if canonical(holder["value"]) != canonical(value):
+    if not json_equal(holder["value"], value):
         return [field_errors.invalid(location, value, "must not have unknown fields")]
     apply_defaults(schema, holder["value"])
     errors = validate(schema, holder["value"], "") + validate_lists(schema, holder["value"], "")

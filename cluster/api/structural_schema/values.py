@@ -17,6 +17,7 @@ from cluster.api.structural_schema import formats
 from cluster.api.structural_schema.patterns import searcher
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import FieldError
+from cluster.machinery.json_values import json_equal, json_key
 from cluster.machinery.status_errors import CAUSE_LIMIT, shortened
 
 Schema = Mapping[str, Any]
@@ -57,7 +58,7 @@ def validate(schema: Schema, value: Any, path: str = "", old: Any = _ABSENT) -> 
 
 def _check(schema: Schema, value: Any, path: str, old: Any = _ABSENT) -> _Result:
     result = _Result(matches=1)
-    if _is_plain_and_valid(schema, value) or (old is not _ABSENT and same(value, old)):
+    if _is_plain_and_valid(schema, value) or (old is not _ABSENT and json_equal(value, old)):
         return result
     errors = result.errors
     types = _types(schema)
@@ -146,23 +147,12 @@ def _check_type(types: Sequence[str], schema: Schema, value: Any, path: str) -> 
 
 def _check_enum(schema: Schema, value: Any, path: str) -> list[FieldError]:
     allowed = schema.get("enum")
-    if not allowed or any(same(value, one) for one in allowed):
+    if not allowed or any(json_equal(value, one) for one in allowed):
         return []
     shown = [
         one if isinstance(one, str) else orjson.dumps(one, option=orjson.OPT_SORT_KEYS).decode() for one in allowed
     ]
     return [field_errors.not_supported(_error_path(path), value, shown)]
-
-
-def same(left: Any, right: Any) -> bool:
-    """Equal as JSON: true is not 1, but 1 is 1.0."""
-    if isinstance(left, bool) or isinstance(right, bool):
-        return left is right
-    if isinstance(left, dict) and isinstance(right, dict):
-        return left.keys() == right.keys() and all(same(left[key], right[key]) for key in left)
-    if isinstance(left, list) and isinstance(right, list):
-        return len(left) == len(right) and all(map(same, left, right))
-    return bool(left == right)
 
 
 def _check_string(schema: Schema, value: str, path: str) -> list[FieldError]:
@@ -268,7 +258,7 @@ def _check_list(schema: Schema, value: list[Any], path: str, result: _Result, ol
 def item_key(schema: Schema, item: Any) -> bytes:
     """Return the identity of an item in a map-type list."""
     keys = schema.get("x-kubernetes-list-map-keys") or ()
-    return canonical({key: item.get(key) for key in keys}) if isinstance(item, dict) else b""
+    return json_key({key: item.get(key) for key in keys}) if isinstance(item, dict) else b""
 
 
 def _by_key(schema: Schema, old: Any) -> Mapping[bytes, Any]:
@@ -281,18 +271,11 @@ def _by_key(schema: Schema, old: Any) -> Mapping[bytes, Any]:
 def _has_duplicates(items: Sequence[Any]) -> bool:
     seen: set[bytes] = set()
     for item in items:
-        key = canonical(item)
+        key = json_key(item)
         if key in seen:
             return True
         seen.add(key)
     return False
-
-
-def canonical(value: Any) -> bytes:
-    """The same bytes for values that are equal as JSON."""
-    if isinstance(value, float) and value.is_integer() and abs(value) < 2**53:
-        value = int(value)
-    return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
 
 
 def _check_object(schema: Schema, value: dict[str, Any], path: str, result: _Result, old: Any) -> None:

@@ -12,6 +12,7 @@ from functools import cached_property
 from cluster.api.resources import Resource
 from cluster.apiserver import rules
 from cluster.apiserver.requests import UserInfo
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 
 Undo = Callable[[], Awaitable[None]]
@@ -94,7 +95,7 @@ class Strategy:
             keep(new, old, "status")
 
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
-        if self.generation and subresource != "status" and self.content(new) != self.content(old):
+        if self.generation and subresource != "status" and not json_equal(self.content(new), self.content(old)):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def content(self, obj: Object) -> object:

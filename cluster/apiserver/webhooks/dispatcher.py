@@ -20,6 +20,7 @@ from cluster.apiserver.webhooks.admission_review import VersionedRequest
 from cluster.apiserver.webhooks.calls import WebhookCaller
 from cluster.apiserver.webhooks.hooks import ConfiguredHooks, Hook
 from cluster.apiserver.webhooks.versions import Versions
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.patches import json_patch
 from cluster.machinery.status_errors import ApiError, InternalError
@@ -56,7 +57,7 @@ class MutatingDispatcher:
             return
         reinvocation = request.reinvocation = request.reinvocation or Reinvocation()
         state: _ReinvocationState = reinvocation.state.setdefault(self._name, _ReinvocationState())
-        if reinvocation.second and state.output != request.obj:
+        if reinvocation.second and not json_equal(state.output, request.obj):
             state.require_all()
         for index, hook in enumerate(hooks):
             versioned = await self._caller.match_request(hook, request)
@@ -97,7 +98,7 @@ class MutatingDispatcher:
             why = f'the patch of admission webhook "{hook.name}" does not apply: {error.message}'
             raise InternalError(f"Internal error occurred: {why}") from None
         _keep_managed_fields(patched, versioned.obj)
-        if patched == versioned.obj:
+        if json_equal(patched, versioned.obj):
             return False
         if versioned.resource is not request.resource and versioned.obj is not request.obj:
             patched = await self._versions.to_version(patched, request.resource)

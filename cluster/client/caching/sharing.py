@@ -7,6 +7,7 @@ cheaper than looking up every subtree in a table, and no table has to be cleaned
 
 from typing import Any
 
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 
 SHAREABLE = frozenset(
@@ -45,9 +46,9 @@ def _owner_of(obj: Object) -> str:
 
 def _share_fields(fields: Object, first: Object, second: Object) -> None:
     for name, value in fields.items():
-        if value == (one := first.get(name)):
+        if json_equal(value, one := first.get(name)):
             fields[name] = one
-        elif value == (other := second.get(name)):
+        elif json_equal(value, other := second.get(name)):
             fields[name] = other
         elif type(value) is not str:
             _share_inside(value, one, other)
@@ -55,9 +56,9 @@ def _share_fields(fields: Object, first: Object, second: Object) -> None:
 
 def _share_items(items: list[Any], first: list[Any], second: list[Any]) -> None:
     for at, value in enumerate(items):
-        if value == (one := first[at] if at < len(first) else None):
+        if json_equal(value, one := first[at] if at < len(first) else None):
             items[at] = one
-        elif value == (other := second[at] if at < len(second) else None):
+        elif json_equal(value, other := second[at] if at < len(second) else None):
             items[at] = other
         else:
             _share_inside(value, one, other)

@@ -11,6 +11,7 @@ import orjson
 
 from cluster.machinery import json_document
 from cluster.machinery.json_document import go_kind
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import BadRequest, Invalid, RequestEntityTooLarge
 
@@ -175,16 +176,5 @@ def _test(doc: Any, path: list[str], expected: Any) -> None:
         if expected is None:
             return  # as upstream, a test for null passes on a missing value
         raise
-    if not _equal(found, expected):
+    if not json_equal(found, expected):
         raise _Inapplicable
-
-
-def _equal(left: Any, right: Any) -> bool:
-    """Compare as JSON: 1 equals 1.0, but true is not a number."""
-    if isinstance(left, bool) or isinstance(right, bool):
-        return left is right
-    if isinstance(left, dict) and isinstance(right, dict):
-        return left.keys() == right.keys() and all(_equal(left[key], right[key]) for key in left)
-    if isinstance(left, list) and isinstance(right, list):
-        return len(left) == len(right) and all(map(_equal, left, right))
-    return bool(left == right)

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from cluster.machinery.field_errors import quoted
+from cluster.machinery.json_values import json_equal, json_key, plain_numbers
 from cluster.machinery.memo import KIB, MIB, Memo, content_key
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import ANY, Shape
@@ -168,7 +169,7 @@ def _format_value(value: Any) -> str:
 def item_key(shape: Shape, item: Any) -> str:
     """The path element of an item of a list that is a set or a map. Raises UnkeyedItemError."""
     if shape.list_type == "set":
-        return "v:" + orjson.dumps(item).decode()
+        return "v:" + json_key(item).decode()
     if not isinstance(item, dict):
         raise UnkeyedItemError("associative list with keys may not have non-map elements")
     found = {}
@@ -183,7 +184,7 @@ def item_key(shape: Shape, item: Any) -> str:
             "associative list with keys has an element that omits all key fields "
             f"[{' '.join(quoted(name) for name in shape.keys)}] (and doesn't have default values for any key fields)"
         )
-    return "k:" + orjson.dumps(found).decode()
+    return "k:" + orjson.dumps(plain_numbers(found)).decode()
 
 
 class UnkeyedItemError(ValueError):
@@ -289,8 +290,7 @@ class Comparison(NamedTuple):
 def compare(shape: Shape, old: Object, new: Object) -> Comparison:
     """Paths in which `new` differs from `old`."""
     result = Comparison({}, {}, {})
-    if old != new:
-        _compare_members(shape, old, new, result)
+    _compare_members(shape, old, new, result)
     return result
 
 
@@ -302,7 +302,7 @@ def _compare_members(shape: Shape, old: Any, new: Any, result: Comparison) -> No
         before, after = items_by_key(shape, old or []), items_by_key(shape, new or [])
     for name, value in after.items():
         previous = before.get(name, _MISSING)
-        if previous is value or (previous == value and type(previous) is type(value)):
+        if previous is value or json_equal(previous, value):
             continue
         key = prefix + name
         if previous is _MISSING:

@@ -14,6 +14,7 @@ import orjson
 
 from cluster.machinery import timestamps
 from cluster.machinery.field_errors import quoted
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.server_side_apply import field_sets
 from cluster.machinery.server_side_apply.applied import require_typed, untyped_live
@@ -392,7 +393,7 @@ def _apply(
         raise _Conflicting(conflicts)
     lost = field_sets.union(taken, field_sets.without_prefixes(comparison.removed, ignored))
     kept = [rest for entry in others if (rest := entry.owns(field_sets.difference(entry.fields, lost))).fields]
-    if last is not None and merged == live:
+    if last is not None and json_equal(merged, live):
         own_entry = own_entry.at(last.time)
     if last is not None and (last.api_version, last.fields) == (own_entry.api_version, owned):
         own_entry = last.at(own_entry.time)  # already sorted

@@ -12,6 +12,7 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, Attributes, refuse
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api import resources as own
 from federation.api.refs import group_of
@@ -145,7 +146,9 @@ def _changes_effect(request: AdmissionRequest) -> bool:
     new, old = request.obj, request.old
     if new is None or old is None:
         return True
-    return new.get("spec") != old.get("spec") or annotation_of(new, AUTHORIZED) != annotation_of(old, AUTHORIZED)
+    return not json_equal(new.get("spec"), old.get("spec")) or annotation_of(new, AUTHORIZED) != annotation_of(
+        old, AUTHORIZED
+    )
 
 
 def _targets(request: AdmissionRequest, policy: Object) -> Iterator[_Target]:

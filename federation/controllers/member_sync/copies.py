@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.membership.retention.marks import is_retained
 from federation.placement.rendering.render import APPLIED, MANAGED, TEMPLATE_UID
@@ -156,13 +157,13 @@ def item_of(items: list[Any], key: str) -> Any:
         return next((one for one in items if isinstance(one, dict) and _has(one, wanted)), None)
     if kind == "v:":
         value = orjson.loads(text)
-        return value if value in items else None
+        return next((item for item in items if json_equal(item, value)), None)
     index = int(text) if text.isdecimal() else len(items)
     return items[index] if index < len(items) else None
 
 
 def _has(item: Object, wanted: Object) -> bool:
-    return all(item.get(name) == value for name, value in wanted.items())
+    return all(json_equal(item.get(name), value) for name, value in wanted.items())
 
 
 def first_difference(wanted: Object, live: Object) -> str:
@@ -182,7 +183,7 @@ def first_difference(wanted: Object, live: Object) -> str:
 
 def _difference(wanted: Any, live: Any, fields: Object, path: str) -> str:
     if not fields:
-        return "" if wanted == live else path
+        return "" if json_equal(wanted, live) else path
     if isinstance(wanted, dict) and isinstance(live, dict):
         for name, value in wanted.items():
             if value is None:
@@ -196,7 +197,7 @@ def _difference(wanted: Any, live: Any, fields: Object, path: str) -> str:
         return ""
     if isinstance(wanted, list) and isinstance(live, list):
         return _list_difference(wanted, live, fields, path)
-    return "" if wanted == live else path
+    return "" if json_equal(wanted, live) else path
 
 
 def _list_difference(wanted: list[Any], live: list[Any], fields: Object, path: str) -> str:
@@ -216,11 +217,11 @@ def _list_difference(wanted: list[Any], live: list[Any], fields: Object, path: s
 def _element(item: Any, fields: Object) -> tuple[str, Object] | None:
     """Return the path element for the item. Omitted keys match anything, as only the server knows their defaults."""
     for key, node in fields.items():
-        if key.startswith("v:") and orjson.loads(key[2:]) == item:
+        if key.startswith("v:") and json_equal(orjson.loads(key[2:]), item):
             return key, node
         if key.startswith("k:") and isinstance(item, dict):
             names = orjson.loads(key[2:])
-            if all(item[name] == value for name, value in names.items() if name in item):
+            if all(json_equal(item[name], value) for name, value in names.items() if name in item):
                 return key, node
     return None
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.controllers.assignments import ClusterAssignment
 from federation.controllers.member_sync.copies import ADOPTED, FIELD_MANAGER, HANDED_OVER, TEMPLATE_GENERATION
@@ -97,7 +98,7 @@ def _first_change(before: object, after: object, path: str) -> str:
             if found := _first_change(one, other, f"{path}[{index}]"):
                 return found
         return ""
-    return "" if before == after else path
+    return "" if json_equal(before, after) else path
 
 
 def release_patch(live: Object) -> Object:

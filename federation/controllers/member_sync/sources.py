@@ -13,6 +13,7 @@ from typing import Protocol
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object
 from federation.api.refs import Ref, outliving_key, placement_key, ref_of_template
 from federation.api.resources import (
@@ -175,7 +176,7 @@ class Sources:
         self._notify(ref, clusters_of(placement), urgent=not informer.catching_up)
 
     def _placement_changed(self, old: Object, new: Object) -> None:
-        if old["spec"] != new["spec"] or old["metadata"]["uid"] != new["metadata"]["uid"]:
+        if not json_equal(old["spec"], new["spec"]) or old["metadata"]["uid"] != new["metadata"]["uid"]:
             self._kinds = None
             ref = ref_of_template(new)
             # A joining member changes thousands of Placements. A user's edit must not queue behind them.

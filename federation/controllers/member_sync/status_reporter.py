@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from cluster.client.controller import run_workers
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
@@ -104,7 +105,7 @@ class StatusReporter:
                 if base is None:
                     return
                 status = status_with(base, found, format_time(dt.datetime.now(dt.UTC)))
-                if status == (base.get("status") or {}):
+                if json_equal(status, base.get("status") or {}):
                     return
                 try:
                     await self._send(home, base, status)

@@ -8,6 +8,7 @@ key if the kind's shape defines one (strategic merge patch), and are otherwise r
 from collections.abc import Iterator
 from typing import Any
 
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import Field, Shape
 
@@ -63,7 +64,7 @@ def _value(field: Field | None, last: Any, wanted: Any, live: Any) -> Any:
         if _is_keyed(field, wanted, live):
             patched = list(_items(field, last if isinstance(last, list) else [], wanted, live))
             return patched or _NOTHING
-    return _NOTHING if wanted == live else wanted
+    return _NOTHING if json_equal(wanted, live) else wanted
 
 
 def _items(field: Field, last: list[Any], wanted: list[Any], live: list[Any]) -> Iterator[Any]:

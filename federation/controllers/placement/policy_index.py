@@ -8,6 +8,7 @@ from typing import Generic, TypeVar
 import orjson
 
 from cluster.client.informer import Informer
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.placement.policies import (
     OverridePolicy,
@@ -64,7 +65,7 @@ class _PolicyStore(Generic[P]):
         self._on_change(parsed)
 
     def _replace(self, old: Object, new: Object) -> None:
-        same = old.get("spec") == new.get("spec") and rights_of(old) == rights_of(new)
+        same = json_equal(old.get("spec"), new.get("spec")) and rights_of(old) == rights_of(new)
         if same and old["metadata"]["uid"] == new["metadata"]["uid"]:
             return
         before = self._parse(old)

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.controllers.assignments import clusters_of
@@ -119,7 +120,7 @@ class Triggers:
         ref, spec = ref_of_template(new), new["spec"]
         if _is_moving(spec) or spec.get("tombstones") or has_dropped_fields(new) or self._depends_on_status(new):
             self._enqueue(ref)
-        if old["spec"] != spec:
+        if not json_equal(old["spec"], spec):
             if not self._store.is_echo(new):
                 self._enqueue_slow(ref)
             if old["spec"].get("clusters") != spec.get("clusters"):

@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection
 from cluster.client.controller import run_workers
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, placement_key, ref_of, ref_of_template
@@ -78,7 +79,7 @@ class StatusController:
         self._queue.add(ref_of_template(placement))
 
     def _placement_changed(self, old: Object, new: Object) -> None:
-        if _member_entries(old) != _member_entries(new) or old["spec"] != new["spec"]:
+        if not json_equal(_member_entries(old), _member_entries(new)) or old["spec"] != new["spec"]:
             self._queue.add(ref_of_template(new))
 
     def _cluster_changed(self, cluster: Object) -> None:
@@ -183,7 +184,7 @@ def changes(before: Object, after: Object) -> Object:
         if isinstance(value, dict) and isinstance(old, dict):
             if below := changes(old, value):
                 patch[name] = below
-        elif old != value or name not in before:
+        elif not json_equal(old, value) or name not in before:
             patch[name] = value
     return patch
 

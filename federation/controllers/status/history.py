@@ -18,6 +18,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.client.workqueue import WorkQueue
 from cluster.client.written_versions import WrittenVersions
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.patches import merge_patch
 from cluster.machinery.status_errors import NotFound
@@ -138,7 +139,7 @@ class RevisionHistory:
     async def _update(
         self, ref: Ref, resource: Resource, record: Object, annotations: Object, fields: Object
     ) -> Object:
-        patch = {} if merge_patch.apply(record, fields) == record else dict(fields)
+        patch = {} if json_equal(merge_patch.apply(record, fields), record) else dict(fields)
         if changed := changes(record["metadata"].get("annotations") or {}, annotations):
             patch["metadata"] = {"annotations": changed}
         if patch:

@@ -7,6 +7,7 @@ import orjson
 
 from cluster.api.defaults import apply_defaults
 from cluster.api.resources import by_kind
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from federation.controllers.member_sync.copies import LAST_APPLIED, item_of, own_fields
 from federation.membership.retention.stateful_sets import POLICY_FIELD, users_policy
@@ -31,7 +32,7 @@ def _owned(value: Any, fields: Object) -> Any:
         return {name: _owned(below, fields[f"f:{name}"]) for name, below in value.items() if f"f:{name}" in fields}
     if fields and isinstance(value, list):
         items = [(item_of(value, key), node) for key, node in fields.items() if key != "."]
-        return [_owned(item, node) for item in value for owned, node in items if owned == item]
+        return [_owned(item, node) for item in value for owned, node in items if json_equal(owned, item)]
     return value
 
 
@@ -65,7 +66,7 @@ def changes(before: Any, after: Any, path: str = "") -> Iterator[tuple[str, Any,
     elif isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
         for index, pair in enumerate(zip(before, after, strict=True)):
             yield from changes(*pair, f"{path}[{index}]")
-    elif before != after and (before not in (None, []) or after not in (None, [])):
+    elif not json_equal(before, after) and (before not in (None, []) or after not in (None, [])):
         yield path, before, after
 
 

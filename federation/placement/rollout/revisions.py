@@ -12,6 +12,7 @@ from typing import Any
 
 import orjson
 
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from federation.placement.kind_rules import NO_PATHS, KindPaths, Path
 from federation.placement.not_propagated import LOCAL
@@ -101,7 +102,7 @@ def patch_between(before: Object, after: Object) -> str:
 
 
 def _differences(before: Any, after: Any, path: str) -> Iterator[Object]:
-    if before == after:
+    if json_equal(before, after):
         return
     if isinstance(before, dict) and isinstance(after, dict):
         for name in sorted(before.keys() | after.keys()):

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
 from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, evaluate_status
@@ -219,7 +220,7 @@ def _unknown_kind(template: Object, reports: Sequence[Reported]) -> Object | Non
     generation = (
         {"observedGeneration": observed} if observed is not None and "observedGeneration" in statuses[0] else {}
     )
-    if len(statuses) == len(reports) and all(one == bare[0] for one in bare):
+    if len(statuses) == len(reports) and all(json_equal(one, bare[0]) for one in bare):
         return bare[0] | generation
     listed = ", ".join(report.cluster for report in reports)
     message = f"clusters {listed} report different statuses; the object's Placement has each of them"

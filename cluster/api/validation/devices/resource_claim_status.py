@@ -26,6 +26,7 @@ from cluster.api.validation.rules import IMMUTABLE, Errors, listed, mapping, par
 from cluster.api.validation.storage.csi import driver_name
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import Verbatim
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 
 _USERS, _RESULTS, _CONDITIONS, _ADDRESSES = 256, 32, 8, 16
@@ -61,7 +62,7 @@ def validate_claim_status(new: Object, old: Object) -> Errors:
         return errors
     if before.get("allocation") is None:
         return errors + _check_allocation("status.allocation", allocation, known)
-    if allocation != before["allocation"]:
+    if not json_equal(allocation, before["allocation"]):
         errors.append(
             field_errors.invalid("status.allocation", shown("resource.AllocationResult", allocation), IMMUTABLE)
         )

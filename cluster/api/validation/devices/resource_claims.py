@@ -21,6 +21,7 @@ from cluster.api.validation.devices.device_rules import (
 from cluster.api.validation.metadata import validate_annotations, validate_labels
 from cluster.api.validation.rules import IMMUTABLE, Errors, each, listed, mapping, named, required_name, text
 from cluster.machinery import field_errors, names
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 
 _ONE_TYPE = "exactly one of `exactly` or `firstAvailable` is required"
@@ -55,7 +56,7 @@ def validate_claim_template_update(new: Object, old: Object) -> Errors:
 
 def _check_spec_unchanged(kind: str, new: Object, old: Object) -> Errors:
     after, before = new.get("spec"), old.get("spec")
-    return [] if after == before else [field_errors.invalid("spec", shown(kind, after), IMMUTABLE)]
+    return [] if json_equal(after, before) else [field_errors.invalid("spec", shown(kind, after), IMMUTABLE)]
 
 
 def requests_of(claim_spec: Object) -> Requests:

@@ -12,10 +12,10 @@ from typing import Any
 
 from cluster.api.internal_types import shown
 from cluster.api.structural_schema.structure import validate_schema
-from cluster.api.structural_schema.values import canonical
 from cluster.api.validation.extension import definition_parts as parts
 from cluster.api.validation.rules import Errors, immutable, listed, mapping, text
 from cluster.machinery import field_errors, names
+from cluster.machinery.json_values import json_key
 from cluster.machinery.objects import Object
 
 APPROVAL = "api-approved.kubernetes.io"
@@ -43,7 +43,7 @@ def _to_internal(versions: Sequence[Object]) -> _InternalVersions:
     shared = {
         key: versions[0].get(key)
         for key in _SHARED
-        if versions and len({canonical(version.get(key)) for version in versions}) == 1
+        if versions and len({json_key(version.get(key)) for version in versions}) == 1
     }
     return _InternalVersions(
         shared, [{key: value for key, value in one.items() if key not in shared} for one in versions]

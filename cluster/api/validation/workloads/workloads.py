@@ -29,6 +29,7 @@ from cluster.api.validation.workloads.templates import (
     validate_workload_selector,
 )
 from cluster.machinery import field_errors, names
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 
 _STATEFUL_SET_FIXED = (
@@ -291,8 +292,8 @@ def validate_controller_revision(revision: Object) -> Errors:
 
 
 def validate_controller_revision_update(new: Object, old: Object) -> Errors:
-    """Require unchanged data. A change of its JSON type also counts as a change."""
+    """Require unchanged data."""
     errors, data, before = not_negative("revision", new.get("revision")), new.get("data"), old.get("data")
-    if type(data) is not type(before) or data != before:
+    if not json_equal(data, before):
         errors.append(field_errors.invalid("data", data, IMMUTABLE))
     return errors

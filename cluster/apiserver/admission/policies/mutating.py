@@ -21,6 +21,7 @@ from cluster.apiserver.matching.evaluation import Evaluation, Inputs
 from cluster.apiserver.matching.match_conditions import Match
 from cluster.apiserver.requests import AdmissionRequest, Authorizer, Reinvocation, refuse
 from cluster.machinery.field_errors import quoted
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import copy_object
 from cluster.machinery.status_errors import Forbidden
 
@@ -66,7 +67,7 @@ async def admit(bound: BoundPolicies, authorizer: Authorizer | None, request: Ad
         return
     reinvocation = request.reinvocation = request.reinvocation or Reinvocation()
     state: _ReinvocationState = reinvocation.state.setdefault(_STATE_KEY, _ReinvocationState())
-    if reinvocation.second and state.output != request.obj:
+    if reinvocation.second and not json_equal(state.output, request.obj):
         state.require_all()
     errors: list[_PolicyError] = []
     for one in found:
@@ -111,7 +112,7 @@ async def _invoke(
         except (CelError, PatchError) as error:
             errors.append(_PolicyError(policy, invocation.binding, str(error), "Invalid"))
         inputs = await bound.inputs(request, invocation)  # the next mutation sees the result of this one
-    if request.obj != before:
+    if not json_equal(request.obj, before):
         request.changed = True
         state.require_all()
         reinvocation.wanted = True
@@ -141,7 +142,7 @@ async def _apply(
     if seen is None or request.obj is None:
         return
     changed = patches.patched(resource, seen, mutation.patch_type, value, has_schema=not request.subresource)
-    if changed == seen:
+    if json_equal(changed, seen):
         return
     if inputs.request is not request:
         changed = await bound.kinds.to_version(changed, request.resource)

@@ -13,6 +13,7 @@ from cluster.api.cel.schema_types import unescaped
 from cluster.api.cel.values import Duration, Struct, Timestamp, type_name
 from cluster.api.resources import Resource
 from cluster.apiserver import rules
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.patches import json_patch
 from cluster.machinery.server_side_apply import typed_merge
@@ -40,7 +41,7 @@ def patched(resource: Resource, obj: Object, patch_type: str, value: Any, *, has
     """
     applied = patch_type == "ApplyConfiguration"
     changed = _apply_configuration(resource, obj, value) if applied else _json_patched(obj, value)
-    if not has_schema or changed == obj:
+    if not has_schema or json_equal(changed, obj):
         return changed
     changed = copy_object(changed)
     try:

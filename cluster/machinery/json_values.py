@@ -1,0 +1,55 @@
+"""
+Equality of JSON values. Use it wherever no schema fixes a value's type: in Python, `1 == True` and `0 == False`.
+
+As in JSON, 1 equals 1.0, and the order of an object's keys does not matter.
+"""
+
+import json
+from typing import Any
+
+import orjson
+
+_LONG_FORM = 1e21
+"""The magnitude from which Go uses exponent notation."""
+_NUMBER_CHARACTERS = b"0123456789+-.eE"
+_NUMBERED = (float, dict, list)
+
+
+def json_equal(left: Any, right: Any) -> bool:
+    if left is right:
+        return True
+    if left != right:
+        return False
+    if type(left) is str:
+        return True
+    if not isinstance(left, dict | list):
+        return (type(left) is bool) == (type(right) is bool)
+    # Only a boolean in place of a number can differ now. That shows in the encodings, even without their numbers.
+    one, other = _encoded(left), _encoded(right)
+    return one == other or one.translate(None, _NUMBER_CHARACTERS) == other.translate(None, _NUMBER_CHARACTERS)
+
+
+def json_key(value: Any) -> bytes:
+    """Return an encoding that is the same for equal values, for sets and dictionaries."""
+    encoded = _encoded(value)
+    return _encoded(plain_numbers(json.loads(encoded))) if b".0" in encoded or b"e+" in encoded else encoded
+
+
+def plain_numbers(value: Any) -> Any:
+    """Convert 1.0 to 1, as Go serializes it. Nested values are changed in place."""
+    if type(value) is float:
+        return int(value) if value.is_integer() and abs(value) < _LONG_FORM else value
+    if type(value) is dict:
+        for key, inner in value.items():
+            if type(inner) in _NUMBERED:
+                value[key] = plain_numbers(inner)
+    elif type(value) is list:
+        value[:] = [plain_numbers(inner) if type(inner) in _NUMBERED else inner for inner in value]
+    return value
+
+
+def _encoded(value: Any) -> bytes:
+    try:
+        return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
+    except orjson.JSONEncodeError:  # YAML can have an integer of more than 64 bits
+        return json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
