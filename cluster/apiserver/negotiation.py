@@ -69,9 +69,9 @@ def _view_of(media: str, parameters: dict[str, str]) -> View | None:
     shape, version = _SHAPES.get(parameters["as"]), parameters.get("v", "")
     if shape is None or parameters.get("g") != "meta.k8s.io" or version not in ("v1", "v1beta1"):
         return None
-    if media == "application/yaml" or (media == PROTOBUF and shape == TABLE):
+    if media == PROTOBUF and shape == TABLE:
         return None
-    return View(shape, version, protobuf=media == PROTOBUF)
+    return View(shape, version, yaml=media == "application/yaml", protobuf=media == PROTOBUF)
 
 
 def not_acceptable(available: str) -> NotAcceptable:
@@ -79,8 +79,9 @@ def not_acceptable(available: str) -> NotAcceptable:
 
 
 def _clauses(accept: str) -> list[tuple[str, dict[str, str]]]:
+    """Return the media types by weight. At equal weight, the one with fewer wildcards comes first."""
     found: list[tuple[float, int, str, dict[str, str]]] = []
-    for position, clause in enumerate(accept.split(",")):
+    for clause in accept.split(","):
         media, *rest = (part.strip() for part in clause.split(";"))
         parameters = dict(part.split("=", 1) for part in rest if "=" in part)
         try:
@@ -88,6 +89,6 @@ def _clauses(accept: str) -> list[tuple[str, dict[str, str]]]:
         except ValueError:
             weight = 0.0
         if media and weight > 0:
-            found.append((-weight, position, media.lower(), parameters))
+            found.append((-weight, media.count("*"), media.lower(), parameters))
     found.sort(key=lambda clause: clause[:2])
     return [(media, parameters) for _, _, media, parameters in found]

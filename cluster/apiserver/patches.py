@@ -135,7 +135,9 @@ def parse(media: str, data: bytes) -> tuple[Any, list[str]]:
     except ValueError as error:
         raise BadRequest(f"error decoding patch: {error}") from None
     if document is None:
-        raise BadRequest("Invalid JSON Patch")
+        if media == MERGE:
+            raise BadRequest("Invalid JSON Patch")
+        document = expected()
     if not isinstance(document, expected):
         raise BadRequest(
             f"error decoding patch: json: cannot unmarshal {go_kind(document)} into Go value of type {go_type}"

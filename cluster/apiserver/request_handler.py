@@ -14,6 +14,7 @@ from cluster.apiserver.aggregation.aggregator import Aggregator
 from cluster.apiserver.authentication.impersonation import Impersonation, impersonate, requested_user
 from cluster.apiserver.authorization.authorizer import forbidden_error
 from cluster.apiserver.call import Call
+from cluster.apiserver.encoding import indentation
 from cluster.apiserver.in_flight import InFlight
 from cluster.apiserver.negotiation import View, negotiate, not_acceptable
 from cluster.apiserver.profile import PublicPages, Views
@@ -109,6 +110,8 @@ class RequestHandler:
             response = await responses.as_yaml(response, f"address {request.remote}")
         elif view.protobuf and found is not None and self._encodes(found, response):
             response = await responses.as_protobuf(response, f"address {request.remote}")
+        elif found is not None and self._indents(request, found, response):
+            await responses.indent(response, f"address {request.remote}")
         if found is not None:
             self._in_flight.ended(found, response.status, time.perf_counter() - began)
         if self._in_flight.draining and not response.prepared:
@@ -119,6 +122,13 @@ class RequestHandler:
         """Return whether this server chooses the response's format. Proxied responses are passed on unchanged."""
         proxied = found.subresource in _LONG_RUNNING or self._aggregator.find(found) is not None
         return not proxied and response.status != web.HTTPNotAcceptable.status_code
+
+    def _indents(self, request: web.BaseRequest, found: Route, response: web.StreamResponse) -> bool:
+        if not indentation.is_wanted(found.query, request.headers):
+            return False
+        # Documents with an ETag have one form.
+        is_api = found.path.startswith("/api") and "ETag" not in response.headers
+        return response.status >= web.HTTPBadRequest.status_code or (is_api and self._encodes(found, response))
 
     async def _serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
         if self._public is not None and not found.resource and (page := self._public.find(request)) is not None:

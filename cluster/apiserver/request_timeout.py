@@ -11,13 +11,13 @@ from cluster.machinery.status_errors import BadRequest
 
 
 def seconds_allowed(found: Route, longest: float) -> float:
-    """Return the timeout in seconds; 0 and larger values mean `longest`. Raises BadRequest for an invalid duration."""
+    """Return the timeout in seconds; values out of range mean `longest`. Raises BadRequest for an invalid duration."""
     text = found.query.get("timeout", "")
     if not text:
         return longest
     try:
-        wanted = duration(text)
+        wanted = -duration(text[1:] or text) if text[0] == "-" else duration(text.removeprefix("+") or text)
     except ValueError:
-        why = f"time: invalid duration {quoted(text)}"
+        why = f"time: {'missing unit in' if text[-1].isdigit() else 'invalid'} duration {quoted(text)}"
         raise BadRequest(f"invalid timeout specified in the request URL - {why}") from None
     return wanted if 0 < wanted < longest else longest

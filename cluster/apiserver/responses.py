@@ -8,6 +8,7 @@ import orjson
 from aiohttp import web
 
 from cluster.api import protobuf_encoding, resources
+from cluster.apiserver.encoding import compression, indentation
 from cluster.apiserver.limits import threads
 from cluster.machinery.decode import PROTOBUF
 from cluster.machinery.field_errors import quoted
@@ -34,6 +35,16 @@ WARNINGS_LIMIT, WARNING_LIMIT = 4096, 256
 _NO_CACHE = "no-cache, private"
 
 
+class StreamedResponse(web.Response):
+    """A response with a large body that is produced in parts."""
+
+    def __init__(self, parts: AsyncIterator[bytes], headers: Mapping[str, str] | None, content_type: str) -> None:
+        super().__init__(
+            body=parts, headers={"Content-Type": content_type, "Cache-Control": _NO_CACHE, **(headers or {})}
+        )
+        self.parts = parts
+
+
 def body(
     data: bytes, *, status: int = 200, headers: Mapping[str, str] | None = None, content_type: str = JSON
 ) -> web.Response:
@@ -52,7 +63,7 @@ def pieces(data: list[bytes], *, always_join: bool = False) -> web.Response:
     Large bodies are streamed, because joining them would double their memory use.
 
     Args:
-        whole: Always join the parts, for callers that read the body again.
+        always_join: Always join the parts, for callers that read the body again.
     """
     if always_join or sum(map(len, data)) < LARGE:
         return body(b"".join(data))
@@ -62,9 +73,7 @@ def pieces(data: list[bytes], *, always_join: bool = False) -> web.Response:
         while data:
             yield data.pop()
 
-    response = body(b"")
-    response.body = in_turn()
-    return response
+    return StreamedResponse(in_turn(), None, JSON)
 
 
 def streamed(
@@ -77,9 +86,7 @@ def streamed(
             yield part
             await asyncio.sleep(0)
 
-    response = body(b"", headers=headers, content_type=content_type)
-    response.body = in_turn()
-    return response
+    return StreamedResponse(in_turn(), headers, content_type)
 
 
 async def as_yaml(response: web.StreamResponse, tenant: str) -> web.StreamResponse:
@@ -102,6 +109,37 @@ async def as_protobuf(response: web.StreamResponse, tenant: str) -> web.StreamRe
         response.body = converted
         response.headers["Content-Type"] = PROTOBUF
     return response
+
+
+async def indent(response: web.StreamResponse, tenant: str) -> None:
+    """Indent a JSON response. Other responses are unchanged."""
+    if isinstance(response, web.Response) and response.content_type == JSON and isinstance(response.body, bytes):
+        data, indented = response.body, indentation.indented
+        if data:
+            response.body = await threads.run(tenant, indented, data) if len(data) > LARGE else indented(data)
+
+
+async def compress(
+    response: web.StreamResponse, request: web.BaseRequest, threshold: int = compression.THRESHOLD
+) -> None:
+    """Compress a response that is larger than `threshold`, if the client accepts gzip and it has no encoding yet."""
+    streams = isinstance(response, StreamedResponse)
+    if not isinstance(response, web.Response) or not (streams or len(whole_body(response)) > threshold):
+        return
+    if "Content-Encoding" in response.headers or not compression.accepts_gzip(
+        request.headers.get("Accept-Encoding", "")
+    ):
+        return
+    if isinstance(response, StreamedResponse):
+        compression.compress_stream(response, response.parts, request.remote or "")
+    else:
+        await compression.compress(response, request.remote or "")
+
+
+def whole_body(response: web.StreamResponse) -> bytes:
+    """Return the body, or nothing if it is streamed."""
+    data = response.body if isinstance(response, web.Response) else None
+    return data if isinstance(data, bytes) else b""
 
 
 def _yaml(data: bytes) -> bytes:

@@ -20,8 +20,9 @@ from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.requests import Attributes, Authorizer
 from cluster.machinery import json_document
 from cluster.machinery.decode import decode_body
+from cluster.machinery.field_selectors import FieldSelector
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import AlreadyExists, NotFound, method_not_allowed, not_found
+from cluster.machinery.status_errors import AlreadyExists, BadRequest, NotFound, method_not_allowed, not_found
 from cluster.store.encoding import Entry
 
 _LARGE_LIST = 1000
@@ -92,7 +93,9 @@ class Verbs:
     async def get(self, call: Call) -> web.Response:
         route, kind = call.route, call.kind
         view = call.view()
-        version = route.query.get("resourceVersion", "")
+        if route.query.flag("export"):
+            raise BadRequest("the export parameter, deprecated since v1.14, is no longer supported")
+        version = route.query.text("resourceVersion")
         list_options.check_version(version)
         entry = await self.read(kind, route.namespace, route.name, version)
         shown = kind.encode(entry) if view.shape == OBJECT else representations.one(kind, entry, view, call.include)
@@ -121,6 +124,9 @@ class Verbs:
             raise not_acceptable(WATCHED)
         options = list_options.parse(route)
         matches = selection.build(kind.resource, options.label_selector, options.field_selector, route.name)
+        fields = FieldSelector.parse(options.field_selector if route.name else "")
+        if not fields.empty and fields.exact("metadata.name") != route.name:
+            raise BadRequest("fieldSelector metadata.name doesn't match requested name")
         return await self.watcher.serve(
             call.http, call.user, kind, route.namespace, options, matches, view, call.include
         )
@@ -214,9 +220,10 @@ class Verbs:
         data = await call.body()
 
         def decode() -> Object:
-            given: Object = {}
+            given: Object | None = None
             if data:
-                given = decode_body(data, call.request.headers.get("Content-Type", ""), "DeleteOptions").obj
+                document = b"{}" if data.strip() == b"null" else data  # Go decodes null as a struct without values
+                given = decode_body(document, call.request.headers.get("Content-Type", ""), "DeleteOptions").obj
                 write_options.normalize_delete(given)
             return write_options.check_delete(call.route, given)
 

@@ -4,49 +4,60 @@ Parses and validates the options of create, update, patch and delete.
 Pure functions. Source of the messages: k8s.io/apimachinery, pkg/apis/meta/v1/validation.
 """
 
+from collections.abc import Sequence
+
 from cluster.api.resources import Resource
 from cluster.api.schema import schemas
-from cluster.apiserver.reads.list_options import integer
 from cluster.apiserver.router import Route
 from cluster.machinery.field_errors import quoted
+from cluster.machinery.go_compat.url_query import Query
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest, invalid
 
 IGNORE, WARN, STRICT = "Ignore", "Warn", "Strict"
 _SCHEME = "k8s.io/apimachinery/pkg/apis/meta/internalversion/scheme/register.go:27"
 _POLICIES = ("Foreground", "Background", "Orphan")
+_MANAGER_LIMIT = 128
 Causes = list[tuple[str, str, str]]
 
 
 def _dry_run_causes(values: list[str]) -> Causes:
-    if not values or values == ["All"]:
+    if all(value == "All" for value in values):
         return []
-    shown = "[" + ",".join(f'"{value}"' for value in values) + "]"
+    shown = "[" + ",".join(map(quoted, values)) + "]"
     return [("FieldValueNotSupported", f'Unsupported value: {shown}: supported values: "All"', "dryRun")]
 
 
-def check_write(route: Route, kind: str) -> Object:
+def _manager_causes(manager: str) -> Causes:
+    causes: Causes = []
+    if len(manager.encode()) > _MANAGER_LIMIT:
+        causes.append(("FieldValueTooLong", f"Too long: may not be more than {_MANAGER_LIMIT} bytes", "fieldManager"))
+    position = 0
+    for character in manager[:_MANAGER_LIMIT]:
+        if not character.isprintable():
+            where = f"invalid character U+{ord(character):04X} (at position {position})"
+            causes.append(("FieldValueInvalid", f"Invalid value: {quoted(manager)}: {where}", "fieldManager"))
+        position += len(character.encode())
+    return causes
+
+
+def check_write(route: Route, kind: str, earlier_causes: Sequence[tuple[str, str, str]] = ()) -> Object:
     """Return the options of a create, update or patch as an object of `kind`, e.g. CreateOptions. Raises Invalid."""
     query = route.query
     options: Object = {"kind": kind, "apiVersion": "meta.k8s.io/v1"}
-    causes: Causes = []
-    if query.get("dryRun"):
-        options["dryRun"] = [query["dryRun"]]
-        causes += _dry_run_causes(options["dryRun"])
+    causes = list(earlier_causes)
     manager = query.get("fieldManager", "")
     if manager:
         options["fieldManager"] = manager
-        if len(manager) > 128:
-            causes.append(("FieldValueTooLong", "Too long: may not be more than 128 bytes", "fieldManager"))
-        strange = next((i for i, character in enumerate(manager) if not character.isprintable()), None)
-        if strange is not None:
-            where = f"invalid character U+{ord(manager[strange]):04X} (at position {strange})"
-            causes.append(("FieldValueInvalid", f"Invalid value: {quoted(manager)}: {where}", "fieldManager"))
+        causes += _manager_causes(manager)
+    if "dryRun" in query:
+        options["dryRun"] = query.texts("dryRun")
+        causes += _dry_run_causes(options["dryRun"])
     validation = query.get("fieldValidation", "")
     if validation:
         options["fieldValidation"] = validation
         if validation not in (IGNORE, WARN, STRICT):
-            text = f'Unsupported value: "{validation}": supported values: "", "Ignore", "Strict", "Warn"'
+            text = f'Unsupported value: {quoted(validation)}: supported values: "", "Ignore", "Strict", "Warn"'
             causes.append(("FieldValueNotSupported", text, "fieldValidation"))
     if causes:
         raise invalid("meta.k8s.io", kind, "", causes)
@@ -55,16 +66,14 @@ def check_write(route: Route, kind: str) -> Object:
 
 def check_patch(route: Route, *, apply: bool) -> Object:
     """Like `check_write`, with the additional rules for server-side apply."""
-    options = check_write(route, "PatchOptions")
     causes: Causes = []
-    if apply:
-        if not options.get("fieldManager"):
-            causes.append(("FieldValueRequired", "Required value: is required for apply patch", "fieldManager"))
-        options["force"] = route.flag("force")
-    elif "force" in route.query:
+    if apply and not route.query.text("fieldManager"):
+        causes.append(("FieldValueRequired", "Required value: is required for apply patch", "fieldManager"))
+    if not apply and "force" in route.query:
         causes.append(("FieldValueForbidden", "Forbidden: may not be specified for non-apply patch", "force"))
-    if causes:
-        raise invalid("meta.k8s.io", "PatchOptions", "", causes)
+    options = check_write(route, "PatchOptions", causes)
+    if "force" in route.query:
+        options["force"] = route.query.flag("force")
     return options
 
 
@@ -88,28 +97,29 @@ def normalize_delete(body: Object) -> None:
         body["apiVersion"] = version
 
 
-def check_delete(route: Route, body: Object) -> Object:
-    """Return DeleteOptions from the normalized body, or else from the URL. Raises BadRequest or Invalid."""
+def _delete_options_in(query: Query) -> Object:
+    preconditions = {name: query[name] for name in ("uid", "resourceVersion") if query.text(name)}
+    return {
+        "gracePeriodSeconds": query.integer("gracePeriodSeconds"),
+        "preconditions": preconditions or None,
+        "orphanDependents": query.optional_flag("orphanDependents"),
+        "propagationPolicy": query.get("propagationPolicy"),
+        "dryRun": query.texts("dryRun") or None,
+    }
+
+
+def check_delete(route: Route, body: Object | None) -> Object:
+    """Return DeleteOptions from the normalized body, or from the URL if there is none. Raises BadRequest or Invalid."""
     options: Object = {"kind": "DeleteOptions", "apiVersion": "meta.k8s.io/v1"}
-    query = route.query
-    if body:
-        options.update({k: v for k, v in body.items() if v is not None})
-    else:
-        if (seconds := integer(route, "gracePeriodSeconds")) is not None:
-            options["gracePeriodSeconds"] = seconds
-        if query.get("propagationPolicy"):
-            options["propagationPolicy"] = query["propagationPolicy"]
-        if "orphanDependents" in query:
-            options["orphanDependents"] = route.flag("orphanDependents")
-        if query.get("dryRun"):
-            options["dryRun"] = [query["dryRun"]]
+    given = _delete_options_in(route.query) if body is None else body
+    options.update({name: value for name, value in given.items() if value is not None})
     causes: Causes = []
     policy = options.get("propagationPolicy")
     if policy is not None and options.get("orphanDependents") is not None:
         text = 'Invalid value: "%s": orphanDependents and deletionPropagation cannot be both set'
         causes.append(("FieldValueInvalid", text % policy, "propagationPolicy"))
     if policy is not None and policy not in _POLICIES:
-        text = f'Unsupported value: "{policy}": supported values: "Foreground", "Background", "Orphan", "nil"'
+        text = f'Unsupported value: {quoted(policy)}: supported values: "Foreground", "Background", "Orphan", "nil"'
         causes.append(("FieldValueNotSupported", text, "propagationPolicy"))
     causes += _dry_run_causes(list(options.get("dryRun") or []))
     if causes:

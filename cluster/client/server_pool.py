@@ -73,15 +73,18 @@ class ServerPool:
         token_source: Callable[[], str] | None = None,
         on_refused: Callable[[], None] | None = None,
         dial: Dial | None = None,
+        compression: bool = False,
     ) -> None:
         """
+        `compression` asks for gzip, which is worth its CPU time between clusters but not within one.
+
         `dial` opens connections to servers without a network address; their URL scheme is http.
 
         `token_source` is called before each request, for tokens that rotate. `on_refused` is called on a 401 response.
         """
         self.config = config
         self._dial = dial
-        self._user_agent = user_agent
+        self._headers = {"User-Agent": user_agent, "Accept-Encoding": "gzip" if compression else "identity"}
         self._connections = connections
         self._on_refused = on_refused
         self._token_source = token_source
@@ -321,7 +324,7 @@ class ServerPool:
             )
         session = self._sessions[streaming] = aiohttp.ClientSession(
             connector=connector,
-            headers={"User-Agent": self._user_agent},
+            headers=self._headers,
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=True,
             read_bufsize=256 * 1024,

@@ -1,5 +1,6 @@
 """Parse JSON, adding the depth limit and duplicate key detection that orjson lacks."""
 
+import contextlib
 import json
 import re
 from collections.abc import Iterator, Sequence
@@ -21,14 +22,41 @@ _DUPLICATE_LIMIT = 100
 """The maximum number of duplicate keys that are reported, as upstream."""
 
 _ESCAPED_COLON = re.compile(rb"\\u003[aA]")
+_UNDECODED = re.compile("[\udc80-\udcff]")
+_SURROGATE = re.compile(rb"\\u[dD][89a-fA-F][0-9a-fA-F]{2}")
+_ESCAPES = re.compile(rb"(\\\\|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})|" + _SURROGATE.pattern)
+"""An escaped backslash or a surrogate pair, which are kept; otherwise a lone surrogate."""
+
+
+def parse(data: bytes) -> Any:
+    """Return a JSON value, with U+FFFD for what is not Unicode, as in Go. Raises ValueError with Go's message."""
+    return _parsed(data)[0]
+
+
+def _parsed(data: bytes) -> tuple[Any, bytes]:
+    """Return a JSON value and the valid Unicode text that it was parsed from."""
+    try:
+        return orjson.loads(data), data
+    except orjson.JSONDecodeError as error:
+        why = str(error)
+    if (repaired := _as_unicode(data)) != data:
+        with contextlib.suppress(orjson.JSONDecodeError):  # the error in the original is reported
+            return orjson.loads(repaired), repaired
+    raise ValueError(go_json.syntax_error(data) or why)
+
+
+def _as_unicode(data: bytes) -> bytes:
+    """Replace each byte that is not UTF-8 and each escaped lone surrogate."""
+    if not data.isascii():
+        data = _UNDECODED.sub("\ufffd", data.decode(errors="surrogateescape")).encode()
+    if _SURROGATE.search(data):
+        data = _ESCAPES.sub(lambda escape: escape[1] or rb"\ufffd", data)
+    return data
 
 
 def load(data: bytes) -> tuple[Any, list[str]]:
     """Return a JSON value and its duplicate keys. Raises ValueError with Go's message."""
-    try:
-        value = orjson.loads(data)
-    except orjson.JSONDecodeError as error:
-        raise ValueError(go_json.syntax_error(data) or str(error)) from None
+    value, data = _parsed(data)
     brackets = data.count(b"{") + data.count(b"[")
     if brackets > DEPTH_LIMIT and is_too_deep(value):
         raise ValueError("exceeded max depth")
@@ -56,7 +84,7 @@ def in_reading_order(data: bytes, errors: Sequence[str]) -> list[str]:
             for index, child in enumerate(value):
                 walk(child, f"{path}[{index}]")
 
-    walk(json.loads(data, object_pairs_hook=_Pairs), "")
+    walk(json.loads(_as_unicode(data), object_pairs_hook=_Pairs), "")
     return sorted(errors, key=lambda error: met.get(error, len(met)))
 
 

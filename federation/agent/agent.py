@@ -41,7 +41,7 @@ async def run(invited: AgentOptions, member_config: ClientConfig) -> None:
         ApiClient(anonymous, user_agent=USER_AGENT) as federation,
         ApiClient(anonymous, user_agent=f"{USER_AGENT}/heartbeat", connections=2) as heartbeats,
         # Each kind needs a watch at both ends. Separate clients keep those from exhausting the other pools.
-        ApiClient(anonymous, user_agent=f"{USER_AGENT}/propagation", connections=0) as reading,
+        ApiClient(anonymous, user_agent=f"{USER_AGENT}/propagation", connections=0, compression=True) as reading,
         ApiClient(member_config, user_agent=f"{USER_AGENT}/propagation", connections=0) as own,
     ):
         login = Login(invited, member, (federation, heartbeats, reading))

@@ -106,7 +106,7 @@ class Tunnels:
         if owner not in self._members:
             config = ClientConfig(servers=(f"http://{owner[0]}",))
             dial = partial(self._dial, owner)
-            client = ApiClient(config, user_agent="federation-apiserver", connections=0, dial=dial)
+            client = ApiClient(config, user_agent="federation-apiserver", connections=0, dial=dial, compression=True)
             self._members[owner] = Member(owner[0], config, client, dial)
         log.info("cluster %s has a tunnel", owner[0])
         try:

@@ -132,7 +132,8 @@ class MemberClients:
             raise
         if known is None or known.config != config:
             self._retire(name)
-            known = self._known[name] = Member(name, config, ApiClient(config, user_agent=self._user_agent))
+            client = ApiClient(config, user_agent=self._user_agent, compression=True)
+            known = self._known[name] = Member(name, config, client)
         self._seen[name] = seen
         return known
 

@@ -63,7 +63,12 @@ class ControlPlane:
 
 
 @contextlib.contextmanager
-def running(home: pathlib.Path, *services: str, apiserver_flags: Sequence[str] = ()) -> Iterator[ControlPlane]:
+def running(
+    home: pathlib.Path,
+    *services: str,
+    apiserver_flags: Sequence[str] = (),
+    apiserver_command: Sequence[str] = (sys.executable, "-m", "cluster.apiserver"),
+) -> Iterator[ControlPlane]:
     """Run a control plane. `services` are additional modules of `cluster`, such as controller_manager."""
     client, peer, port = free_ports(3)
     etcd, peer_url = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
@@ -90,8 +95,7 @@ def running(home: pathlib.Path, *services: str, apiserver_flags: Sequence[str] =
         apiserver = stack.enter_context(
             process(
                 home / "apiserver.log",
-                *python,
-                "cluster.apiserver",
+                *apiserver_command,
                 f"--etcd-servers={etcd}",
                 f"--secure-port={port}",
                 "--bind-address=127.0.0.1",

@@ -12,13 +12,12 @@ import uuid
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, NamedTuple
 
-import orjson
 from aiohttp import web
 
 from cluster.apiserver.audit.policy import NAMES_BY_LEVEL, AuditConfig, Level, Stage
 from cluster.apiserver.limits import threads
 from cluster.apiserver.requests import Attributes, Decision, UserInfo, user_info
-from cluster.machinery import decode
+from cluster.machinery import decode, json_document
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_micro_time
@@ -232,7 +231,7 @@ def _decoded(data: bytes, content_type: str) -> Any:
     media = decode.media_type(content_type)
     try:
         if media.endswith("json"):
-            return orjson.loads(data)
+            return json_document.parse(data)
         if media.endswith("yaml"):
             return decode.decode_yaml(data)[0]
         return decode.decode_body(data, content_type).obj if media == decode.PROTOBUF else None

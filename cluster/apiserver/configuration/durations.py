@@ -1,6 +1,6 @@
 """Parses Go durations in flags and configuration files."""
 
-_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
+_UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
 def duration(text: str) -> float:
@@ -11,7 +11,7 @@ def duration(text: str) -> float:
             number += text[at]
             at += 1
             continue
-        unit = "ms" if text[at : at + 2] == "ms" else text[at]
+        unit = text[at : at + 2] if text[at : at + 2] in _UNITS else text[at]
         if not number or unit not in _UNITS:
             raise ValueError(f"{text!r} is not a valid duration; expected a value such as 5m or 1h30m")
         total += float(number) * _UNITS[unit]

@@ -20,7 +20,9 @@ from aiohttp import web
 from aiohttp.http_exceptions import LineTooLong
 from aiohttp.web_protocol import RequestHandler
 
-from cluster.apiserver.fast_path.heads import Boundary, split, split_write
+from cluster.apiserver import responses
+from cluster.apiserver.encoding import compression
+from cluster.apiserver.fast_path.heads import Boundary, split, split_write, without_repeated_headers
 from cluster.apiserver.fast_path.reads import FastReads, ReadRequest
 from cluster.apiserver.fast_path.response_heads import CHUNK_SIZE, ResponseHead, chunks
 from cluster.apiserver.fast_path.writes import BODY_LIMIT, FastWrites, WriteRequest
@@ -67,6 +69,7 @@ class Connection(RequestHandler):
         self._boundary = Boundary()
         self._read: ReadRequest | None = None
         """The read that the fast path is serving."""
+        self._compressing: asyncio.Task[None] | None = None
         self._write: WriteRequest | None = None
         """The write that the fast path is serving. Its body is incomplete until `_write_task` is set."""
         self._write_task: asyncio.Task[None] | None = None
@@ -104,6 +107,8 @@ class Connection(RequestHandler):
         self._held.clear()
         self._unwritten.clear()
         if self._read is not None:
+            if self._compressing is not None:
+                self._compressing.cancel()
             self._read.close()
             self._read.audit(None)
             self._end()
@@ -207,9 +212,26 @@ class Connection(RequestHandler):
             parts = None
         if parts is None or self.transport is None:
             self._fall_back()
-            return
+        elif not read.accepts_gzip or sum(map(len, parts)) <= compression.THRESHOLD:
+            self._finish_read(read, parts)
+        elif (ready := compression.compressed_now(parts)) is not None:
+            self._finish_read(read, ready, compression.HEADER_LINES)
+        else:
+            self._compressing = self._loop.create_task(self._compress_read(read, parts))
+
+    async def _compress_read(self, read: ReadRequest, parts: tuple[bytes, ...]) -> None:
+        """The read keeps its slot meanwhile, which bounds the number of bodies that wait for a thread."""
+        try:
+            compressed = await compression.compressed(parts, self._address)
+        except Exception:
+            log.exception("cannot compress a response")
+            self._fall_back()
+        else:
+            self._finish_read(read, compressed, compression.HEADER_LINES)
+
+    def _finish_read(self, read: ReadRequest, parts: tuple[bytes, ...], encoding: bytes = b"") -> None:
         read.close()
-        headers = read.response_headers()
+        headers = read.response_headers() + encoding
         read.cached_route.ended(time.perf_counter() - read.began)
         logged = read.audit(200)
         if logged is None:
@@ -248,10 +270,28 @@ class Connection(RequestHandler):
             self._fall_back()  # pipelined requests, no certain permission, or no free slot
 
     def _send_write_response(self, response: web.Response) -> None:
+        write = self._write
+        if (
+            write is not None
+            and write.head.accepts_gzip
+            and len(responses.whole_body(response)) > compression.THRESHOLD
+        ):
+            self._write_task = self._loop.create_task(self._compress_write_response(response))
+        else:
+            self._send_encoded_write_response(response)
+
+    async def _compress_write_response(self, response: web.Response) -> None:
+        try:
+            await compression.compress(response, self._address)
+        except Exception:
+            log.exception("cannot compress a response")
+        self._send_encoded_write_response(response)
+
+    def _send_encoded_write_response(self, response: web.Response) -> None:
         transport, writes = self.transport, self._writes
         if transport is None or writes is None:
             return
-        body = response.body if isinstance(response.body, bytes) else b""
+        body = responses.whole_body(response)
         last = writes.in_flight.draining
         head = _head.of_response(response, len(body), last=last)
         self._closing = self._closing or last
@@ -299,6 +339,7 @@ class Connection(RequestHandler):
 
     def _reset_request(self) -> None:
         self._read, self._write, self._write_task, self._request = None, None, None, b""
+        self._compressing = None
         if self._body_timer is not None:
             self._body_timer.cancel()
             self._body_timer = None
@@ -322,9 +363,9 @@ class Connection(RequestHandler):
     async def finish_response(
         self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
     ) -> tuple[web.StreamResponse, bool]:
-        """Send the handler's response, with a timeout if it is large."""
-        body = getattr(resp, "body", None)
-        if not isinstance(body, bytes) or len(body) <= CHUNK_SIZE:
+        """Send the handler's response, compressed and with a timeout if it is large."""
+        await responses.compress(resp, request)
+        if len(responses.whole_body(resp)) <= CHUNK_SIZE:
             return await super().finish_response(request, resp, start_time)
         try:
             async with asyncio.timeout(SEND_TIMEOUT_SECONDS):
@@ -360,6 +401,8 @@ class Connection(RequestHandler):
 
     def _feed_parser(self, data: bytes) -> None:
         before = self._request_count
+        if self._boundary.reached:
+            data = without_repeated_headers(data)
         self._boundary.passed(data)
         super().data_received(data)
         if self._request_count != before:

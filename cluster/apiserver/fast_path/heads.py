@@ -9,6 +9,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from cluster.apiserver.encoding import indentation
+from cluster.apiserver.encoding.compression import accepts_gzip
 from cluster.apiserver.negotiation import View, negotiate
 from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.status_errors import ApiError
@@ -28,6 +30,8 @@ _UNSUPPORTED_HEADERS = re.compile(
 )
 _SINGLE_VALUE_HEADERS = frozenset([b"authorization", b"accept", b"host", b"connection", b"content-type", b"user-agent"])
 _FORWARDING_HEADERS = frozenset([b"x-forwarded-for", b"x-real-ip", b"audit-id"])
+_REPEATABLE = (b"\r\ncontent-type:", b"\r\nuser-agent:")
+"""Headers that clients send twice by mistake. Go reads the first, and aiohttp's parser rejects the request."""
 _KEPT = ((b"accept", "Accept"), (b"content-type", "Content-Type"), (b"user-agent", "User-Agent"))
 
 
@@ -41,6 +45,7 @@ class ParsedHeaders:
     """Accept, Content-Type and User-Agent. The token is not included."""
     forwarded: bool
     """Whether a proxy added headers that belong in an audit event."""
+    accepts_gzip: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +109,7 @@ def read_headers(block: bytes) -> ParsedHeaders | None:
         name = found[1].lower()
         if _UNSUPPORTED_HEADERS.fullmatch(name) or (name in _SINGLE_VALUE_HEADERS and name in seen):
             return None
-        seen[name] = found[2].strip()
+        seen.setdefault(name, found[2].strip())
     if seen.get(b"connection", b"keep-alive").lower() != b"keep-alive":
         return None
     token = None
@@ -120,7 +125,10 @@ def read_headers(block: bytes) -> ParsedHeaders | None:
     if view.yaml or view.protobuf:
         return None
     kept = {name: seen[key].decode("ascii") for key, name in _KEPT if key in seen}
-    return ParsedHeaders(token, view, kept, not _FORWARDING_HEADERS.isdisjoint(seen))
+    if indentation.is_default_for(kept):
+        return None
+    gzip = accepts_gzip(seen.get(b"accept-encoding", b"").decode("ascii"))
+    return ParsedHeaders(token, view, kept, not _FORWARDING_HEADERS.isdisjoint(seen), gzip)
 
 
 class HeaderCache:
@@ -135,6 +143,23 @@ class HeaderCache:
         if headers is None and digest not in self._cache:
             headers = self._cache.put(digest, read_headers(block), 700 + len(block))
         return headers
+
+
+def without_repeated_headers(data: bytes) -> bytes:
+    """Remove the repeats of Content-Type and User-Agent, if the data starts with a complete request head."""
+    end = data.find(_END)
+    head = data[: max(end, 0)].lower()
+    if all(head.count(name) < 2 for name in _REPEATABLE) or not _has_plain_lines(head):
+        return data
+    seen: set[bytes] = set()
+    kept = []
+    for line in data[:end].split(b"\r\n"):
+        name = b"\r\n%b:" % line.partition(b":")[0].lower()
+        if name not in seen:
+            kept.append(line)
+        if name in _REPEATABLE:
+            seen.add(name)
+    return b"\r\n".join(kept) + data[end:]
 
 
 class Boundary:
@@ -173,12 +198,18 @@ class Boundary:
             self.known = False
 
 
+def _has_plain_lines(head: bytes) -> bool:
+    """Return whether every line ends with CRLF and none continues the previous one."""
+    is_folded = b"\r\n " in head or b"\r\n\t" in head
+    return not is_folded and head.count(b"\n") == head.count(b"\r") == head.count(b"\r\n")
+
+
 def body_length(head: bytes) -> int | None:
     """Return the body length for a head (without its blank line), or None if the length is ambiguous."""
-    if not head.startswith(_METHODS) or not head.count(b"\n") == head.count(b"\r") == head.count(b"\r\n"):
+    if not head.startswith(_METHODS) or not _has_plain_lines(head):
         return None
     lines = head.lower()
-    if b"\r\n " in lines or b"\r\n\t" in lines or b"\nexpect" in lines or b"\nupgrade" in lines:
+    if b"\nexpect" in lines or b"\nupgrade" in lines:
         return None
     if b"\ntransfer-encoding" in lines:
         return None

@@ -61,6 +61,7 @@ class ReadRequest:
     user: UserInfo
     name: str
     view: View
+    accepts_gzip: bool
     began: float
     slot: Slot
     _reads: "FastReads"
@@ -169,7 +170,7 @@ class FastReads:
         slot = self.in_flight.try_enter_read(access.flow, width)
         if slot is None:
             return None
-        return ReadRequest(cached_route, user, name, head.view, now, slot, self, decision, trail)
+        return ReadRequest(cached_route, user, name, head.view, head.accepts_gzip, now, slot, self, decision, trail)
 
     def body_parts(self, read: ReadRequest) -> tuple[bytes, ...] | None:
         cached_route = read.cached_route

@@ -42,7 +42,7 @@ BODY_LIMIT = 64 << 10
 _PLACEHOLDER = "x"
 _VERBS = frozenset(["create", "update", "patch", "delete"])
 _SUBRESOURCES = (b"/binding", b"/status")
-_PARAMETERS = frozenset(["fieldManager", "fieldValidation", "dryRun", "force", "pretty", "timeout"])
+_PARAMETERS = frozenset(["fieldManager", "fieldValidation", "dryRun", "force", "timeout"])
 
 log = logging.getLogger(__name__)
 

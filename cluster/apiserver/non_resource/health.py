@@ -6,12 +6,12 @@ Source: k8s.io/apiserver, pkg/server/healthz.
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from urllib.parse import parse_qsl
 
 from aiohttp import web
 
 from cluster import prometheus_text
 from cluster.apiserver import responses
+from cluster.machinery.go_compat.url_query import Query
 
 Check = Callable[[], Awaitable[str]]
 """Returns an empty string if healthy, otherwise the reason."""
@@ -53,7 +53,7 @@ class Health:
         self._results[endpoint, name, "error" if why else "success"] += 1
         return why
 
-    async def serve(self, path: str, query_string: str) -> web.Response | None:
+    async def serve(self, path: str, query: Query) -> web.Response | None:
         """Serve a health endpoint, or return None for any other path."""
         endpoint, _, name = path.strip("/").partition("/")
         checks = self._checks.get(endpoint)
@@ -64,11 +64,7 @@ class Health:
                 return None
             why = await self._run(endpoint, name)
             return responses.text("ok" if not why else f"internal server error: {why}\n", 200 if not why else 500)
-        query = parse_qsl(query_string, keep_blank_values=True)
-        verbose = any(key == "verbose" for key, _ in query)
-        return await self._run_all_checks(
-            endpoint, checks, [value for key, value in query if key == "exclude"], verbose=verbose
-        )
+        return await self._run_all_checks(endpoint, checks, query.texts("exclude"), verbose="verbose" in query)
 
     async def _run_all_checks(
         self, endpoint: str, checks: Mapping[str, Check], excluded: Sequence[str], *, verbose: bool

@@ -98,8 +98,11 @@ class NonResourceHandler:
         for pages in self._more:
             if pages.serves(path):
                 return await pages.serve(request, found)
+        response = await self._health.serve(path, found.query)  # for any method: HAProxy checks with OPTIONS
+        if response is not None:
+            return response
         if found.method not in ("GET", "HEAD"):
-            if path == "/version":
+            if path in ("/version", "/api", "/apis"):
                 raise method_not_allowed()
             return responses.no_such_page(path)
         if path == "/version":
@@ -108,16 +111,15 @@ class NonResourceHandler:
             return _token_page(request, path, self._token_pages[path])
         if path in self.metrics_pages:
             text = await self.metrics_pages[path]()
-            return responses.body(text.encode(), content_type=prometheus_text.CONTENT_TYPE)
-        response = await self._health.serve(path, request.rel_url.raw_query_string)
-        if response is not None:
-            return response
+            metrics = responses.body(text.encode(), content_type=prometheus_text.CONTENT_TYPE)
+            await responses.compress(metrics, request, threshold=0)
+            return metrics
         if self.catch_up is not None and path.startswith(("/apis", "/openapi")):
             with contextlib.suppress(StoreError, TooNewError, TimeoutError):  # discovery also works without etcd
                 async with asyncio.timeout(_CATCH_UP_SECONDS):
                     await self.catch_up()
         if path.startswith("/openapi"):
-            return await self._openapi(request, path)
+            return await self._openapi(request, path, found.query.text("hash"))
         if path == "/" or path.startswith("/api"):
             return self._discovery(request, path)
         return responses.page_not_found()
@@ -151,7 +153,7 @@ class NonResourceHandler:
         page = api_groups.serve(path, accept, served, self._advertised, merged)
         return responses.no_such_page(path) if page is None else _page(request, page)
 
-    async def _openapi(self, request: web.BaseRequest, path: str) -> web.StreamResponse:
+    async def _openapi(self, request: web.BaseRequest, path: str, wanted_hash: str) -> web.StreamResponse:
         from cluster.apiserver.discovery import openapi, openapi_protobuf, swagger
 
         accept = request.headers.get("Accept", "")
@@ -174,10 +176,9 @@ class NonResourceHandler:
         if isinstance(found, swagger.Swagger):
             return await self._swagger(request, found, as_protobuf=as_protobuf)
         response = _page(request, found)
-        given = request.rel_url.query.get("hash")
-        if found is None or given is None:
+        if found is None or not wanted_hash:
             return response
-        if f'"{given}"' != found.etag:
+        if f'"{wanted_hash}"' != found.etag:
             # The hash is from another server or is outdated, so redirect to the current document.
             return web.Response(status=301, headers={"Location": f"{path}?hash={found.etag.strip(chr(34))}"})
         response.headers["Cache-Control"] = "public, immutable"

@@ -140,7 +140,7 @@ async def _exchange(
         async with session.request(
             request.method,
             URL(f"{target.scheme}://{target.authority}{target.path}", encoded=True),
-            data=_body(request, headers),
+            data=request.content if request.can_read_body else None,
             headers=headers,
             ssl=target.tls or True,
             server_hostname=(target.server_name or None) if target.scheme == "https" else None,
@@ -164,16 +164,6 @@ async def _exchange(
         if request.transport is not None:
             request.transport.abort()
         return response
-
-
-def _body(request: web.BaseRequest, headers: CIMultiDict[str]) -> aiohttp.StreamReader | None:
-    if not request.can_read_body:
-        return None
-    if "Content-Encoding" in headers:
-        # aiohttp has decompressed the body, so these headers no longer apply.
-        del headers["Content-Encoding"]
-        headers.popall("Content-Length", None)
-    return request.content
 
 
 async def _stream_response(

@@ -6,9 +6,10 @@ have not been used since the previous sweep.
 """
 
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from cluster.machinery.memo import KIB, MIB, Memo
+from cluster.apiserver.encoding.compression import ReusedBytes
+from cluster.machinery.memo import KIB, MIB, Memo, size_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +31,7 @@ class _CacheEntry:
 
 class ListBodies:
     def __init__(self) -> None:
-        self._entries: Memo[Hashable, _CacheEntry] = Memo("lists", 24 * MIB, entry_limit=12 * MIB)
+        self._entries: Memo[Hashable, _CacheEntry] = Memo("lists", 24 * MIB, entry_limit=15 * MIB)
         self._seen: Memo[Hashable, int] = Memo("lists_requested_once", 512 * KIB, entry_limit=16 * KIB)
 
     def get(self, key: Hashable, state: int, make: Callable[[], Items]) -> Items:
@@ -48,7 +49,10 @@ class ListBodies:
             self._entries.pop(key)
         items = make()
         if self._seen.get(key) == state:
-            self._entries.put(key, _CacheEntry(state, items))
+            data = ReusedBytes(items.data)
+            items = replace(items, data=data)
+            kept = _CacheEntry(state, items)
+            self._entries.put(key, kept, size_of(key, kept, limit=self._entries.entry_limit) + data.reserve)
         else:
             self._seen.put(key, state)
         return items

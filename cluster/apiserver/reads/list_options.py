@@ -7,15 +7,14 @@ Pure functions. Source of the rules and messages: k8s.io/apimachinery, pkg/apis/
 import base64
 import binascii
 import json
-import re
 from dataclasses import dataclass, replace
 
 import orjson
 
 from cluster.apiserver.router import Route
+from cluster.machinery.field_errors import quoted
 from cluster.machinery.status_errors import ApiError, BadRequest, invalid
 
-_INTEGER = re.compile(r"[+-]?[0-9]+")
 EXACT, NOT_OLDER_THAN = "Exact", "NotOlderThan"
 
 
@@ -37,33 +36,24 @@ class ListOptions:
         return int(self.resource_version or 0)
 
 
-def integer(route: Route, name: str) -> int | None:
-    """Parse a parameter as a 64-bit integer, or return None if it is absent. Raises BadRequest."""
-    text = route.query.get(name)
-    if not text:
-        return None
-    if not _INTEGER.fullmatch(text):
-        raise BadRequest(f'strconv.ParseInt: parsing "{text}": invalid syntax')
-    if len(text) > 20 or not -(1 << 63) <= (number := int(text)) < 1 << 63:
-        raise BadRequest(f'strconv.ParseInt: parsing "{text}": value out of range')
-    return number
-
-
 def parse(route: Route) -> ListOptions:
     """Parse the options. Raises BadRequest or Invalid."""
     query = route.query
-    initial = query.get("sendInitialEvents")
+    if query.malformed and route.verb == "deletecollection":
+        # Upstream drops the parameter, and deletes every object if it was a selector.
+        raise BadRequest(f"the query parameter {quoted(query.malformed[0])} has a semicolon or an invalid escape")
+    timeout_seconds = query.integer("timeoutSeconds")
     options = ListOptions(
         resource_version=query.get("resourceVersion", ""),
         match=query.get("resourceVersionMatch", ""),
-        limit=max(integer(route, "limit") or 0, 0),
+        limit=max(query.integer("limit") or 0, 0),
         continue_token=query.get("continue", ""),
         label_selector=query.get("labelSelector", ""),
         field_selector=query.get("fieldSelector", ""),
         watch=route.verb == "watch",
-        timeout_seconds=integer(route, "timeoutSeconds"),
-        allow_bookmarks=route.flag("allowWatchBookmarks"),
-        send_initial_events=None if initial is None else initial not in ("false", "0"),
+        timeout_seconds=timeout_seconds,
+        allow_bookmarks=query.flag("allowWatchBookmarks"),
+        send_initial_events=query.optional_flag("sendInitialEvents"),
     )
     causes = _watch_causes(options) if options.watch else _list_causes(options)
     if causes:
@@ -107,7 +97,7 @@ def _forbidden_cause(message: str, field: str = _FIELD) -> tuple[str, str, str]:
 
 
 def _unsupported_cause(value: str, supported: str) -> tuple[str, str, str]:
-    return "FieldValueNotSupported", f'Unsupported value: "{value}": supported values: {supported}', _FIELD
+    return "FieldValueNotSupported", f"Unsupported value: {quoted(value)}: supported values: {supported}", _FIELD
 
 
 def _watch_causes(options: ListOptions) -> Causes:

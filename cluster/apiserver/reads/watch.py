@@ -9,10 +9,10 @@ exceeds a limit is disconnected and must start a new watch.
 import asyncio
 import random
 from collections.abc import Callable
-from typing import Protocol
+from functools import partial
 
 import orjson
-from aiohttp import web
+from aiohttp import HttpVersion11, web
 
 from cluster.api import protobuf_encoding
 from cluster.apiserver.limits.share import WHOLE, Share
@@ -23,6 +23,7 @@ from cluster.apiserver.reads.list import Lister
 from cluster.apiserver.reads.list_options import NOT_OLDER_THAN, ListOptions
 from cluster.apiserver.reads.selection import Matches, candidates, everything, subscribe
 from cluster.apiserver.reads.watch_batches import WatchBatcher
+from cluster.apiserver.reads.watch_sinks import EventSink, ReframingSink, unframed
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.requests import UserInfo
 from cluster.machinery.decode import PROTOBUF
@@ -41,18 +42,6 @@ STALLED_SECONDS = 60.0
 _BATCH, _BATCH_BYTES = 200, 256 << 10
 _UNREPORTED_BYTES = 16 << 10
 """Buffers up to this size are normal and do not count against the tenant's budget."""
-
-
-class EventSink(Protocol):
-    """The destination of events: the connection, or an adapter that reframes them."""
-
-    def write(self, data: bytes) -> None: ...
-
-    def is_closing(self) -> bool: ...
-
-    def get_write_buffer_size(self) -> int: ...
-
-    def abort(self) -> None: ...
 
 
 def frame(kind: bytes, obj: bytes) -> bytes:
@@ -350,15 +339,17 @@ async def _start_response(request: web.BaseRequest, view: View) -> tuple[web.Str
 
         if watch_websocket.is_requested(request):
             socket = await watch_websocket.accept(request)
-            return socket, watch_websocket.Frames(_transport(request), binary=view.protobuf)
+            return socket, ReframingSink(_transport(request), partial(watch_websocket.reframed, binary=view.protobuf))
     media = f"{PROTOBUF};stream=watch" if view.protobuf else "application/json"
     response = web.StreamResponse(headers={"Content-Type": media, "Cache-Control": "no-cache, private"})
-    response.enable_chunked_encoding()
     writer = await response.prepare(request)
     transport = _transport(request)
     if writer is None:
         raise ConnectionResetError("the client disconnected before its watch started")
     writer.send_headers()
+    if request.version < HttpVersion11:
+        response.force_close()
+        return response, ReframingSink(transport, unframed)
     return response, transport
 
 

@@ -13,9 +13,11 @@ from aiohttp import web
 
 from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
 from cluster.apiserver.proxy.headers import remove_websocket_token
+from cluster.apiserver.reads.watch_sinks import events_in
 from cluster.machinery.status_errors import Forbidden
 
 _LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
+_HTTPS_PORT = 443
 _TEXT_FRAME, _BINARY_FRAME = 0x81, 0x82  # the final fragment of a message
 _LENGTH_PREFIX = 4
 """Bytes before each protobuf event in an HTTP stream. A WebSocket frame has its own length."""
@@ -32,10 +34,9 @@ def is_requested(request: web.BaseRequest) -> bool:
 async def accept(request: web.BaseRequest) -> web.WebSocketResponse:
     """Complete the handshake. Raises Forbidden for a cross-origin request that relies on the browser's credentials."""
     offered = [one.strip() for one in request.headers.get("Sec-WebSocket-Protocol", "").split(",") if one.strip()]
-    with_token = any(one.startswith(WEBSOCKET_TOKEN_PREFIX) for one in offered)
     origin = request.headers.get("Origin")
-    if origin is not None and not with_token and not _is_trusted_origin(origin, request.headers.get("Host", "")):
-        # Browsers send client certificates for any origin, but only a page that has the token can send it.
+    is_foreign = origin is not None and not _is_trusted_origin(origin, request.headers.get("Host", ""))
+    if is_foreign and not _has_own_token(request, offered):
         raise Forbidden(f"the origin {origin!r} may not watch with the browser's credentials; send a bearer token")
     response = web.WebSocketResponse(
         protocols=[one for one in offered if not one.startswith(WEBSOCKET_TOKEN_PREFIX)][:1],
@@ -46,8 +47,20 @@ async def accept(request: web.BaseRequest) -> web.WebSocketResponse:
     )
     headers = request.headers.copy()
     remove_websocket_token(headers)  # aiohttp logs the subprotocols if it supports none of them
-    await response.prepare(request.clone(headers=headers) if with_token else request)
+    await response.prepare(request.clone(headers=headers) if headers != request.headers else request)
     return response
+
+
+def _has_own_token(request: web.BaseRequest, protocols: list[str]) -> bool:
+    """
+    Return whether the request is authenticated by something that a browser does not add for every origin.
+
+    A page cannot set the Authorization header. It can make up a subprotocol, but a client certificate takes precedence.
+    """
+    if request.headers.get("Authorization", "").lower().startswith("bearer "):
+        return True
+    has_token = any(protocol.startswith(WEBSOCKET_TOKEN_PREFIX) for protocol in protocols)
+    return has_token and not request.get_extra_info("peercert")
 
 
 def _is_trusted_origin(origin: str, host: str) -> bool:
@@ -57,8 +70,14 @@ def _is_trusted_origin(origin: str, host: str) -> bool:
     `kubectl proxy` serves pages from localhost, and non-browser clients must also send an origin: Go clients use
     http://localhost.
     """
-    page = urlsplit(origin)
-    return page.netloc == host or page.hostname in _LOCAL_HOSTS
+    try:
+        page, server = urlsplit(origin), urlsplit(f"//{host}")
+        # Java's Netty writes the default port in only one of the two headers.
+        is_same = (page.hostname, page.port or _HTTPS_PORT) == (server.hostname, server.port or _HTTPS_PORT)
+    except ValueError:
+        return False
+    is_plain_http = page.scheme == "http" and page.port is None
+    return (is_same and page.hostname is not None and not is_plain_http) or page.hostname in _LOCAL_HOSTS
 
 
 async def read(response: web.WebSocketResponse, gone: asyncio.Event) -> None:
@@ -70,36 +89,12 @@ async def read(response: web.WebSocketResponse, gone: asyncio.Event) -> None:
         gone.set()
 
 
-class Frames:
-    """An event sink that converts HTTP chunks to WebSocket frames."""
-
-    def __init__(self, transport: asyncio.Transport, *, binary: bool = False) -> None:
-        self._transport = transport
-        self._binary = binary
-
-    def write(self, data: bytes) -> None:
-        self._transport.write(reframed(data, binary=self._binary))
-
-    def is_closing(self) -> bool:
-        return self._transport.is_closing()
-
-    def get_write_buffer_size(self) -> int:
-        return self._transport.get_write_buffer_size()
-
-    def abort(self) -> None:
-        self._transport.abort()
-
-
 def reframed(chunks: bytes, *, binary: bool = False) -> bytes:
     """Convert complete HTTP chunks to unmasked (server-to-client) WebSocket frames."""
     frames: list[bytes] = []
     opcode, skipped = (_BINARY_FRAME, _LENGTH_PREFIX) if binary else (_TEXT_FRAME, 0)
-    at = 0
-    while at < len(chunks):
-        end = chunks.index(b"\r\n", at)
-        size = int(chunks[at:end], 16)
-        at = end + 2 + size + 2
-        frames += (_head(opcode, size - skipped), chunks[end + 2 + skipped : end + 2 + size])
+    for event in events_in(chunks):
+        frames += (_head(opcode, len(event) - skipped), event[skipped:])
     return b"".join(frames)
 
 

@@ -4,6 +4,7 @@ Admission for exec, attach, port-forward and proxy requests: the CONNECT operati
 Source: k8s.io/apiserver, pkg/endpoints/handlers/rest.go (ConnectResource).
 """
 
+from cluster.api.pod_stream_options import STREAMS
 from cluster.apiserver.call import Call
 from cluster.apiserver.requests import Admission, AdmissionRequest
 from cluster.machinery.objects import Object
@@ -15,31 +16,30 @@ _PODS = {
     "proxy": "PodProxyOptions",
 }
 _PROXIES = {"nodes": "NodeProxyOptions", "services": "ServiceProxyOptions"}
-_STREAMS = ("stdin", "stdout", "stderr", "tty")
 
 
 def options_of(call: Call) -> Object | None:
-    """Return the options object of a connect request, or None for other requests."""
+    """Return the options object of a connect request, or None for other requests. Raises BadRequest."""
     name, plural = call.route.subresource, call.kind.resource.plural
     kind = _PODS.get(name) if plural == "pods" else _PROXIES.get(plural) if name == "proxy" else None
     if kind is None:
         return None
     options: Object = {"kind": kind, "apiVersion": "v1"}
-    query = call.http.rel_url.query
+    query = call.route.query
     if name == "proxy":
         if tail := call.route.tail:
             options["path"] = tail
         return options
     if name == "portforward":
-        if ports := [int(port) for port in query.getall("ports", []) if port.isdigit()]:
+        if ports := query.ports("ports"):
             options["ports"] = ports
         return options
-    for stream in _STREAMS:
-        if query.get(stream) in ("true", "1"):
+    for stream in STREAMS:
+        if query.flag(stream):
             options[stream] = True
     if container := query.get("container"):
         options["container"] = container
-    if name == "exec" and (command := query.getall("command", [])):
+    if name == "exec" and (command := query.texts("command")):
         options["command"] = command
     return options
 

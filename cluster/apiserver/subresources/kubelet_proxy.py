@@ -5,18 +5,20 @@ Source: k8s.io/kubernetes, pkg/registry/core/pod/rest and pkg/kubelet/client.
 """
 
 import ssl
-from urllib.parse import urlencode
 
 from aiohttp import web
 
 from cluster.api import resources
+from cluster.api.pod_stream_options import STREAMS, PodLogOptions
 from cluster.apiserver.call import Call
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.proxy import headers
 from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward
 from cluster.apiserver.registry.registry import Registry
+from cluster.apiserver.router import Route
 from cluster.apiserver.subresources import pod_log
 from cluster.apiserver.verbs import Verbs
+from cluster.machinery.go_compat.url_query import Query
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, BadRequest, InternalError, not_found
 from cluster.net.server_verification import verifying_context
@@ -64,7 +66,7 @@ class KubeletProxy:
     async def pod(self, verbs: Verbs, call: Call) -> web.StreamResponse:
         """Serve log, exec, attach or portforward for a Pod."""
         route = call.route
-        query = pod_log.log_query(route.name, call.http.rel_url.query) if route.subresource == "log" else ""
+        query = _kubelet_query(route).encode()
         entry = await verbs.read(call.kind, route.namespace, route.name)
         pod = call.kind.decode(entry)
         node = (pod.get("spec") or {}).get("nodeName")
@@ -75,13 +77,15 @@ class KubeletProxy:
             raise BadRequest(f"pod {route.name} does not have a host assigned")
         if route.subresource == "log":
             return await self._log(call, node, f"/containerLogs/{route.namespace}/{route.name}/{container}", query)
+        if "upgrade" not in call.http.headers.get("Connection", "").lower():
+            raise BadRequest("Upgrade request required")
         prefix = {"portforward": "portForward"}.get(route.subresource, route.subresource)
         path = f"/{prefix}/{route.namespace}/{route.name}" + (f"/{container}" if container else "")
-        return await self._forward(call, node, path, _kubelet_query(call, pod))
+        return await self._forward(call, node, path, query)
 
     async def _log(self, call: Call, node: str, path: str, query: str) -> web.StreamResponse:
         tls = self.context()
-        if call.http.rel_url.query.get("insecureSkipTLSVerifyBackend") in ("true", "1"):
+        if call.route.query.flag("insecureSkipTLSVerifyBackend"):
             tls = self._new_context(verifying=False)
         host, port = self.address_of(node)
         target = Target("https", host, port, path + (f"?{query}" if query else ""), tls)
@@ -95,15 +99,17 @@ class KubeletProxy:
         return await forward(call.http, target, onward, ProxyOptions(_unreachable))
 
 
-def _kubelet_query(call: Call, pod: Object) -> str:
-    """Return the query for the kubelet, which names the exec and attach streams differently."""
-    if call.route.subresource not in ("exec", "attach"):
-        return call.http.rel_url.raw_query_string
-    query = call.http.rel_url.query
-    pairs = [("command", value) for value in query.getall("command", [])]
-    renamed = {"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"}
-    pairs += [(kubelet_name, "1") for name, kubelet_name in renamed.items() if query.get(name) in ("true", "1")]
-    return urlencode(pairs)
+def _kubelet_query(route: Route) -> Query:
+    """Return the request's options in the form that the kubelet reads. Raises BadRequest or Invalid."""
+    query = route.query
+    if route.subresource == "log":
+        return PodLogOptions.decode(query, route.name).for_kubelet()
+    if route.subresource == "portforward":
+        ports = query.ports("ports")
+        return Query([("port", ",".join(map(str, ports)))] if ports else [])
+    command = query.texts("command") if route.subresource == "exec" else []
+    streams = sorted(kubelet_name for name, kubelet_name in STREAMS.items() if query.flag(name))
+    return Query([*(("command", word) for word in command), *((name, "1") for name in streams)])
 
 
 def _container(pod: Object, wanted: str, subresource: str) -> str:
@@ -119,15 +125,10 @@ def _container(pod: Object, wanted: str, subresource: str) -> str:
         if wanted not in (*main, *init, *other):
             raise BadRequest(f"container {wanted} is not valid for pod {name}")
         return wanted
-    default = (pod["metadata"].get("annotations") or {}).get("kubectl.kubernetes.io/default-container")
-    if default in main:
-        return str(default)
     if len(main) == 1:
         return str(main[0])
-    text = f"a container name must be specified for pod {name}, choose one of: [{' '.join(main)}]"
-    if init:
-        text += f" or one of the init containers: [{' '.join(init)}]"
-    raise BadRequest(text)
+    names = " ".join([*init, *main, *other])
+    raise BadRequest(f"a container name must be specified for pod {name}, choose one of: [{names}]")
 
 
 def _unreachable(target: Target, why: str) -> ApiError:

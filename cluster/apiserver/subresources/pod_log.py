@@ -8,8 +8,7 @@ Source: k8s.io/kubernetes, pkg/registry/core/pod/rest/log.go.
 import asyncio
 import base64
 import contextlib
-from collections.abc import AsyncIterator, Mapping
-from urllib.parse import urlencode
+from collections.abc import AsyncIterator
 
 import aiohttp
 from aiohttp import web
@@ -18,42 +17,10 @@ from yarl import URL
 
 from cluster.apiserver.proxy.forwarding import CONNECT_SECONDS, ProxyOptions, Target, forward, new_session
 from cluster.apiserver.reads import watch_websocket
-from cluster.machinery.status_errors import ApiError, BadRequest, Forbidden, InternalError, NotFound, invalid
+from cluster.machinery.status_errors import ApiError, BadRequest, Forbidden, InternalError, NotFound
 from cluster.net.connection_errors import why
 
-_FORWARDED_OPTIONS = (
-    "follow",
-    "previous",
-    "timestamps",
-    "sinceSeconds",
-    "sinceTime",
-    "tailLines",
-    "limitBytes",
-    "stream",
-)
-_MINIMUMS = {"tailLines": 0, "limitBytes": 1, "sinceSeconds": 1}
 _BASE64 = "base64.binary.k8s.io"
-
-
-def log_query(pod: str, query: Mapping[str, str]) -> str:
-    """Validate the log options and return the query for the kubelet. Raises BadRequest or Invalid."""
-    causes = []
-    for name, minimum in _MINIMUMS.items():
-        if not query.get(name):
-            continue
-        try:
-            number = int(query[name])
-        except ValueError:
-            raise BadRequest(f'strconv.ParseInt: parsing "{query[name]}": invalid syntax') from None
-        if number < minimum:
-            detail = "must be greater than or equal to 0" if minimum == 0 else "must be greater than 0"
-            causes.append(("FieldValueInvalid", f"Invalid value: {number}: {detail}", name))
-    if query.get("sinceSeconds") and query.get("sinceTime"):
-        text = "Forbidden: at most one of `sinceTime` or `sinceSeconds` may be specified"
-        causes.append(("FieldValueForbidden", text, ""))
-    if causes:
-        raise invalid("", "PodLogOptions", pod, causes)
-    return urlencode([(name, query[name]) for name in _FORWARDED_OPTIONS if query.get(name)])
 
 
 def kubelet_error(status: int, text: str, pod: str) -> ApiError:

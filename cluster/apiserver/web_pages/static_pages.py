@@ -16,6 +16,7 @@ from urllib.parse import quote, urlsplit
 from aiohttp import web
 
 from cluster.apiserver import responses
+from cluster.apiserver.encoding.compression import accepts_gzip
 
 _BASE = Path(__file__).parent / "base"
 _TYPES = {
@@ -101,7 +102,7 @@ class StaticPages:
         if request.headers.get("If-None-Match") == page.etag:
             return web.Response(status=304, headers={**self._headers, "ETag": page.etag})
         headers = {**self._headers, "ETag": page.etag, "Content-Type": page.content_type}
-        if "gzip" in request.headers.get("Accept-Encoding", ""):
+        if accepts_gzip(request.headers.get("Accept-Encoding", "")):
             return web.Response(body=page.compressed, headers={**headers, "Content-Encoding": "gzip"})
         return web.Response(body=page.body, headers=headers)
 

@@ -8,14 +8,14 @@ import contextlib
 import logging
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from pathlib import Path
 
 import orjson
 from aiohttp import web
 
 from cluster.kubelet.containers.log_selection import NoLog, logged_run
-from cluster.kubelet.containers.logs import LogOptions, open_log, parse_time, read_log
+from cluster.kubelet.containers.logs import open_log, read_log
 from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.node.serving_certificate import serving_pair
 from cluster.kubelet.node.stats import Rates, read_node_usage, summary
@@ -34,6 +34,7 @@ from cluster.kubelet.server.remote_command import (
     pass_through_spdy,
     tunnel_websocket,
 )
+from cluster.kubelet.server.request_options import forwarded_ports, log_options, query_of, stream_options
 from cluster.kubelet.server.spdy import StreamingError
 from cluster.kubelet.volumes.statistics import VolumeStatistics
 from cluster.kubelet.volumes.volume import VolumeError
@@ -114,12 +115,12 @@ class KubeletServer:
     async def _logs(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
         if len(parts) != 3:
             raise web.HTTPNotFound(text="404 page not found\n")
+        options, previous = log_options(query_of(request), parts[1])
         worker, name = self._worker(parts[0], parts[1]), parts[2]
         if find_container(worker.pod, name) is None:
             raise web.HTTPNotFound(text=f'container "{name}" not found in pod "{parts[1]}"')
-        options = _log_options(request)
         try:
-            wanted = logged_run(worker.last_status, parts[1], name, previous=_flag(request, "previous"))
+            wanted = logged_run(worker.last_status, parts[1], name, previous=previous)
         except NoLog as reason:
             raise web.HTTPBadRequest(text=str(reason)) from reason
         run = next((r for r in worker.observed.containers if r.id == wanted), None)
@@ -131,7 +132,6 @@ class KubeletServer:
             text = f"failed to try resolving symlinks in path {run.log_path!r}: {error.strerror}\n"
             raise web.HTTPNotFound(text=text) from error
         response = web.StreamResponse(headers={"Content-Type": "text/plain"})
-        response.enable_chunked_encoding()
         await response.prepare(request)
 
         def is_running() -> bool:
@@ -160,7 +160,8 @@ class KubeletServer:
 
     async def _exec(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
         _, run = self._container(parts, running=True)
-        options, command = _stream_options(request), request.query.getall("command", [])
+        query = query_of(request)
+        options, command = stream_options(query), query.texts("command")
         if not command:
             raise web.HTTPBadRequest(text="you must specify at least 1 command to execute\n")
         url = await self._kubelet.runtime.exec_url(
@@ -175,7 +176,7 @@ class KubeletServer:
 
     async def _attach(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
         _, run = self._container(parts, running=True)
-        options = _stream_options(request)
+        options = stream_options(query_of(request))
         url = await self._kubelet.runtime.attach_url(
             run.id,
             stdin=options.stdin,
@@ -191,8 +192,7 @@ class KubeletServer:
         sandbox = self._worker(parts[0], parts[1]).observed.sandbox
         if sandbox is None or not sandbox.ready:
             raise web.HTTPNotFound(text="unable to do port forwarding: the pod's sandbox is not running\n")
-        given = [*request.query.getall("port", []), *request.query.getall("ports", [])]
-        ports = [int(port) for value in given for port in value.split(",") if port.isdigit()]
+        ports = forwarded_ports(query_of(request))
         url = await self._kubelet.runtime.port_forward_url(sandbox.id, ports)
         if request.headers.get("Upgrade", "").lower() == "websocket":
             if PORT_FORWARD_TUNNEL in request.headers.get("Sec-WebSocket-Protocol", ""):
@@ -204,7 +204,7 @@ class KubeletServer:
 
     async def _run(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
         _, run = self._container(parts, running=True)
-        command = request.query.getall("cmd", [])
+        command = query_of(request).texts("cmd")
         arguments = command[0].split() if len(command) == 1 else command
         if request.method != "POST" or not arguments:
             raise web.HTTPBadRequest(text="expected a POST request with a cmd parameter\n")
@@ -275,39 +275,6 @@ async def _stream(request: web.BaseRequest, url: str, options: StreamOptions) ->
     if request.headers.get("Upgrade", "").lower().startswith("spdy/"):
         return await pass_through_spdy(request, url)
     raise web.HTTPBadRequest(text="you must upgrade the connection to a websocket or to SPDY/3.1\n")
-
-
-def _flag(request: web.BaseRequest, *names: str) -> bool:
-    return any(request.query.get(name, "").lower() in ("1", "true") for name in names)
-
-
-def _stream_options(request: web.BaseRequest) -> StreamOptions:
-    """Parse the stream options. Accept the kubelet's parameter names and the API's, which some clients use."""
-    options = StreamOptions(
-        stdin=_flag(request, "input", "stdin"),
-        stdout=_flag(request, "output", "stdout"),
-        stderr=_flag(request, "error", "stderr"),
-        tty=_flag(request, "tty"),
-    )
-    if not (options.stdin or options.stdout or options.stderr):
-        raise web.HTTPBadRequest(text="you must specify at least 1 of stdin, stdout, stderr\n")
-    return options
-
-
-def _log_options(request: web.BaseRequest) -> LogOptions:
-    query = request.query
-    try:
-        tail = int(query["tailLines"]) if query.get("tailLines") else None
-        limit = int(query["limitBytes"]) if query.get("limitBytes") else None
-        since = None
-        if query.get("sinceSeconds"):
-            since = datetime.now(UTC) - timedelta(seconds=int(query["sinceSeconds"]))
-        elif query.get("sinceTime"):
-            since = parse_time(query["sinceTime"])
-    except ValueError as error:
-        raise web.HTTPBadRequest(text=f"cannot read the log options: {error}\n") from error
-    stream = {"Stdout": "stdout", "Stderr": "stderr"}.get(query.get("stream", ""), "")
-    return LogOptions(_flag(request, "follow"), _flag(request, "timestamps"), tail, limit, since, stream)
 
 
 def tls_context(kubelet: Kubelet) -> ssl.SSLContext:

@@ -16,6 +16,7 @@ from pathlib import Path
 import orjson
 from aiohttp import web
 
+from cluster.kubelet.server.request_options import query_of
 from cluster.kubelet.volumes import project_quotas
 from cluster.kubelet.volumes.local_directories import NAME, LocalDirectories, NoSpace
 from cluster.kubelet.volumes.volume import InUse
@@ -34,11 +35,11 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
         raise web.HTTPNotFound(text="404 page not found\n")
     match request.method:
         case "PUT":
-            backing = request.query.get("backing", "directory")
+            backing = query_of(request).get("backing", "directory")
             if backing not in ("directory", "image"):
                 raise web.HTTPBadRequest(text='query parameter "backing" must be directory or image\n')
             try:
-                if source := request.query.get("from", ""):
+                if source := query_of(request).get("from", ""):
                     return await _copy(directories, request, parts[1], source, as_image=backing == "image")
                 path = await directories.make(parts[1], _bytes(request), as_image=backing == "image")
             except InUse as rejection:
@@ -59,7 +60,7 @@ async def _copy(
     """Copy a volume. The response echoes `from`, because an older kubelet would ignore it and create an empty one."""
     if not NAME.fullmatch(source):
         raise web.HTTPBadRequest(text='query parameter "from" must be the name of a volume or snapshot\n')
-    live = request.query.get("live") == "yes"
+    live = query_of(request).get("live") == "yes"
     try:
         path = await directories.copy(name, _bytes(request), source, as_image=as_image, live=live)
     except FileNotFoundError as rejection:
@@ -74,7 +75,7 @@ async def _describe(path: Path, *, as_image: bool) -> dict[str, object]:
 
 
 def _bytes(request: web.BaseRequest) -> int:
-    text = request.query.get("bytes", "")
+    text = query_of(request).get("bytes", "")
     size = int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0
     if not 0 < size <= MAX_BYTES:
         raise web.HTTPBadRequest(text='query parameter "bytes" must be a positive number of bytes\n')

@@ -16,6 +16,7 @@ from pathlib import Path
 from aiohttp import web
 
 from cluster.kubelet.containers.logs import parse_time
+from cluster.kubelet.server.request_options import query_of
 
 FOLDER = Path("/var/log")
 MAX_UNITS, MAX_LINES = 4, 100_000
@@ -31,17 +32,18 @@ async def answer(
     """Handle a request. `parts` is the path after /logs. Raises HTTPException or OSError."""
     if request.method not in ("GET", "HEAD"):
         raise web.HTTPMethodNotAllowed(request.method, ["GET", "HEAD"])
-    if "query" not in request.query:
+    query = query_of(request)
+    if "query" not in query:
         return await asyncio.to_thread(_file, folder, "/".join(parts))
     if not may_query:
         raise web.HTTPBadRequest(text="queries are disabled: set enableSystemLogQuery in the kubelet's configuration\n")
-    queries = request.query.getall("query")
+    queries = query.texts("query")
     if any("/" in one for one in queries):
-        if len(queries) > 1 or any(option in request.query for option in _OPTIONS):
+        if len(queries) > 1 or any(option in query for option in _OPTIONS):
             raise web.HTTPNotAcceptable(text="query: a file must be requested alone and without options\n")
         return await asyncio.to_thread(_file, folder, queries[0].lstrip("/"))
     try:
-        arguments = journal_arguments(queries, request.query)
+        arguments = journal_arguments(queries, query)
     except ValueError as error:
         raise web.HTTPBadRequest(text=f"{error}\n") from error
     return await _journal(request, arguments)

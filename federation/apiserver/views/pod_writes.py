@@ -113,7 +113,7 @@ class PodWrites:
 
     async def _admitted(self, call: Call) -> Object:
         """Return the Pod after defaulting, validation and admission at the federation."""
-        dry_run = replace(call, route=replace(call.route, query={**call.route.query, "dryRun": "All"}))
+        dry_run = replace(call, route=replace(call.route, query=call.route.query.changed(dryRun="All")))
         if call.route.verb == "create":
             options = write_options.check_write(dry_run.route, "CreateOptions")
             obj = await self._verbs.decode(dry_run, options)

@@ -27,6 +27,7 @@ from cluster.apiserver.reads.watch import MAX_SECONDS, MIN_SECONDS
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.requests import Attributes, Authorizer
 from cluster.apiserver.verbs import Verbs
+from cluster.machinery.go_compat.url_query import Query
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import (
     ApiError,
@@ -313,7 +314,7 @@ class MemberViews:
             raise not_acceptable(WATCHED)
         options = list_options.parse(replace(call.route, query=_numeric(query)))
         given = query.get("resourceVersion", "")
-        mark_initial_end = query.get("sendInitialEvents") not in (None, "false", "0")
+        mark_initial_end = query.flag("sendInitialEvents")
         initial = mark_initial_end or given in ("", "0")
         seen = {} if initial else versions.unpack(given)
         members = await self._members(request.clusters, call.warnings)
@@ -321,7 +322,6 @@ class MemberViews:
             headers={"Content-Type": "application/json", "Cache-Control": "no-cache, private"}
         )
         responses.add_warnings(response, call.warnings)
-        response.enable_chunked_encoding()
         await response.prepare(call.http)
         merged = MergedWatch(wanted, options.allow_bookmarks, dict(seen or {}), response)
         if seen is None or not seen.keys() <= set(request.clusters):
@@ -364,10 +364,9 @@ async def _cancel_tasks(tasks: Sequence["asyncio.Task[Any]"]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _numeric(query: Mapping[str, str]) -> dict[str, str]:
+def _numeric(query: Query) -> Query:
     """Remove the packed multi-cluster tokens, which the standard list option checks would reject."""
-    left = {key: value for key, value in query.items() if key not in ("continue", "resourceVersion")}
-    return {**left, "resourceVersion": "0"} if query.get("resourceVersion") else left
+    return query.changed(**{"continue": None, "resourceVersion": "0" if query.text("resourceVersion") else None})
 
 
 def _forwarded_params(query: Mapping[str, str]) -> dict[str, str]:

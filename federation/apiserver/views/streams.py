@@ -1,7 +1,5 @@
 """Forwards logs, exec, attach, port-forward and proxy requests for a Pod or Node to the member that has it."""
 
-from urllib.parse import urlencode
-
 from aiohttp import web
 from yarl import URL
 
@@ -17,8 +15,8 @@ async def forward_stream(call: Call, member: Member, name: str) -> web.StreamRes
     """Forward a subresource request. `name` is the object's name in the member. Raises ServiceUnavailable."""
     route = call.route
     path = call.kind.resource.path(route.namespace, name, route.subresource) + route.tail
-    pairs = [(key, value) for key, value in call.http.rel_url.query.items() if key != CLUSTER_PARAMETER]
-    return await forward_request(call, member, str(URL.build(path=path)), urlencode(pairs))
+    query = route.query.changed(**{CLUSTER_PARAMETER: None})
+    return await forward_request(call, member, str(URL.build(path=path)), query.encode())
 
 
 async def forward_request(call: Call, member: Member, path: str, query: str) -> web.StreamResponse:

@@ -120,7 +120,7 @@ class MemberSyncController:
             return running.config.token if running is not None else config.token
 
         while True:
-            client = ApiClient(config, user_agent=USER_AGENT, connections=0, token_source=token)
+            client = ApiClient(config, user_agent=USER_AGENT, connections=0, token_source=token, compression=True)
             sync = MemberSync(name, client, self._sources, self._reporter)
             if (running := self._running.get(name)) is not None:
                 running.sync = sync

@@ -67,6 +67,11 @@ def _send(connection: http.client.HTTPSConnection, request: Exchange, token: str
     return {"status": response.status, "answer": answer}
 
 
+def normalized(document: Any) -> Any:
+    """Return a response without the values that differ between runs."""
+    return _normalize(_scrub(document))
+
+
 def _scrub(value: Any, key: str = "") -> Any:
     """Replace the values that differ between runs with the placeholders that the recording uses."""
     if isinstance(value, dict):

@@ -307,7 +307,9 @@ async def test_connect_requests_and_subresources_are_admitted_with_their_own_kin
     await configured.add("validating", "parts", webhook(hook.client("/validate"), "hooks-parts", rules=[parts]))
     await configured.add("mutating", "parts", webhook(hook.client("/halve"), "hooks-parts", rules=[parts]))
 
-    status, rejected = await api.call("POST", f"{base}/pods/p/exec?command=sh&command=-c&stdout=true&container=c")
+    status, rejected = await api.call(
+        "POST", f"{base}/pods/p/exec?command=sh&command=-c&stdout=True&stdin=False&container=c"
+    )
     assert (status, rejected["message"]) == (
         403,
         'admission webhook "one.hooks.example.com" denied the request: no shells',

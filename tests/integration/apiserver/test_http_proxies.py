@@ -68,7 +68,7 @@ class Backend:
 @pytest.fixture
 async def backend() -> AsyncIterator[Backend]:
     found = Backend(own_address())
-    server = web.Server(found.answer)
+    server = web.Server(found.answer, auto_decompress=False)
     listener = await asyncio.get_running_loop().create_server(server, found.host, 0)
     found.port = listener.sockets[0].getsockname()[1]
     yield found
@@ -202,6 +202,11 @@ async def test_closed_pod_port_returns_service_unavailable(api: "Api", pod: str,
     assert rejection["message"] == (
         f"error trying to reach service: dial tcp {backend.host}:1: connect: connection refused"
     )
+
+
+async def test_encoded_request_body_keeps_its_header(api: "Api", pod: str, backend: Backend) -> None:
+    assert await api.call("POST", f"{pod}/proxy/in", b"abc", **{"Content-Encoding": "snappy"}) == (200, "POST /in 3")
+    assert backend.seen[-1].headers["Content-Encoding"] == "snappy"
 
 
 async def test_service_proxy_reaches_one_of_its_pods(api: "Api", pod: str, backend: Backend) -> None:

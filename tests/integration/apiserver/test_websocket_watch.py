@@ -2,13 +2,17 @@
 
 import asyncio
 import base64
+import datetime as dt
 import json
+import ssl
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 import pytest
 
+from cluster.pki.authority import make_authority
+from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from tests.integration.conftest import TOKEN, Api, serving
 from tests.waiting import TIMEOUT
 
@@ -66,14 +70,35 @@ async def test_token_is_accepted_as_a_subprotocol(api: Api) -> None:
         assert rejected.value.status == 401
 
 
-async def test_cross_origin_page_cannot_use_browser_credentials(api: Api) -> None:
-    url = watched(api, "/api/v1/namespaces")
-    with pytest.raises(aiohttp.WSServerHandshakeError) as rejected:
-        await api.session.ws_connect(url, headers={"Origin": "https://evil.example.com"})
-    assert rejected.value.status == 403
-    for near in (api.url, "http://localhost", "http://127.0.0.1:8001"):
-        async with api.session.ws_connect(url, headers={"Origin": near}) as socket:
-            assert (await event(socket))["type"] == "ADDED"
+async def test_origin_does_not_matter_with_a_bearer_token_in_the_header(api: Api) -> None:
+    origin = {"Origin": "https://ui.example.test"}
+    async with api.session.ws_connect(watched(api, "/api/v1/namespaces"), headers=origin) as socket:
+        assert (await event(socket))["type"] == "ADDED"
+
+
+async def test_cross_origin_page_cannot_use_browser_credentials(etcd_url: str, tmp_path: Path) -> None:
+    now = dt.datetime.now(dt.UTC)
+    authority = make_authority("clients", now=now)
+    user = CertificateContent("jane", ("system:masters",), usages=(Usage.CLIENT,))
+    pair = issue_key_pair(authority, user, now=now, lifetime=dt.timedelta(hours=1))
+    (tmp_path / "ca.crt").write_bytes(authority.certificate_pem)
+    (tmp_path / "jane.pem").write_bytes(pair.certificate_pem + pair.key_pem)
+    async with serving(etcd_url, tmp_path, f"--client-ca-file={tmp_path / 'ca.crt'}") as api:
+        context = ssl.create_default_context(cafile=api.server.serving[0])
+        context.load_cert_chain(tmp_path / "jane.pem")
+        url = watched(api, "/api/v1/namespaces")
+        async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context)) as browser:
+            for protocols in ([], [PROTOCOL, TOKEN_PROTOCOL[:-4] + "AAAA"]):
+                with pytest.raises(aiohttp.WSServerHandshakeError) as rejected:
+                    await browser.ws_connect(url, protocols=protocols, headers={"Origin": "https://evil.example.com"})
+                assert rejected.value.status == 403
+            for near in (
+                *({"Origin": origin} for origin in (api.url, "http://localhost", "http://127.0.0.1:8001")),
+                {"Origin": "https://localhost.test", "Host": "localhost.test:443"},
+                {"Origin": "http://localhost.test:443", "Host": "localhost.test"},
+            ):
+                async with browser.ws_connect(url, headers=near) as socket:
+                    assert (await event(socket))["type"] == "ADDED"
 
 
 async def test_expired_version_sends_an_error_and_closes_the_socket(api: Api, etcd_url: str, tmp_path: Path) -> None:

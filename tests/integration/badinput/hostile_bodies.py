@@ -49,10 +49,10 @@ def json_bodies() -> Iterator[Body]:
         ("lone low surrogate", rb"\udc00"),
         ("surrogates swapped", rb"\udc00\ud800"),
     ):
-        # Stricter than upstream, which silently stores a replacement character.
-        yield Body(f"{name} in a value", JSON, _with(b'"data":{"a":"' + text + b'"}'))
-        yield Body(f"{name} in a key", JSON, _with(b'"data":{"' + text + b'":"a"}'))
-        yield Body(f"{name} in the name", JSON, b'{"metadata":{"name":"' + text + b'"}}')
+        # As upstream, a lone surrogate becomes a replacement character.
+        yield Body(f"{name} in a value", JSON, _with(b'"data":{"a":"' + text + b'"}'), (201,))
+        yield Body(f"{name} in a key", JSON, _with(b'"data":{"' + text + b'":"a"}'), (422,))
+        yield Body(f"{name} in the name", JSON, b'{"metadata":{"name":"' + text + b'"}}', (422,))
     yield Body("bytes that are not UTF-8 in a value", JSON, _with(b'"data":{"a":"\xff\xfe"}'), (201, 400))
     yield Body("raw surrogate bytes", JSON, _with(b'"data":{"a":"\xed\xa0\x80"}'), (201, 400))
     yield Body("raw control character", JSON, _with(b'"data":{"a":"\x01"}'))

@@ -1,6 +1,7 @@
 """/metrics/slis reports each health check."""
 
 from cluster.apiserver.non_resource import health
+from cluster.machinery.go_compat.url_query import Query
 
 
 async def test_indicators_show_the_current_state_and_count_results() -> None:
@@ -8,7 +9,7 @@ async def test_indicators_show_the_current_state_and_count_results() -> None:
         return "unreachable"
 
     checks = health.Health({"readyz": {"ping": health.ping, "etcd": etcd}})
-    await checks.serve("/readyz/etcd", "")
+    await checks.serve("/readyz/etcd", Query())
     assert [line for line in (await checks.indicators()).splitlines() if not line.startswith("#")] == [
         'kubernetes_healthcheck{name="ping",type="readyz"} 1',
         'kubernetes_healthcheck{name="etcd",type="readyz"} 0',

@@ -131,9 +131,14 @@ def test_syntax_error_messages_match_go(text: str, why: str) -> None:
     assert go_json.syntax_error(text.encode()) == why
 
 
-@pytest.mark.parametrize("data", [b'{"a":"\\ud800"}', b'{"a":"\xff"}', b'{"a":Infinity}'])
+@pytest.mark.parametrize("data", [b'{"a":Infinity}', b'{"a":\xff}', b'{"a":"\\ud80"}'])
 def test_unstorable_json_is_rejected(data: bytes) -> None:
     rejection_message(data)
+
+
+@pytest.mark.parametrize("data", [b'{"a":"\\ud800"}', b'{"a":"\xff"}'])
+def test_what_is_not_unicode_is_replaced(data: bytes) -> None:
+    assert decode.decode_body(data, "application/json").obj == {"a": "\ufffd"}
 
 
 @pytest.mark.parametrize("content_type", ["application/json", "application/yaml"])

@@ -1,0 +1,1 @@
+"""Encodes response bodies for the client: compression and indentation."""
