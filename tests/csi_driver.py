@@ -6,6 +6,7 @@ Like real drivers, it accepts repeated calls and rejects calls in the wrong orde
 
 import asyncio
 import contextlib
+import os
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
@@ -45,6 +46,8 @@ class DirectoryDriver:
     """The node ID that the driver reports."""
     most: int = 7
     """The maximum number of volumes per node; 0 means unlimited."""
+    name: str = NAME
+    versions: tuple[str, ...] = ("1.0.0",)
     calls: list[str] = field(default_factory=list)
     requests: list[Any] = field(default_factory=list)
     staged: dict[str, str] = field(default_factory=dict)
@@ -57,17 +60,18 @@ class DirectoryDriver:
 
     @property
     def socket(self) -> Path:
-        return self.root / "plugins" / NAME / "csi.sock"
+        return self.root / "plugins" / self.name / "csi.sock"
 
     @property
     def registration_socket(self) -> Path:
-        return self.root / "plugins_registry" / f"{NAME}-reg.sock"
+        return self.root / "plugins_registry" / f"{self.name}-reg.sock"
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator["DirectoryDriver"]:
         unary = grpc.unary_unary_rpc_method_handler
         node = {
             "NodeGetInfo": unary(self._info),
+            "NodeGetVolumeStats": unary(self._usage),
             "NodeGetCapabilities": unary(self._capabilities),
             "NodeStageVolume": unary(self._handler("NodeStageVolume", csi.StageRequest, self._stage)),
             "NodeUnstageVolume": unary(self._handler("NodeUnstageVolume", csi.UnstageRequest, self._unstage)),
@@ -99,7 +103,7 @@ class DirectoryDriver:
 
     async def _plugin(self, *_: object) -> bytes:
         info = registration.PluginInfo(
-            type="CSIPlugin", name=NAME, endpoint=str(self.socket), supported_versions=["1.0.0"]
+            type="CSIPlugin", name=self.name, endpoint=str(self.socket), supported_versions=self.versions
         )
         return info.SerializeToString()
 
@@ -107,8 +111,10 @@ class DirectoryDriver:
         self.told.append(registration.RegistrationStatus.FromString(request).error)
         return b""
 
-    async def _info(self, *_: object) -> bytes:
-        topology = csi.Topology(segments={f"topology.{NAME}/{self.place}": "r1"})
+    async def _info(self, _: bytes, context: grpc.aio.ServicerContext) -> bytes:
+        await self.before_call("NodeGetInfo", context)
+        await self.after_call("NodeGetInfo", context)
+        topology = csi.Topology(segments={f"topology.{self.name}/{self.place}": "r1"})
         return csi.InfoResponse(
             node_id=self.node, max_volumes_per_node=self.most, accessible_topology=topology
         ).SerializeToString()
@@ -120,15 +126,35 @@ class DirectoryDriver:
 
     # --- volumes -------------------------------------------------------------------------------------------
 
+    async def before_call(self, method: str, context: grpc.aio.ServicerContext) -> None:
+        """Fail a call before it has any effect."""
+        if method in self.failures:
+            await context.abort(self.failures[method], "not today")
+
+    async def after_call(self, method: str, context: grpc.aio.ServicerContext) -> None:
+        """A subclass can delay or fail a call here, after it has taken effect."""
+
+    async def _usage(self, request: bytes, context: grpc.aio.ServicerContext) -> bytes:
+        await self.before_call("NodeGetVolumeStats", context)
+        await self.after_call("NodeGetVolumeStats", context)
+        asked = csi.StatsRequest.FromString(request)
+        if asked.volume_id not in self.published.values() or not os.path.lexists(asked.volume_path):
+            await context.abort(grpc.StatusCode.NOT_FOUND, f"{asked.volume_id} is not at {asked.volume_path}")
+        usage = [
+            csi.Usage(unit=1, total=1000, used=300, available=600),
+            csi.Usage(unit=2, total=9, used=2, available=7),
+        ]
+        return csi.StatsResponse(usage=usage).SerializeToString()
+
     def _handler(self, method: str, kind: Any, act: Callable[[Any], str]) -> Callable[..., Awaitable[bytes]]:
         async def answer(request: bytes, context: grpc.aio.ServicerContext) -> bytes:
             self.calls.append(method.removeprefix("Node").removesuffix("Volume"))
             self.requests.append(kind.FromString(request))
             await self.hook(f"before {method}")
-            if method in self.failures:
-                await context.abort(self.failures[method], "not today")
-            refusal = await asyncio.to_thread(act, self.requests[-1])
+            await self.before_call(method, context)
+            refusal = await asyncio.to_thread(act, kind.FromString(request))
             await self.hook(f"after {method}")
+            await self.after_call(method, context)
             if refusal:
                 self.refusals.append(f"{method}: {refusal}")
                 await context.abort(grpc.StatusCode.FAILED_PRECONDITION, refusal)
@@ -148,6 +174,8 @@ class DirectoryDriver:
     def _unstage(self, request: csi.UnstageRequest) -> str:
         if request.volume_id in self.published.values():
             return f"{request.volume_id} is still published"
+        if self.mounts and (others := self._mounts_of(request.volume_id) - {request.staging_target_path}):
+            return f"{request.volume_id} is still mounted at {sorted(others)}"
         if self.staged.pop(request.staging_target_path, None) and is_mount_point(Path(request.staging_target_path)):
             unmount(Path(request.staging_target_path))
         return ""
@@ -186,6 +214,19 @@ class DirectoryDriver:
 
     def _expand(self, request: csi.ExpandRequest) -> str:
         return "" if request.volume_path in self.published else f"{request.volume_path} is not published"
+
+    def detach_devices(self) -> None:
+        """Detach the loop devices of the volumes that are still published."""
+        for handle in set(self.published.values()):
+            device = self.root.parent / "devices" / handle
+            if device.exists():
+                subprocess.run(["losetup", "--detach", device.read_text()], check=True)
+
+    def _mounts_of(self, handle: str) -> set[str]:
+        """Return the mount points of a volume's directory and of anything in it."""
+        mounts = (line.split() for line in Path("/proc/self/mountinfo").read_text(errors="replace").splitlines())
+        below = (fields for fields in mounts if fields[4].startswith(f"{self.root}/"))
+        return {fields[4] for fields in below if f"/volumes-of-driver/{handle}/" in f"{fields[3]}/"}
 
     def _directory(self, handle: str) -> Path:
         """Return the directory that holds a volume's data."""

@@ -84,7 +84,7 @@ class Kubelet:
         objects = ApiObjects(client) if client is not None else None
         self._csi, csi_volumes = None, None
         if client is not None and objects is not None:
-            self._csi = CsiService(Path(settings.root_dir), settings.node_name, client, objects, self._warn_of_volume)
+            self._csi = CsiService(Path(settings.root_dir), settings.node_name, client, objects, self._record_event)
             csi_volumes = self._csi.volumes
         self.devices = DevicePlugins(Path(settings.root_dir) / "device-plugins", self._active_pod_uids)
         self.node = NodeContext(
@@ -382,6 +382,9 @@ class Kubelet:
     def _used_images(self) -> set[str]:
         used = {c.image_id for w in self.workers.values() for c in w.observed.containers}
         return used | {reference for w in self.workers.values() for reference in image_references(w.pod)}
+
+    def _record_event(self, subject: Object, kind: str, reason: str, message: str) -> None:
+        self.node.recorder.record(subject, kind, reason, message)
 
     def _warn_of_volume(self, pod: Object, reason: str, message: str) -> None:
         self.node.recorder.record(pod, "Warning", reason, message)

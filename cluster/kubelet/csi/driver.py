@@ -12,7 +12,7 @@ from typing import TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from cluster.kubelet.generated import csi_pb2 as api
-from cluster.kubelet.volumes.volume import VolumeError
+from cluster.kubelet.volumes.volume import VolumeError, VolumeUsage
 from cluster.net.grpc.channel import Channel
 from cluster.net.grpc.errors import GrpcError
 
@@ -21,6 +21,7 @@ _SERVICE = "/csi.v1.Node/"
 _NOT_FOUND = "NOT_FOUND"
 _INFEASIBLE = ("INVALID_ARGUMENT", "OUT_OF_RANGE", _NOT_FOUND)
 _UNDECIDED = ("CANCELLED", "DEADLINE_EXCEEDED", "UNAVAILABLE", "RESOURCE_EXHAUSTED", "ABORTED")
+_BYTES, _INODES = 1, 2
 
 Parsed = TypeVar("Parsed", bound=Message)
 
@@ -47,6 +48,8 @@ class CsiError(VolumeError):
         """Whether a retry would fail the same way."""
         self.is_unknown = code == _NOT_FOUND
         """The driver has no such volume."""
+        self.is_in_use = code == "FAILED_PRECONDITION"
+        """In response to NodeExpandVolume: the volume can be expanded only while no pod uses it."""
 
 
 class CsiDriver:
@@ -93,6 +96,15 @@ class CsiDriver:
         method = "NodeExpandVolume"
         response = await self._call(method, request.volume_id, request)
         return int(self._parse_response(method, response, api.ExpandResponse).capacity_bytes)
+
+    async def usage(self, volume_id: str, path: str) -> VolumeUsage | None:
+        """Call NodeGetVolumeStats. Return None if the driver reports no usage. Raises CsiError."""
+        if not await self.can(NodeCapability.STATISTICS):
+            return None
+        request = api.StatsRequest(volume_id=volume_id, volume_path=path).SerializeToString()
+        response = await self._query("NodeGetVolumeStats", request, api.StatsResponse)
+        by_unit = {entry.unit: (entry.total, entry.available, entry.used) for entry in response.usage}
+        return VolumeUsage(*by_unit.get(_BYTES, (0, 0, 0)), *by_unit.get(_INODES, (0, 0, 0))) if by_unit else None
 
     async def _call(self, method: str, volume: str, request: Message) -> bytes:
         """

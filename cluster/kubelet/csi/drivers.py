@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from cluster.client.rest import ApiClient
 from cluster.kubelet.csi.driver import CsiDriver, CsiError
 from cluster.kubelet.csi.node_objects import CsiNodeObjects, TopologyCollision
-from cluster.kubelet.resources.plugin_registry import PluginNotReady, PluginRefused
+from cluster.kubelet.resources.plugin_registry import PluginFailed, PluginNotReady, PluginRefused
 from cluster.machinery.status_errors import ApiError
 
 log = logging.getLogger(__name__)
@@ -56,7 +56,7 @@ class CsiDrivers:
     async def close(self) -> None:
         for task in self._withdrawing.values():
             task.cancel()
-        for driver in self._drivers.values():
+        for driver in list(self._drivers.values()):
             await driver.close()
 
     # --- called by the plugin registry ---------------------------------------------------------------------
@@ -71,15 +71,17 @@ class CsiDrivers:
         try:
             info = await driver.info()
             if not info.node_id:
-                raise PluginRefused("error adding CSI driver node info: driverNodeID must not be empty")
+                raise CsiError("error adding CSI driver node info: driverNodeID must not be empty", is_final=True)
             if self._objects is not None:
                 await self._objects.add(name, info)
-        except (PluginRefused, TopologyCollision) as rejection:
+        except (CsiError, TopologyCollision, ApiError) as error:
             await driver.close()
-            raise PluginRefused(str(rejection)) from rejection
-        except (CsiError, ApiError) as error:
+            self._start_withdrawal(name)
+            is_final = error.is_final if isinstance(error, CsiError) else isinstance(error, TopologyCollision)
+            raise (PluginFailed if is_final else PluginNotReady)(str(error)) from error
+        except asyncio.CancelledError:
             await driver.close()
-            raise PluginNotReady(str(error)) from error
+            raise
         before = self._drivers.get(name)
         self._drivers[name] = driver
         self.has_any.set()
@@ -93,7 +95,11 @@ class CsiDrivers:
             return
         del self._drivers[name]
         await driver.close()
-        self._withdrawing[name] = asyncio.create_task(self._withdraw(name), name=f"remove CSI driver {name}")
+        self._start_withdrawal(name)
+
+    def _start_withdrawal(self, name: str) -> None:
+        if name not in self._drivers and name not in self._withdrawing:
+            self._withdrawing[name] = asyncio.create_task(self._withdraw(name), name=f"remove CSI driver {name}")
 
     async def _withdraw(self, name: str) -> None:
         """Remove the driver from the CSINode, so that no Pod is scheduled here for it. Retries until done."""

@@ -10,6 +10,7 @@ from collections.abc import Callable
 import orjson
 
 from cluster.api import resources
+from cluster.api.storage.cloud_volumes import DRIVERS
 from cluster.client.rest import ApiClient
 from cluster.kubelet.generated import csi_pb2 as api
 from cluster.machinery.objects import Object
@@ -17,6 +18,9 @@ from cluster.machinery.status_errors import AlreadyExists, Conflict, NotFound
 
 CSI_NODES = resources.named("csinodes.storage.k8s.io")
 NODE_ID = "csi.volume.kubernetes.io/nodeid"
+MIGRATED_PLUGINS = "storage.alpha.kubernetes.io/migrated-plugins"
+"""On the CSINode: the in-tree plugins whose volumes count toward the limits of their CSI drivers."""
+_MAX_LIMIT = 2**31 - 1
 
 
 class TopologyCollision(Exception):
@@ -30,7 +34,12 @@ class CsiNodeObjects:
 
     async def prepare(self) -> None:
         """Create the CSINode, which shows schedulers that no driver is installed yet. Raises ApiError."""
-        await self._change(lambda drivers: drivers)
+        metadata = await self._metadata()
+        try:
+            # The garbage collector would delete a CSINode that an earlier Node with this name owns.
+            await self._client.patch(CSI_NODES, self._name, {"metadata": metadata})
+        except NotFound:
+            await self._create()
 
     async def add(self, driver: str, info: api.InfoResponse) -> None:
         """Add a driver to the CSINode and the Node. Raises ApiError or TopologyCollision."""
@@ -69,10 +78,14 @@ class CsiNodeObjects:
                     continue
                 return
 
-    async def _create(self) -> Object:
+    async def _metadata(self) -> Object:
         node = await self._client.get(resources.NODES, self._name)
         owner = {"apiVersion": "v1", "kind": "Node", "name": self._name, "uid": node["metadata"]["uid"]}
-        body = {"metadata": {"name": self._name, "ownerReferences": [owner]}, "spec": {"drivers": []}}
+        annotations = {MIGRATED_PLUGINS: ",".join(sorted(DRIVERS))}
+        return {"name": self._name, "ownerReferences": [owner], "annotations": annotations}
+
+    async def _create(self) -> Object:
+        body = {"metadata": await self._metadata(), "spec": {"drivers": []}}
         try:
             return await self._client.create(CSI_NODES, body)
         except AlreadyExists:
@@ -97,14 +110,14 @@ class CsiNodeObjects:
                 after[driver] = node_id
             if after == ids and all(labels.get(key) == value for key, value in topology.items()):
                 return
-            note = orjson.dumps(after).decode() if after else None
+            note = orjson.dumps(after, option=orjson.OPT_SORT_KEYS).decode() if after else None
             patch = {"metadata": {"annotations": {NODE_ID: note}, "labels": topology}}
             await self._client.patch(resources.NODES, self._name, patch)
 
 
 def _with_volume_limit(entry: Object, max_volumes: int) -> Object:
     kept = {field: value for field, value in entry.items() if field != "allocatable"}
-    return {**kept, "allocatable": {"count": max_volumes}} if max_volumes > 0 else kept
+    return {**kept, "allocatable": {"count": min(max_volumes, _MAX_LIMIT)}} if max_volumes > 0 else kept
 
 
 def _is_same(one: Object, other: Object) -> bool:

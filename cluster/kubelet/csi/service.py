@@ -12,7 +12,7 @@ from cluster.kubelet.csi.records import Records
 from cluster.kubelet.csi.volume_limits import VolumeLimits
 from cluster.kubelet.csi.volumes import CsiVolumes
 from cluster.kubelet.pods.api_objects import ApiObjects
-from cluster.kubelet.volumes.volume import VolumeError, Warn
+from cluster.kubelet.volumes.volume import RecordEvent, VolumeError
 from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
@@ -22,7 +22,9 @@ FOLDERS = ("plugins", "plugins_registry", "pods")
 
 
 class CsiService:
-    def __init__(self, root_dir: Path, node_name: str, client: ApiClient, objects: ApiObjects, warn: Warn) -> None:
+    def __init__(
+        self, root_dir: Path, node_name: str, client: ApiClient, objects: ApiObjects, record_event: RecordEvent
+    ) -> None:
         """Load the records of the previous kubelet process. Blocking."""
         for name in FOLDERS:
             (root_dir / name).mkdir(mode=0o750, parents=True, exist_ok=True)
@@ -32,7 +34,7 @@ class CsiService:
         self.drivers = CsiDrivers(client, node_name)
         self._attachments = Attachments(client, node_name, in_use)
         self._limits = VolumeLimits(client, self.drivers)
-        self.volumes = CsiVolumes(records, self.drivers, self._attachments, client, objects, warn)
+        self.volumes = CsiVolumes(records, self.drivers, self._attachments, client, objects, record_event)
 
     async def run(self, registered: asyncio.Event, known_node: Callable[[], Object | None]) -> None:
         """Run until cancelled. `registered` is set once the Node exists in the API."""

@@ -67,7 +67,11 @@ class PodSetup:
             volumes = await node.volumes.set_up(pod, self._facts(pod, ips), snapshot)
         except NodeFull:
             raise
-        except (VolumeError, ApiError) as volume_fault:
+        except VolumeError as volume_fault:
+            for reason, message in volume_fault.events():
+                self._event(pod, "Warning", reason, message)
+            raise SetupFailed(str(volume_fault)) from volume_fault
+        except ApiError as volume_fault:
             self._event(pod, "Warning", "FailedMount", str(volume_fault))
             raise SetupFailed(str(volume_fault)) from volume_fault
         try:

@@ -6,6 +6,8 @@ Source: upstream pkg/kubelet/pluginmanager. Device plugins register differently 
 
 import asyncio
 import logging
+import math
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Protocol
@@ -20,11 +22,17 @@ log = logging.getLogger(__name__)
 
 POLL_INTERVAL = 1.0
 CALL_SECONDS = 5.0
+RETRY_SECONDS = 5.0
+"""Delay before a registration that has failed is tried again."""
 _SERVICE = "/pluginregistration.Registration/"
 
 
 class PluginRefused(Exception):
     """The plugin is rejected. The message is sent to the plugin."""
+
+
+class PluginFailed(PluginRefused):
+    """The plugin is rejected for now. The message is sent to the plugin, and registration is retried."""
 
 
 class PluginNotReady(Exception):
@@ -46,28 +54,50 @@ class PluginRegistry:
         self._directory, self._handlers = directory, handlers
         self._known: dict[tuple[Path, int], tuple[str, str, str]] = {}
         """Socket -> (type, name, endpoint) of its plugin. The strings are empty for a rejected plugin."""
+        self._handshakes: dict[Path, asyncio.Task[None]] = {}
+        self._retry_at: dict[Path, float] = {}
 
     async def run(self) -> None:
-        while True:
-            try:
-                await self.scan()
-            except OSError as error:
-                log.warning("cannot scan the plugin registry: %s", error)
-            await asyncio.sleep(POLL_INTERVAL)
+        try:
+            while True:
+                try:
+                    await self._start_handshakes()
+                except OSError as error:
+                    log.warning("cannot scan the plugin registry: %s", error)
+                await asyncio.sleep(POLL_INTERVAL)
+        finally:
+            for task in self._handshakes.values():
+                task.cancel()
+            await asyncio.gather(*self._handshakes.values(), return_exceptions=True)
 
     async def scan(self) -> None:
         """Register new sockets and deregister removed ones. Raises OSError."""
+        await self._start_handshakes()
+        await asyncio.gather(*self._handshakes.values())
+
+    async def _start_handshakes(self) -> None:
+        """Each handshake has its own task, so that a plugin that does not respond delays no other."""
         existing = await asyncio.to_thread(self._sockets)
-        for socket in self._known.keys() - existing:
-            kind, name, endpoint = self._known.pop(socket)
-            if kind:
-                log.info("%s %s was removed", kind, name)
-                await self._handlers[kind].deregister(name, endpoint)
+        for path in [path for path, task in self._handshakes.items() if task.done()]:
+            self._handshakes.pop(path).result()
+        in_progress = set(self._handshakes)
+        for socket in list(self._known):
+            if socket not in existing or time.monotonic() >= self._retry_at.get(socket[0], math.inf):
+                self._retry_at.pop(socket[0], None)
+                kind, name, endpoint = self._known.pop(socket)
+                if kind:
+                    log.info("%s %s was removed", kind, name)
+                    await self._handlers[kind].deregister(name, endpoint)
         for socket in sorted(existing - self._known.keys()):
-            try:
-                self._known[socket] = await self._handshake(socket[0])
-            except (GrpcError, DecodeError, PluginNotReady) as error:
-                log.debug("cannot register the plugin at %s, will retry: %s", socket[0], error)
+            if socket[0] not in in_progress:
+                self._handshakes[socket[0]] = asyncio.create_task(self._register(socket), name=f"plugin {socket[0]}")
+
+    async def _register(self, socket: tuple[Path, int]) -> None:
+        try:
+            self._known[socket] = await self._handshake(socket[0])
+        except (GrpcError, DecodeError, PluginNotReady) as error:
+            self._retry_at.pop(socket[0], None)
+            log.debug("cannot register the plugin at %s, will retry: %s", socket[0], error)
 
     def _sockets(self) -> set[tuple[Path, int]]:
         """Return the sockets with their creation times, so that a restarted plugin is detected. Blocking."""
@@ -91,6 +121,9 @@ class PluginRegistry:
                 await self._handlers[info.type].register(info.name, endpoint, info.supported_versions)
             except PluginRefused as rejection:
                 error = str(rejection)
+                if isinstance(rejection, PluginFailed):
+                    error = f"RegisterPlugin error -- plugin registration failed with err: {rejection}"
+                    self._retry_at[socket] = time.monotonic() + RETRY_SECONDS
                 log.warning("rejected plugin %s: %s", info.name, error)
             reported = api.RegistrationStatus(plugin_registered=not error, error=error)
             await channel.unary(f"{_SERVICE}NotifyRegistrationStatus", reported.SerializeToString(), CALL_SECONDS)

@@ -33,7 +33,7 @@ from cluster.kubelet.volumes.projections import (
     nested_mount_points,
     volume_files,
 )
-from cluster.kubelet.volumes.volume import MountError, NodeFull, Volume, VolumeError, Warn
+from cluster.kubelet.volumes.volume import MountError, NodeFull, Volume, VolumeError, VolumeErrors, Warn
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import run_uninterrupted
 from cluster.process.file_trees import remove_tree
@@ -74,7 +74,7 @@ class Volumes:
             csi: handles the volumes of CSI drivers.
             node: returns this Node, whose labels a PersistentVolume's node affinity must match.
         """
-        self._csi, self._node = csi, node
+        self._csi, self._node, self._warn = csi, node, warn
         self._exclusive_lock = asyncio.Lock()
         self._pods_dir, self._objects = pods_dir, objects
         self._persistent = PersistentVolumes(pods_dir, warn)
@@ -102,7 +102,7 @@ class Volumes:
         be read.
         """
         made: dict[str, Volume] = {}
-        errors: list[str] = []
+        errors: list[VolumeError] = []
         unclaimed: dict[str, str] = {}
         budget = files_budget()
         for volume in used_volumes(pod):
@@ -116,15 +116,15 @@ class Volumes:
             except ClaimError as error:
                 unclaimed[volume["name"]] = str(error)
             except MountError as error:
-                errors.append(str(error))
+                errors.append(error)
             except (MissingReference, VolumeError, OSError, ValueError) as error:
-                errors.append(str(MountError("MountVolume.SetUp", volume["name"], error)))
+                errors.append(MountError("MountVolume.SetUp", volume["name"], error))
         if unclaimed:
             names, reasons = " ".join(sorted(unclaimed)), "; ".join(unclaimed.values())
             text = f"unmounted volumes=[{names}], unattached volumes=[], failed to process volumes=[{names}]"
-            errors.append(f"Unable to attach or mount volumes: {text}: {reasons}")
+            errors.append(VolumeError(f"Unable to attach or mount volumes: {text}: {reasons}"))
         if errors:
-            raise VolumeError("; ".join(errors))
+            raise VolumeErrors(errors)
         self._volumes[uid_of(pod)] = made
         return made
 
@@ -143,6 +143,9 @@ class Volumes:
                     log.info(
                         "cannot refresh volume %s of pod %s, keeping its files: %s", volume["name"], uid_of(pod), error
                     )
+                except VolumeError as error:  # the other volumes, such as tokens, must still be refreshed
+                    for reason, message in error.events():
+                        self._warn(pod, reason, message)
 
     async def _set_up_volume(
         self,
@@ -228,6 +231,8 @@ class Volumes:
     async def tear_down(self, uid: str) -> None:
         """Unmount the pod's volumes and delete its directory. Raises OSError or VolumeError, and can be retried."""
         if self._csi is not None:
+            # A subPath mount would keep the file system in use while its disk is detached.
+            await run_uninterrupted(asyncio.to_thread(_unmount_all, self.pod_dir(uid) / "volume-subpaths"))
             await self._csi.tear_down(uid)
         await nfs.unmount_nfs(self.pod_dir(uid))
         await run_uninterrupted(asyncio.to_thread(_unmount_all, self.pod_dir(uid)))

@@ -5,9 +5,10 @@ Volumes are measured on demand and the results cached, because counting many sma
 """
 
 import asyncio
+import logging
 import os
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
@@ -16,22 +17,17 @@ from cluster import prometheus_text
 from cluster.kubelet.pods.accessors import uid_of
 from cluster.kubelet.pods.status import format_time
 from cluster.kubelet.volumes.disk_usage import use_below
-from cluster.kubelet.volumes.volume import Volume
+from cluster.kubelet.volumes.volume import Volume, VolumeError, VolumeUsage
 from cluster.machinery.objects import Object
 
+log = logging.getLogger(__name__)
+
+DRIVER_WAIT_SECONDS = 2.0
+"""How long a request waits for CSI drivers. A later answer is used for the next request."""
 FRESH_SECONDS = 60.0
 """Upstream's volumeStatsAggPeriod."""
 SHARE_OF_TIME = 20
 """Measuring may use at most 1/20 of the elapsed time."""
-
-
-class VolumeUsage(NamedTuple):
-    capacity: int
-    available: int
-    used: int
-    inodes: int
-    inodes_free: int
-    inodes_used: int
 
 
 class Measured(NamedTuple):
@@ -62,6 +58,7 @@ class VolumeStatistics:
         self._volumes_of = volumes_of
         self._measured: dict[Path, Measured] = {}
         self._expires_at: dict[Path, float] = {}
+        self._asking: dict[Path, asyncio.Task[None]] = {}
         self._lock = asyncio.Lock()
 
     async def of_pods(self, pods: Iterable[Object]) -> dict[str, list[Object]]:
@@ -70,6 +67,7 @@ class VolumeStatistics:
         # A copy, because pods and volumes come and go during the measurement.
         wanted = [(pod, dict(self._volumes_of(uid_of(pod)))) for pod in pods]
         async with self._lock:
+            await self._ask_drivers(volume for _, volumes in wanted for volume in volumes.values())
             seen: set[Path] = set()
             for pod, volumes in wanted:
                 entries = found[uid_of(pod)] = []
@@ -82,10 +80,32 @@ class VolumeStatistics:
             self._expires_at = {path: at for path, at in self._expires_at.items() if path in seen}
         return found
 
+    async def _ask_drivers(self, volumes: Iterable[Volume]) -> None:
+        """Update the usage of CSI volumes. Only their drivers measure them: a remote file system can block forever."""
+        started, now = [], time.monotonic()
+        for volume in volumes:
+            path = volume.path
+            if volume.ask_driver and path not in self._asking and now >= self._expires_at.get(path, 0.0):
+                self._asking[path] = asyncio.create_task(self._ask(path, volume.ask_driver), name=f"usage of {path}")
+                started.append(self._asking[path])
+        if started:
+            await asyncio.wait(started, timeout=DRIVER_WAIT_SECONDS)
+
+    async def _ask(self, path: Path, ask_driver: Callable[[], Awaitable[VolumeUsage | None]]) -> None:
+        try:
+            if (usage := await ask_driver()) is not None:
+                self._measured[path] = Measured(datetime.now(UTC), usage)
+                self._expires_at[path] = time.monotonic() + FRESH_SECONDS
+        except VolumeError as error:
+            self._measured.pop(path, None)
+            log.warning("cannot get the usage of volume %s from its driver: %s", path, error)
+        finally:
+            del self._asking[path]
+
     async def _fresh(self, volume: Volume) -> Measured | None:
         """Return a recent measurement, or None if the volume has been removed."""
         began = time.monotonic()
-        if began >= self._expires_at.get(volume.path, 0.0):
+        if volume.ask_driver is None and began >= self._expires_at.get(volume.path, 0.0):
             try:
                 usage = await asyncio.to_thread(measure, volume)
             except OSError:
@@ -108,7 +128,7 @@ def _entry(pod: Object, name: str, volume: Volume, measured: Measured) -> Object
         "inodesUsed": usage.inodes_used,
         "name": name,
     }
-    if volume.is_block:
+    if volume.is_block and not volume.has_driver:
         entry = {field: entry[field] for field in ("time", "capacityBytes", "name")}
     if volume.claim:
         entry["pvcRef"] = {"name": volume.claim, "namespace": pod["metadata"]["namespace"]}

@@ -7,7 +7,7 @@ from cluster.kubelet.csi.attachments import Attachments
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden
 from tests.csi_driver import NAME
-from tests.unit.kubelet.csi.test_killed_kubelet import HANDLE, Api
+from tests.unit.kubelet.csi.kubelet_side import HANDLE, Api
 
 
 class ApiWithController(Api):

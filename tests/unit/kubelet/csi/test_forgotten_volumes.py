@@ -8,7 +8,7 @@ import pytest
 
 from cluster.kubelet.volumes.volume import MountError
 from tests.csi_driver import DirectoryDriver
-from tests.unit.kubelet.csi.test_killed_kubelet import Api, claim, kubelet, pod
+from tests.unit.kubelet.csi.kubelet_side import Api, claim, kubelet, pod
 
 
 def left(root: Path) -> list[Path]:

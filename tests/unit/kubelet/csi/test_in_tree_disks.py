@@ -7,7 +7,7 @@ from typing import Any
 from cluster.kubelet.pods.api_objects import ApiObjects
 from cluster.kubelet.volumes.manager import Volumes
 from tests.csi_driver import DirectoryDriver
-from tests.unit.kubelet.csi.test_killed_kubelet import Api, kubelet
+from tests.unit.kubelet.csi.kubelet_side import Api, kubelet
 
 DRIVER = "disk.csi.azure.com"
 DISK = "/subscriptions/s/resourceGroups/g/providers/Microsoft.Compute/disks/d"

@@ -11,7 +11,7 @@ import pytest
 
 from cluster.machinery.objects import Object
 from tests.csi_driver import DirectoryDriver
-from tests.unit.kubelet.csi.test_killed_kubelet import Api, claim, kubelet, pod
+from tests.unit.kubelet.csi.kubelet_side import Api, claim, kubelet, pod
 
 TOKENS = "csi.storage.k8s.io/serviceAccount.tokens"
 

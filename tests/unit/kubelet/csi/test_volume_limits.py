@@ -9,12 +9,11 @@ from typing import Any
 import pytest
 
 from cluster.client.rest import WatchEvent
-from cluster.kubelet.csi.attachments import AttachError
 from cluster.kubelet.csi.volume_limits import VolumeLimits
-from cluster.kubelet.volumes.volume import NodeFull
+from cluster.kubelet.volumes.volume import NodeFull, NotAttached
 from cluster.machinery.objects import Object
 from tests.csi_driver import NAME, DirectoryDriver
-from tests.unit.kubelet.csi.test_killed_kubelet import Api, claim, kubelet, pod
+from tests.unit.kubelet.csi.kubelet_side import Api, claim, kubelet, pod
 from tests.waiting import TIMEOUT
 
 EXHAUSTED, INTERNAL = 8, 13
@@ -104,7 +103,7 @@ async def test_limit_is_refreshed_at_the_configured_period(directory: Path) -> N
 
 @pytest.mark.parametrize(
     ("period", "code", "fault", "limit"),
-    [(60, EXHAUSTED, NodeFull, 2), (None, EXHAUSTED, AttachError, 7), (60, INTERNAL, AttachError, 7)],
+    [(60, EXHAUSTED, NodeFull, 2), (None, EXHAUSTED, NotAttached, 7), (60, INTERNAL, NotAttached, 7)],
     ids=["follows its limit", "does not", "another error"],
 )
 async def test_limit_is_refreshed_immediately_when_exhausted(

@@ -1,0 +1,101 @@
+"""A driver that fails or does not respond affects only its own volumes."""
+
+import asyncio
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import grpc
+import pytest
+
+from cluster.api import resources
+from cluster.kubelet.containers.environment import PodFacts
+from cluster.kubelet.csi.driver import NodeCapability
+from cluster.kubelet.csi.drivers import CsiDrivers
+from cluster.kubelet.pods.api_objects import Reference
+from cluster.kubelet.resources import plugin_registry
+from cluster.kubelet.resources.plugin_registry import PluginRegistry
+from cluster.kubelet.volumes import statistics
+from cluster.kubelet.volumes.manager import Volumes
+from tests.compare.storage.driver import ScriptedDriver
+from tests.csi_driver import NAME
+from tests.unit.kubelet.csi.kubelet_side import Api, claim, kubelet, pod
+from tests.waiting import cancel_and_wait, until
+
+
+@pytest.fixture
+def directory() -> Iterator[Path]:
+    """A short temporary path, because socket paths are limited to 107 characters."""
+    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
+        yield Path(made)
+
+
+async def test_other_plugins_register_meanwhile(directory):
+    drivers = CsiDrivers(None, "n1")
+    silent = ScriptedDriver(directory, name="a", held={"NodeGetInfo": asyncio.Event()})
+    async with silent.running():
+        registry = asyncio.create_task(PluginRegistry(directory / "plugins_registry", {"CSIPlugin": drivers}).run())
+        await until(lambda: silent.reached)
+        async with ScriptedDriver(directory, name="b").running() as other:
+            await until(lambda: other.told == [""])
+            assert silent.told == []
+            silent.held["NodeGetInfo"].set()
+            await until(lambda: silent.told == [""])
+            await cancel_and_wait(registry)
+            await drivers.close()
+
+
+@pytest.mark.parametrize(("code", "errors"), [(grpc.StatusCode.INTERNAL, 1), (grpc.StatusCode.UNAVAILABLE, 0)])
+async def test_registration_is_retried(directory, monkeypatch, code, errors):
+    """The plugin's registrar exits when it is told of an error, so only a final error is passed on."""
+    monkeypatch.setattr(plugin_registry, "RETRY_SECONDS", 0)
+    drivers = CsiDrivers(None, "n1")
+    registry = PluginRegistry(directory / "plugins_registry", {"CSIPlugin": drivers})
+    async with ScriptedDriver(directory, next_failures={"NodeGetInfo": code}).running() as driver:
+        await registry.scan()
+        await registry.scan()
+        assert [bool(error) for error in driver.told] == [True] * errors + [False]
+        await drivers.close()
+
+
+async def test_late_usage_is_reported_by_a_later_request(directory, monkeypatch):
+    monkeypatch.setattr(statistics, "DRIVER_WAIT_SECONDS", 0.01)
+    answer = asyncio.Event()
+    driver = ScriptedDriver(directory, (NodeCapability.STATISTICS,), mounts=False, held={"NodeGetVolumeStats": answer})
+    async with driver.running(), kubelet(directory, Api(), driver) as service:
+        volume = await service.volumes.claimed(pod("p1"), claim("Filesystem"))
+        usage = statistics.VolumeStatistics(lambda _: {"data": volume})
+
+        async def entries():
+            return (await usage.of_pods([pod("p1")]))["p1"]
+
+        assert (await entries(), await entries()) == ([], [])
+        answer.set()
+        [entry] = await until(entries)
+    assert (entry["capacityBytes"], entry["usedBytes"], entry["inodesFree"]) == (1000, 300, 7)
+    assert driver.reached.count("NodeGetVolumeStats") == 1
+
+
+class ApiWithRepublishing(Api):
+    async def get(self, resource, name, **how):
+        stored = await super().get(resource, name, **how)
+        if resource.plural == "csidrivers":
+            stored["spec"]["requiresRepublish"] = True
+        return stored
+
+
+async def test_other_volumes_are_refreshed_when_republishing_fails(directory):
+    sources = [{"name": "inline", "csi": {"driver": NAME}}, {"name": "settings", "configMap": {"name": "settings"}}]
+    container = {
+        "name": "main",
+        "volumeMounts": [{"name": each["name"], "mountPath": f"/{each['name']}"} for each in sources],
+    }
+    user = {**pod("p1"), "spec": {"volumes": sources, "containers": [container]}}
+    reference, facts, events = Reference(resources.CONFIG_MAPS, "lab", "settings"), PodFacts((), (), "n1", {}), []
+    driver = ScriptedDriver(directory, mounts=False)
+    async with driver.running(), kubelet(directory, ApiWithRepublishing(), driver) as service:
+        volumes = Volumes(directory / "pods", None, lambda _, reason, text: events.append(reason), service.volumes)
+        mounted = await volumes.set_up(user, facts, {reference: {"data": {"level": "1"}}})
+        driver.failures["NodePublishVolume"] = grpc.StatusCode.INTERNAL
+        await volumes.refresh(user, facts, {reference: {"data": {"level": "2"}}})
+    assert ((mounted["settings"].path / "level").read_text(), events) == ("2", ["FailedMount"])
