@@ -7,7 +7,7 @@ import ssl
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +31,23 @@ RESOLV_CONF = "nameserver 127.0.0.11\nsearch node.test\n"
 """Like the cluster DNS address, this is on loopback, so that no query leaves a Pod."""
 
 
+@dataclass
+class KubeletProcess:
+    """A kubelet that a scenario can kill and start again."""
+
+    command: list[str] = field(init=False)
+    log: Path = field(init=False)
+    process: "subprocess.Popen[bytes]" = field(init=False)
+
+    def start(self) -> None:
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(self.command, cwd=Path(__file__).parents[3], stdout=log, stderr=log)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+
 @dataclass(frozen=True)
 class Node:
     """A node that is Ready."""
@@ -43,6 +60,7 @@ class Node:
     url: str
     """The kubelet's HTTPS endpoint. It allows anonymous requests and has a self-signed certificate."""
     name: str = NODE_NAME
+    kubelet: KubeletProcess = field(default_factory=KubeletProcess)
 
     @property
     def root_directory(self) -> Path:
@@ -78,6 +96,7 @@ async def running_node(
 
                 await until(is_registered, "the node to be Ready", 2 * TIMEOUT, interval=0.2, ignore=(NotFound,))
                 yield node
+                process = node.kubelet.process
                 assert process.poll() is None, f"the kubelet exited: {node.kubelet_log()[-3000:]}"
                 process.terminate()
                 await asyncio.to_thread(process.wait, TIMEOUT)  # It may need the API server to stop.
@@ -133,11 +152,9 @@ def _running_kubelet(node: Node, configuration: Mapping[str, Any]) -> Iterator["
         f"--config={directory}/kubelet.json", f"--kubeconfig={node.api.kubeconfig}", f"--cert-dir={directory}/pki",
         f"--root-dir={node.root_directory}", f"--hostname-override={node.name}", f"--node-ip={node.host.gateway}",
     ]  # fmt: skip
-    with (directory / "kubelet.log").open("wb") as log:
-        command = in_private_mounts([*program, *flags], directory)
-        process = subprocess.Popen(command, cwd=Path(__file__).parents[3], stdout=log, stderr=log)
+    node.kubelet.command, node.kubelet.log = in_private_mounts([*program, *flags], directory), directory / "kubelet.log"
+    node.kubelet.start()
     try:
-        yield process
+        yield node.kubelet.process
     finally:
-        process.kill()
-        process.wait()
+        node.kubelet.kill()

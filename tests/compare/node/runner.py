@@ -218,11 +218,11 @@ async def _run_scenario(node: Node, scenario: Scenario, steps: Mapping[str, Step
         "$NAMESPACE": run.namespace,
     }
     given = substituted(scenario.input, {**variables, "$NODE_IP": node.host.gateway})
-    pod = {"kind": "Pod", "apiVersion": "v1", "spec": given["pod"]["spec"]}
-    pod["metadata"] = {"name": POD, **given["pod"].get("metadata", {})}
-    preparation = [{"create": body} for body in (*_namespace_objects(run.namespace), *given.get("objects", ()), pod)]
+    metadata = {"name": POD, **given.get("pod", {}).get("metadata", {})}
+    pods = [{**given["pod"], "kind": "Pod", "apiVersion": "v1", "metadata": metadata}] if "pod" in given else []
+    preparation = [{"create": body} for body in (*_namespace_objects(run.namespace), *given.get("objects", ()), *pods)]
     observed: dict[str, Any] = {}
-    async with _watching(run, pod["metadata"]["name"]):
+    async with _watching(run, metadata["name"]):
         for step in [*preparation, *given["steps"]]:
             (kind,) = step.keys() - {"as"}
             try:
