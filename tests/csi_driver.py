@@ -138,7 +138,8 @@ class DirectoryDriver:
         await self.before_call("NodeGetVolumeStats", context)
         await self.after_call("NodeGetVolumeStats", context)
         asked = csi.StatsRequest.FromString(request)
-        if asked.volume_id not in self.published.values() or not os.path.lexists(asked.volume_path):
+        exists = await asyncio.to_thread(os.path.lexists, asked.volume_path)
+        if not exists or asked.volume_id not in self.published.values():
             await context.abort(grpc.StatusCode.NOT_FOUND, f"{asked.volume_id} is not at {asked.volume_path}")
         usage = [
             csi.Usage(unit=1, total=1000, used=300, available=600),
