@@ -4,6 +4,7 @@ import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
@@ -22,6 +23,8 @@ CLIENT = 'web "ui" <b>'
 class Provider:
     url: str = ""
     allows_cors: bool = True
+    client: Any = None
+    """Sends requests to the provider without the network."""
     token_requests: list[dict[str, str]] = field(default_factory=list)
 
 
@@ -50,6 +53,7 @@ def provider(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Provid
             response.access_control_allow_origin = "*"
         return response
 
+    found.client = app.test_client()
     write_certificates(tmp_path, "127.0.0.1")
     tls = (str(tmp_path / "server.crt"), str(tmp_path / "server.key"))
     server = make_server("127.0.0.1", 0, app, threaded=True, ssl_context=tls)
@@ -85,6 +89,8 @@ async def test_user_signs_in_and_returns_to_the_requested_page(ui: str, provider
     from authlib.oauth2.rfc7636 import create_s256_code_challenge
 
     page.expected = ("403", "404")  # the user has no roles
+    claims = {"groups": [f"{number:036}" for number in range(1000)]}  # a token of more than 50 kB
+    assert provider.client.put("/users/operator", json=claims).status_code < 300
     await start_sign_in(page, f"{ui}#/nodes")
     await page.until("document.querySelector('input[name=sub]')")
     asked = dict(parse_qsl(urlsplit(await page.run("location.href")).query))
@@ -94,6 +100,7 @@ async def test_user_signs_in_and_returns_to_the_requested_page(ui: str, provider
     assert await page.run("location.href") == f"{ui}#/nodes"
     assert (asked["client_id"], asked["redirect_uri"]) == (CLIENT, ui)
     assert "email" in asked["scope"].split()
+    assert await page.run("Object.values(sessionStorage).some((value) => value.length > 50000)")
     [grant] = provider.token_requests
     assert create_s256_code_challenge(grant["code_verifier"]) == asked["code_challenge"]
 

@@ -212,7 +212,7 @@ export class Api {
 }
 
 function base64url(text) {
-  const bytes = String.fromCharCode(...new TextEncoder().encode(text));
+  const bytes = Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("");
   return btoa(bytes).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
