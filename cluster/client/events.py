@@ -82,9 +82,9 @@ class Correlator:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._buckets: Memo[tuple[str, ...], _TokenBucket] = Memo("event_buckets", 4 * MIB)
-        self._similar: Memo[tuple[str, ...], _Similar] = Memo("similar_events", 4 * MIB)
-        self._sent: Memo[tuple[str, ...], _Sent] = Memo("sent_events", 4 * MIB)
+        self._buckets: Memo[tuple[str, ...], _TokenBucket] = Memo("event_buckets", 4 * MIB, expires=False)
+        self._similar: Memo[tuple[str, ...], _Similar] = Memo("similar_events", 4 * MIB, expires=False)
+        self._sent: Memo[tuple[str, ...], _Sent] = Memo("sent_events", 4 * MIB, expires=False)
 
     def correlate(self, event: Object) -> tuple[Object, _Sent] | None:
         """Return the Event to send and its send record, or None if the object is rate-limited."""

@@ -7,12 +7,21 @@ Names and labels match upstream where upstream has the metric, so that existing 
 import asyncio
 import bisect
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 
 from cluster import prometheus_text
-from cluster.machinery import memo
+from cluster.machinery.memo import MIB, Memo, metric_lines
 
 DEFAULT_BUCKETS = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)  # seconds
 _METRICS: "list[Metric]" = []
+
+
+@dataclass(slots=True)
+class _Series:
+    value: float = 0
+    """The value of a counter or gauge, or the sum of a histogram."""
+    counts: list[int] = field(default_factory=list)
+    """The observations in each bucket of a histogram."""
 
 
 class Metric:
@@ -20,7 +29,11 @@ class Metric:
 
     def __init__(self, name: str, text: str, labels: Sequence[str] = ()) -> None:
         self.name, self.text, self.labels = name, text, tuple(labels)
+        self._series: Memo[tuple[str, ...], _Series] = Memo("metric_series", 4 * MIB, expires=False)
         _METRICS.append(self)
+
+    def _series_of(self, labels: tuple[str, ...], buckets: int = 0) -> _Series:
+        return self._series.get(labels) or self._series.put(labels, _Series(0, [0] * buckets))
 
     def _label_dict(self, values: Sequence[str]) -> dict[str, str]:
         return dict(zip(self.labels, values, strict=True))
@@ -32,19 +45,16 @@ class Metric:
 class Counter(Metric):
     kind = "counter"
 
-    def __init__(self, name: str, text: str, labels: Sequence[str] = ()) -> None:
-        super().__init__(name, text, labels)
-        self._values: dict[tuple[str, ...], float] = {}
-
     def inc(self, *labels: str, by: float = 1) -> None:
-        self._values[labels] = self._values.get(labels, 0) + by
+        self._series_of(labels).value += by
 
     def value(self, *labels: str) -> float:
-        return self._values.get(labels, 0)
+        return (self._series.get(labels) or _Series()).value
 
     def samples(self) -> list[str]:
         return [
-            prometheus_text.sample(self.name, self._label_dict(labels), value) for labels, value in self._values.items()
+            prometheus_text.sample(self.name, self._label_dict(labels), series.value)
+            for labels, series in self._series.entries()
         ]
 
 
@@ -56,7 +66,7 @@ class Gauge(Counter):
         self._functions: dict[tuple[str, ...], Callable[[], float]] = {}
 
     def set(self, value: float, *labels: str) -> None:
-        self._values[labels] = value
+        self._series_of(labels).value = value
 
     def set_function(self, function: Callable[[], float], *labels: str) -> None:
         """Call `function` at each scrape to get the value."""
@@ -65,11 +75,11 @@ class Gauge(Counter):
     def forget(self, *labels: str) -> None:
         """Remove the series with these labels."""
         self._functions.pop(labels, None)
-        self._values.pop(labels, None)
+        self._series.pop(labels)
 
     def samples(self) -> list[str]:
         for labels, function in self._functions.items():
-            self._values[labels] = function()
+            self.set(function(), *labels)
         return super().samples()
 
 
@@ -87,22 +97,17 @@ class Histogram(Metric):
     ) -> None:
         super().__init__(name, text, labels)
         self._buckets = tuple(buckets)
-        self._counts: dict[tuple[str, ...], list[int]] = {}
-        self._sums: dict[tuple[str, ...], float] = {}
 
     def observe(self, value: float, *labels: str) -> None:
-        counts = self._counts.get(labels)
-        if counts is None:
-            counts = self._counts[labels] = [0] * (len(self._buckets) + 1)
-            self._sums[labels] = 0.0
-        counts[bisect.bisect_left(self._buckets, value)] += 1
-        self._sums[labels] += value
+        series = self._series_of(labels, len(self._buckets) + 1)
+        series.counts[bisect.bisect_left(self._buckets, value)] += 1
+        series.value += value
 
     def samples(self) -> list[str]:
         lines: list[str] = []
-        for labels, counts in self._counts.items():
+        for labels, series in self._series.entries():
             lines += prometheus_text.histogram(
-                self.name, self._label_dict(labels), self._buckets, counts, self._sums[labels]
+                self.name, self._label_dict(labels), self._buckets, series.counts, series.value
             )
         return lines
 
@@ -134,7 +139,7 @@ def _process_metrics() -> list[str]:
 
 def exposition() -> str:
     """Return all metrics of this process in the Prometheus text format 0.0.4."""
-    lines = _process_metrics() + memo.metric_lines()
+    lines = _process_metrics() + metric_lines()
     for metric in _METRICS:
         lines += prometheus_text.family(metric.name, metric.kind, metric.samples(), metric.text)
     return prometheus_text.page(lines)

@@ -6,11 +6,14 @@ Keys and results come from requests and objects, so a bound in entries would not
 
 import functools
 import gc
+import math
 import threading
+import time
 import weakref
 from collections import Counter
 from collections.abc import Callable, Hashable
 from enum import Enum
+from itertools import takewhile
 from sys import getsizeof
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any, Generic, ParamSpec, TypeVar
@@ -22,10 +25,13 @@ from cluster import prometheus_text
 KIB, MIB = 1 << 10, 1 << 20
 ENTRY_OVERHEAD = 200
 """The bytes that an entry takes in the two dictionaries of a memo."""
+EXPIRY_SECONDS = 300.0
+"""Entries expire after one to two such periods. A memo thus follows the working set instead of growing to its bound."""
 _FEW_ENTRIES = 100
 _WITHOUT_PARTS = frozenset({str, bytes, int, float})
 _PERMANENT = (type, ModuleType, BuiltinFunctionType, Enum)
 _MISSING: Any = object()
+_PERIOD_START: Any = object()
 
 _Key = TypeVar("_Key", bound=Hashable)
 _Result = TypeVar("_Result")
@@ -36,16 +42,18 @@ class Memo(Generic[_Key, _Result]):
     """Results by key, within `capacity` bytes. The oldest entries are evicted first. Threads may share it."""
 
     __slots__ = (
-        "__weakref__", "_lock", "_results", "_sizes", "_state", "capacity", "entry_limit", "get", "name", "size"
+        "__weakref__", "_lock", "_period_ends", "_results", "_sizes", "_state", "capacity", "entry_limit", "get",
+        "name", "size",
     )  # fmt: skip
 
-    def __init__(self, name: str, capacity: int, *, entry_limit: int | None = None) -> None:
+    def __init__(self, name: str, capacity: int, *, entry_limit: int | None = None, expires: bool = True) -> None:
         """
         Create an empty memo.
 
         Args:
             name: Its row in docs/caches.md, and its label in the metrics.
             entry_limit: The size in bytes of the largest entry to keep. The default is a sixteenth of the capacity.
+            expires: False if entries cannot be computed again, or if that is costly for all of them together.
         """
         self.name = name
         self.capacity = capacity
@@ -54,7 +62,8 @@ class Memo(Generic[_Key, _Result]):
         """The bytes that the entries take."""
         self._results: dict[_Key, _Result] = {}
         self._sizes: dict[_Key, int] = {}
-        """In the order of eviction."""
+        """In the order of eviction. `_PERIOD_START` precedes the entries of the current period."""
+        self._period_ends = 0.0 if expires else math.inf
         self._state: object = None
         self._lock = threading.Lock()
         self.get = self._results.get
@@ -90,6 +99,9 @@ class Memo(Generic[_Key, _Result]):
             return result
         kept: Any = trimmed(key) if isinstance(key, bytes) else key
         with self._lock:
+            if (now := time.monotonic()) >= self._period_ends:
+                self._period_ends = now + EXPIRY_SECONDS
+                self._expire()
             if replaced := self._sizes.pop(kept, 0):
                 del self._results[kept]
             self.size += size - replaced
@@ -99,7 +111,7 @@ class Memo(Generic[_Key, _Result]):
         return result
 
     def use(self, key: _Key) -> _Result | None:
-        """Like `get`, and make the entry the last one to be evicted."""
+        """Like `get`, and make the entry the last one to expire or be evicted."""
         with self._lock:
             if key not in self._sizes:
                 return None
@@ -124,6 +136,15 @@ class Memo(Generic[_Key, _Result]):
             self._state = state
             self.clear()
 
+    def _expire(self) -> None:
+        """Drop the entries from before the period that has ended. This runs in `put`, where a memo grows."""
+        if _PERIOD_START in self._sizes:
+            for key in list(takewhile(lambda key: key is not _PERIOD_START, self._sizes)):
+                self.size -= self._sizes.pop(key)
+                del self._results[key]
+            del self._sizes[_PERIOD_START]
+        self._sizes[_PERIOD_START] = 0
+
     def _evict(self) -> None:
         """Make room. A large memo frees an eighth, because finding a dictionary's oldest key slows with deletions."""
         evicted = []
@@ -133,7 +154,8 @@ class Memo(Generic[_Key, _Result]):
             self.size -= size
             evicted.append(key)
         for key in evicted:
-            del self._results[key], self._sizes[key]
+            del self._sizes[key]
+            self._results.pop(key, None)
 
 
 _memos: weakref.WeakSet[Memo[Any, Any]] = weakref.WeakSet()

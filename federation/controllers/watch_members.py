@@ -142,7 +142,7 @@ class ClusterStatusController:
     async def _round(self, tasks: asyncio.TaskGroup) -> None:
         present = self._present()
         push = {name for name, cluster in present.items() if not is_pull(cluster)}
-        for known in (self._health, self._facts, self._due, self._renewed):
+        for known in (self._health, self._facts, self._due, self._renewed, self._collectors):
             for name in [name for name in known if name not in present]:
                 del known[name]
         self._heartbeats.forget_others(present.keys() - push)

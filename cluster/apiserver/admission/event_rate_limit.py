@@ -54,7 +54,7 @@ class Limit:
         self._kind, self._qps, self._burst = kind, qps, burst
         self._key = _KEYS[kind]
         self._clock = clock
-        self._buckets: Memo[bytes, _Bucket] = Memo("event_rate_buckets", 2 * MIB, entry_limit=KIB)
+        self._buckets: Memo[bytes, _Bucket] = Memo("event_rate_buckets", 2 * MIB, entry_limit=KIB, expires=False)
         self._buckets.capacity = keys * (_BUCKET_BYTES + ENTRY_OVERHEAD)
 
     def check(self, request: AdmissionRequest) -> TooManyRequests | None:

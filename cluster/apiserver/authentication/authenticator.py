@@ -141,7 +141,7 @@ class Authenticator:
         self._others = tuple(others)
         self._cached_external_user = cached_external_user
         self._clock = clock
-        self._certificates: Memo[bytes, _CachedCertificate] = Memo("client_certificates", 24 * MIB)
+        self._certificates: Memo[bytes, _CachedCertificate] = Memo("client_certificates", 24 * MIB, expires=False)
 
     def use_tokens(self, static_tokens: Mapping[str, UserInfo]) -> None:
         """Replace the static tokens (`--token-auth-file`). Tokens that were removed stop working."""

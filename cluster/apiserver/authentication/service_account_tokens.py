@@ -106,7 +106,7 @@ class TokenVerifier:
         self._on_legacy_use = on_legacy_use
         self._clock = clock
         self._claims: Memo[bytes, dict[str, Any]] = Memo("service_account_claims", 16 * MIB)
-        self._last_stale_warning: Memo[str, float] = Memo("stale_token_warnings", 2 * MIB)
+        self._last_stale_warning: Memo[str, float] = Memo("stale_token_warnings", 2 * MIB, expires=False)
 
     def use_keys(self, keys: Sequence[VerificationKey]) -> None:
         """Replace the keys. Tokens signed with a removed key stop working."""

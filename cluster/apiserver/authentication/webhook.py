@@ -59,8 +59,10 @@ class TokenWebhook:
         self._own = tuple(own_audiences)
         self.initial_backoff = initial_backoff
         self._clock = clock
-        self._cache: Memo[bytes, tuple[float, ReviewedToken | None]] = Memo("webhook_token_reviews", 8 * MIB)
-        self._users: Memo[bytes, tuple[float, UserInfo]] = Memo("webhook_token_users", 8 * MIB)
+        self._cache: Memo[bytes, tuple[float, ReviewedToken | None]] = Memo(
+            "webhook_token_reviews", 8 * MIB, expires=False
+        )
+        self._users: Memo[bytes, tuple[float, UserInfo]] = Memo("webhook_token_users", 8 * MIB, expires=False)
         """The expiry and user of the tokens that are valid for the server's own audiences, by the token's SHA-256."""
         self._pending: dict[bytes, asyncio.Task[ReviewedToken | None]] = {}
 

@@ -62,7 +62,7 @@ class NodeAuthorizer:
         """Without `pods_on`, the authorizer searches all Pods of a namespace."""
         self._reader = reader
         self._pods_on = pods_on or (lambda _node, namespace: reader.list(resources.PODS, namespace))
-        self._witnesses: Memo[tuple[str, str, str, str], str] = Memo("node_references", 24 * MIB)
+        self._witnesses: Memo[tuple[str, str, str, str], str] = Memo("node_references", 24 * MIB, expires=False)
         self._ingress = IngressAuthorizer(reader)
 
     def node_name(self, user: UserInfo) -> str | None:

@@ -53,7 +53,7 @@ class AccessWebhook:
         self.settings = settings
         self.initial_backoff = initial_backoff
         self._clock = clock
-        self._cache: Memo[bytes, tuple[float, Decision]] = Memo("webhook_decisions", 4 * MIB)
+        self._cache: Memo[bytes, tuple[float, Decision]] = Memo("webhook_decisions", 4 * MIB, expires=False)
 
     async def authorize(self, attributes: Attributes) -> Decision:
         spec = review_spec(attributes, selectors=self.settings.version == "v1")

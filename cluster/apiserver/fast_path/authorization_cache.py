@@ -56,7 +56,7 @@ class AuthorizationCache:
             registry.kind(kind).cache for kind in (ROLES, ROLE_BINDINGS, CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS)
         ]
         self._seen: tuple[int, ...] = ()
-        self._access: Memo[tuple[int, int], Access] = Memo("route_access", 32 * MIB)
+        self._access: Memo[tuple[int, int], Access] = Memo("route_access", 32 * MIB, expires=False)
         """Keyed by the route's ID and the identity of the user, whom the value keeps alive."""
 
     def authorize(self, cached: CachedRoute, user: UserInfo, name: str) -> tuple[Access, Decision] | None:

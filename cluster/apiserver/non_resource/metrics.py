@@ -52,7 +52,7 @@ class RequestMetrics:
         """`gauges` holds additional gauges by name and labels. It is read on every scrape."""
         self._more = {} if gauges is None else gauges
         self._find_resource = find_resource
-        self._series: Memo[Labels, _Series] = Memo("request_metrics", 16 * MIB, entry_limit=4 * KIB)
+        self._series: Memo[Labels, _Series] = Memo("request_metrics", 16 * MIB, entry_limit=4 * KIB, expires=False)
         self.gauges: dict[str, float] = {}
         self.others: list[Callable[[], list[str]]] = []
         """Callbacks that return the metric lines of other components."""

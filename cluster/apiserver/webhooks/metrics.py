@@ -35,7 +35,7 @@ class _Series:
 
 class WebhookMetrics:
     def __init__(self) -> None:
-        self._series: Memo[tuple[str, ...], _Series] = Memo("webhook_metrics", 4 * MIB)
+        self._series: Memo[tuple[str, ...], _Series] = Memo("webhook_metrics", 4 * MIB, expires=False)
         """By the metric's name and label values. Those of deleted webhooks are the first to be evicted."""
 
     def _of(self, *key: str, counts: int = 1) -> _Series:

@@ -33,7 +33,7 @@ class MetricsSum:
         """The last samples of each running worker, by family."""
         self._missed: dict[int, dict[str, int]] = {}
         """For each worker, the series that its last pages lacked, and the number of those pages."""
-        self._exited: Memo[tuple[str, str], float] = Memo("exited_worker_metrics", 16 * MIB)
+        self._exited: Memo[tuple[str, str], float] = Memo("exited_worker_metrics", 16 * MIB, expires=False)
         """The sum of the last values of exited workers, by family and series."""
 
     def add(self, worker: int) -> None:

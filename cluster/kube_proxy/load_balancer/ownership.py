@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 
+from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 
 BALANCED = "hanse.io/Balanced"
@@ -71,12 +72,14 @@ def candidate_rank(address: str, node: str, others: Collection[str]) -> int:
 class Heartbeats:
     """Tracks which holders are alive, using the local clock because other nodes' clocks may be wrong."""
 
-    _seen: dict[str, tuple[str, float]] = field(default_factory=dict)
+    _seen: Memo[str, tuple[str, float]] = field(
+        default_factory=lambda: Memo("address_holder_heartbeats", 4 * MIB, expires=False)
+    )
 
     def is_alive(self, node: str, renewed: str, now: float) -> bool:
         """Return whether a node is alive, given its Lease's renewTime. A newly seen Lease counts as just renewed."""
         text, at = self._seen.get(node, (None, 0.0))
         if text != renewed:
-            self._seen[node] = (renewed, now)
+            self._seen.put(node, (renewed, now))
             return True
         return now - at < LEASE_DURATION

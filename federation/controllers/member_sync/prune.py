@@ -34,7 +34,7 @@ class Pruner:
     def __init__(self, context: SyncContext, brake: DeletionGuard, quarantine: Callable[[], str]) -> None:
         self._context, self._brake, self._quarantine = context, brake, quarantine
         self._order = DeletionOrder()
-        self._gone: Memo[tuple[Ref, str], PendingDeletion] = Memo("finished_deletions", 16 * MIB)
+        self._gone: Memo[tuple[Ref, str], PendingDeletion] = Memo("finished_deletions", 16 * MIB, expires=False)
         """Completed tombstones, by object and template UID."""
 
     def expect(self, ref: Ref, tombstones: Collection[PendingDeletion]) -> None:

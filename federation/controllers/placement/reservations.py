@@ -68,8 +68,10 @@ class Reservations:
             known.kept = now
 
     def forget(self, ref: Ref) -> None:
-        for reservations in self._by_cluster.values():
+        for cluster, reservations in list(self._by_cluster.items()):
             reservations.pop(ref, None)
+            if not reservations:
+                del self._by_cluster[cluster]
 
     def has_reservation(self, ref: Ref) -> bool:
         return any(ref in reservations for reservations in self._by_cluster.values())

@@ -12,6 +12,7 @@ import pytest
 
 from cluster.apiserver import app
 from cluster.apiserver.app import Apiserver
+from cluster.apiserver.audit.log_file import LogFile
 from tests.integration.apiserver.raw_connection import BYPASS_FAST_PATH, request, wire
 from tests.integration.conftest import server_options
 from tests.waiting import TIMEOUT, until
@@ -105,6 +106,33 @@ async def test_shutdown_waits_for_a_request_that_is_being_authenticated(
         stopping = stop()
         assert (await client.answer()).status == 201
         await asyncio.wait_for(stopping, TIMEOUT)
+
+
+@pytest.mark.parametrize("headers", [(), (BYPASS_FAST_PATH,)], ids=["fast path", "handler"])
+async def test_shutdown_waits_for_a_stored_write_whose_audit_event_is_being_logged(
+    etcd_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, headers: tuple[str, ...]
+) -> None:
+    rules = [{"level": "Metadata", "verbs": ["create"], "omitStages": ["RequestReceived"]}]
+    (tmp_path / "policy").write_text(json.dumps({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules}))
+    logging, logged = asyncio.Event(), asyncio.Event()
+
+    async def slow_disk(*_):
+        logging.set()
+        await logged.wait()
+
+    monkeypatch.setattr(LogFile, "deliver", slow_disk)
+    flags = f"--audit-policy-file={tmp_path}/policy", f"--audit-log-path={tmp_path}/log", "--audit-log-mode=blocking"
+    server, stop = await _started(etcd_url, tmp_path, *flags)
+    async with wire(server) as client:
+        client.writer.write(_create_namespace(f"audited-{len(headers)}", *headers))
+        await asyncio.wait_for(logging.wait(), TIMEOUT)
+        stopping = stop()
+        await until(lambda: server.in_flight.draining, "the start of the shutdown")
+        is_drained = await server.in_flight.drained(0)
+        logged.set()
+        assert (await client.answer()).status == 201
+        await asyncio.wait_for(stopping, TIMEOUT)
+    assert not is_drained
 
 
 def _sockets(server: Apiserver) -> list[str]:

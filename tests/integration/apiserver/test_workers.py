@@ -26,6 +26,7 @@ from tests.waiting import TIMEOUT, eventually
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 LISTS = r'apiserver_request_total\{verb="LIST".*resource="configmaps"'
+CONNECTIONS = "hanse_apiserver_worker_connections"
 READY = "hanse_apiserver_ready_workers "
 
 
@@ -69,6 +70,27 @@ def test_connections_are_spread_evenly(server: Supervised) -> None:
     connections = [first, *(server.connect() for _ in range(5))]
     assert sorted(Counter(server.worker_of(one).pid for one in connections).values()) == [3, 3]
     assert all(one.call("GET", "/readyz") == (200, "ok") for one in connections)
+
+
+def test_open_connections_are_counted_and_new_ones_go_to_the_worker_with_the_fewest(server: Supervised) -> None:
+    observer = server.connect()
+    eventually(lambda: observer.total(READY) == 2, "both workers to respond")
+    connections = [server.connect() for _ in range(8)]
+    emptied = server.worker_of(connections[0])
+    for connection in [connection for connection in connections if server.worker_of(connection) == emptied]:
+        connection.close()
+
+    def open_connections() -> list[int]:
+        ends = [worker.net_connections("tcp") for worker in server.workers()]
+        return [sum(end.laddr.port == server.port for end in of_worker) for of_worker in ends]
+
+    eventually(lambda: observer.total(CONNECTIONS) == sum(open_connections()), "the count of the open connections")
+
+    def is_balanced() -> bool:
+        first, second = open_connections()
+        return abs(first - second) <= 1 or not server.connect()
+
+    eventually(is_balanced, "the emptied worker to catch up")
 
 
 def test_a_change_of_permissions_applies_immediately_on_other_connections(server: Supervised) -> None:

@@ -2,10 +2,13 @@
 
 import threading
 from dataclasses import dataclass
+from types import SimpleNamespace
 
 import pytest
 
-from cluster.machinery.memo import KIB, Memo, memoized, size_of
+from cluster.machinery import memo as memo_module
+from cluster.machinery.memo import EXPIRY_SECONDS, KIB, Memo, memoized, size_of
+from tests.unit.caches.checks import sizes_are_checked
 
 
 @dataclass(slots=True)
@@ -26,6 +29,21 @@ def test_the_oldest_entries_are_evicted():
         assert memo.size <= memo.capacity
     assert 10 < len(memo) <= 20
     assert [number for _, number in memo.entries()] == list(range(1000 - len(memo), 1000))
+
+
+@pytest.mark.parametrize(("expires", "kept"), [(True, ["used", 3, 4]), (False, [0, 1, 2, 3, "used", 4])])
+def test_old_entries_expire_while_new_ones_arrive(monkeypatch, expires, kept):
+    memo = Memo("test", 20 * KIB, expires=expires)
+    for period in range(5):
+        monkeypatch.setattr(memo_module, "time", SimpleNamespace(monotonic=lambda now=period * EXPIRY_SECONDS: now))
+        memo.put(period, 1)
+        if period == 0:
+            memo.put("used", 1)
+        assert memo.use("used") == 1
+    assert {key for key, _ in memo.entries()} == set(kept)
+    for key in kept:
+        memo.pop(key)
+    assert memo.size == 0
 
 
 def test_an_entry_in_use_stays():
@@ -103,6 +121,12 @@ def test_a_function_runs_once_for_the_same_arguments_unless_it_raises():
         with pytest.raises(ValueError, match="failed"):
             record(fail=True)
     assert len(calls) == 6
+
+
+def test_the_check_of_sizes_finds_an_estimate_that_is_too_low():
+    memo = Memo("underestimated", 20 * KIB)
+    with pytest.raises(AssertionError, match="freed"), sizes_are_checked(["underestimated"]):
+        memo.put("a", bytearray(5000), 100)
 
 
 def test_threads_keep_the_size_exact():

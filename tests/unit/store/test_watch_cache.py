@@ -1,12 +1,14 @@
 import itertools
 import random
+import time
+import tracemalloc
 
 import pytest
 
 from cluster.store import watch_cache
 from cluster.store.encoding import Entry, encode_stored
 from cluster.store.packed_entries import PackedEntry
-from cluster.store.watch_cache import Change, TooOldError, WatchCache
+from cluster.store.watch_cache import Change, HistoryBudget, TooOldError, WatchCache
 
 VALUE = b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"%s","namespace":"n","uid":"u"}}'
 
@@ -97,3 +99,37 @@ def test_history_releases_superseded_objects_and_keeps_their_selectable_fields()
         assert isinstance(change.entry, PackedEntry)
         assert following.old is change.entry
         assert change.entry.fields == {"revision": str(change.revision)}
+
+
+def _change_repeatedly(cache: WatchCache, size: int, revisions: range) -> None:
+    for revision in revisions:
+        cache.put("n/a", Entry(VALUE[:-1] % b"a" + b',"data":{"text":"%s"}}' % (b"x" * size), revision))
+
+
+def test_histories_share_a_limit_in_bytes_and_the_largest_is_shortened() -> None:
+    budget = HistoryBudget(1 << 20)
+    small, large = WatchCache("leases", budget), WatchCache("configmaps", budget)
+    _change_repeatedly(small, 1000, range(1, 201))
+    tracemalloc.start()
+    try:
+        _change_repeatedly(large, 100_000, range(201, 401))
+        assert tracemalloc.get_traced_memory()[0] < 1 << 20
+    finally:
+        tracemalloc.stop()
+    assert len(small.changes_since(0)) == 200
+    assert len(large.changes_since(395)) == 5
+    with pytest.raises(TooOldError):
+        large.changes_since(380)
+    large.load({}, 401)
+    small.shorten_history(0)
+    assert budget.used == 0
+
+
+@pytest.mark.parametrize(("size", "kept"), [(10, 100), (100_000, 10)])
+def test_history_expires_without_further_changes(size: int, kept: int) -> None:
+    cache = WatchCache("configmaps")
+    _change_repeatedly(cache, size, range(1, 201))
+    cache.expire_history(time.monotonic() + watch_cache.RING_MIN_SECONDS + 1)
+    assert len(cache.changes_since(200 - kept)) == kept
+    with pytest.raises(TooOldError):
+        cache.changes_since(199 - kept)

@@ -46,3 +46,12 @@ def test_counters_survive_an_exit_and_late_pages() -> None:
     total.record(1, page(9, 9, 1, "a"))
     total.record(0, page(1, 1, 1, "a"))
     assert {'requests_total{path="a b"} 5', "running 1"} <= set(samples(total))
+
+
+def test_a_series_that_a_worker_no_longer_reports_is_dropped() -> None:
+    total = two_workers(page(1, 1, 1, "a"), "")
+    total.record(0, "# TYPE requests_total counter\n")
+    assert 'requests_total{path="a b"} 1' in samples(total)
+    for _ in range(9):
+        total.record(0, "# TYPE requests_total counter\n")
+    assert samples(total) == []
