@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from cluster.api.cel.values import size
+from cluster.api.cel.values import UnorderedList, size
 
 PER_CHARACTER = 0.1
 PER_PATTERN_CHARACTER = 0.25
@@ -66,7 +66,7 @@ def _sum(args: Sequence[Any]) -> int:
     if isinstance(left, (str, bytes)) and isinstance(right, (str, bytes)):
         return _traversal_cost(size(left) + size(right))
     # Upstream concatenates lists without copying and charges 1. Macro accumulators grow in place here as well.
-    return 1 + (len(left) + len(right)) // 10 if isinstance(left, list) and isinstance(right, list) else 1
+    return 1 + (len(left) + len(right)) // 10 if type(left) in (list, UnorderedList) and isinstance(right, list) else 1
 
 
 def _membership(args: Sequence[Any]) -> int:
