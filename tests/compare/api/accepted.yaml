@@ -53,3 +53,25 @@
 - scenarios: json/integer 1.5
   path: "0.json.*"
   reason: 1.36 also reports that the value does not fit the integer format, like Hanse.
+- {scenarios: "yaml/*x41*", path: "*", reason: *lenient}
+- {scenarios: "form/PartialObjectMetadata of list", path: "*", reason: *lenient}
+- {scenarios: "form/PartialObjectMetadataList of object", path: "*", reason: *lenient}
+- {scenarios: "form/PartialObjectMetadataList of watch", path: "*", reason: *lenient}
+- {scenarios: "form/GET /openapi/v3/", path: 0.status, reason: *lenient}
+- {scenarios: "form/GET /livez/", path: 0.status, reason: *lenient}
+- {scenarios: "form//version as *", path: "*", reason: *lenient}
+- scenarios: "form/PartialObjectMetadata* of none"
+  path: 0.indented
+  reason: Upstream indents an error that it cannot convert to the requested form.
+- scenarios: "form//openapi/v3 as *"
+  path: 0.Content-Type
+  reason: Upstream sends the index, which is JSON, as plain text.
+- scenarios: "form/OPTIONS *"
+  path: 0.status
+  reason: Go's HTTP server responds to this request itself, before authentication.
+- scenarios: "selector/field '='"
+  path: "*"
+  reason: Upstream ignores a term without a field and a value. Hanse rejects it.
+- scenarios: "identity/'Authorization: Basic *"
+  path: "*"
+  reason: Upstream uses the first of two Authorization headers. Hanse rejects them, because a proxy may use the other.

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
-from tests.compare.api import free_form, protocol, queries
+from tests.compare.api import documents, free_form, protocol, queries
 from tests.compare.api.exchanges import Connection, request
 from tests.compare.suite import Observations, Scenario, Side, Suite, upstream_program
 from tests.integration.control_plane_processes import ControlPlane, running
@@ -29,7 +29,7 @@ _NAMESPACE = (
 
 
 def scenarios() -> list[Scenario]:
-    named = [*queries.scenarios(), *protocol.scenarios(), *free_form.scenarios()]
+    named = [*queries.scenarios(), *protocol.scenarios(), *documents.scenarios(), *free_form.scenarios()]
     assert len(dict(named)) == len(named), "the names of scenarios must be unique"
     return [Scenario(name, requests) for name, requests in named]
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -23,7 +24,7 @@ from tests.waiting import until
 
 _NAMES = st.sampled_from("abc")
 _VALUES = st.recursive(
-    st.none() | st.integers(0, 2) | _NAMES,
+    st.none() | st.booleans() | st.integers(0, 2) | _NAMES,
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(_NAMES, inner),
     max_leaves=8,
 )
@@ -51,7 +52,13 @@ def test_sharing_changes_no_object(specs: list[Any]) -> None:
     sharer = Sharer()
     for at, obj in enumerate(cached):
         sharer.share(obj, cached[at - 2] if at >= 2 else None)
-    assert cached == received
+    assert json.dumps(cached, sort_keys=True) == json.dumps(received, sort_keys=True)
+
+
+def test_a_boolean_is_not_replaced_by_an_equal_number() -> None:
+    before, after = ({"metadata": {}, "spec": {"a": value, "b": [value]}} for value in (1, True))
+    Sharer().share(after, before)
+    assert json.dumps(after["spec"]) == '{"a": true, "b": [true]}'
 
 
 def test_replicas_share_their_template_when_other_objects_arrive_between_them() -> None:
