@@ -39,6 +39,7 @@ from cluster.apiserver.monitoring.custom_metrics import CustomMetricsApi
 from cluster.apiserver.monitoring.pages import PrometheusPages
 from cluster.apiserver.monitoring.targets import NODES_PATH, PODS_PATH, SCRAPE_ANNOTATION, node_targets, pod_targets
 from cluster.apiserver.non_resource import health
+from cluster.apiserver.non_resource.debug_pages import DebugPages
 from cluster.apiserver.non_resource.health_checks import own_checks
 from cluster.apiserver.non_resource.metrics import RequestMetrics
 from cluster.apiserver.non_resource.routes import NonResourceHandler
@@ -240,6 +241,7 @@ class Apiserver:
         checks = health.Health(own_checks(self.cache, self.role.started, lambda: self.in_flight.draining))
         tokens, prometheus = self.security.token_pages, self._prometheus_pages()
         more: list[Pages] = [self.views.pages] if self.views is not None and self.views.pages is not None else []
+        more.append(DebugPages(dict(self.options.flags)))
         if all(client) and authority:
             more.append(ControlPlaneMetrics(self.kubelets.context))
         pages = NonResourceHandler(

@@ -49,7 +49,7 @@ def negotiate(accept: str, *, transforms: bool = True, available: str = _AVAILAB
         return View()
     if len(accept) > ACCEPT_LIMIT:
         raise NotAcceptable(f"the Accept header is too long: limit is {ACCEPT_LIMIT} bytes", details={})
-    offered = (_view_of(media, parameters) for media, parameters in _clauses(accept))
+    offered = (_view_of(media, parameters) for media, parameters in clauses(accept))
     views = [view for view in offered if view is not None and (transforms or view.shape == OBJECT)]
     if not views:
         raise not_acceptable(available)
@@ -78,7 +78,7 @@ def not_acceptable(available: str) -> NotAcceptable:
     return NotAcceptable(f"406: Not Acceptable\n\nAvailable representations: {available}", details={})
 
 
-def _clauses(accept: str) -> list[tuple[str, dict[str, str]]]:
+def clauses(accept: str) -> list[tuple[str, dict[str, str]]]:
     """Return the media types by weight. At equal weight, the one with fewer wildcards comes first."""
     found: list[tuple[float, int, str, dict[str, str]]] = []
     for clause in accept.split(","):

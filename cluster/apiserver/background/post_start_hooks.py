@@ -46,6 +46,8 @@ def _bootstrap_settings(options: Options, profile: Profile) -> BootstrapSettings
             "requestheader-group-headers": json.dumps(options.requestheader_group_headers),
             "requestheader-extra-headers-prefix": json.dumps(options.requestheader_extra_headers_prefix),
         }
+        if options.requestheader_uid_headers:
+            request_header["requestheader-uid-headers"] = json.dumps(options.requestheader_uid_headers)
     tracks_token_use = bool(options.service_account_key_file) and not profile.only_stores
     return BootstrapSettings(
         service_cidrs=() if profile.only_stores else tuple(options.service_cluster_ip_range.split(",")),

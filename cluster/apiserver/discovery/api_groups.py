@@ -132,6 +132,7 @@ class Discovery:
             "/.well-known/openid-configuration",
             "/api",
             "/apis",
+            "/flagz",
             "/healthz",
             "/livez",
             "/metrics",
@@ -139,6 +140,7 @@ class Discovery:
             "/openapi/v3",
             "/openid/v1/jwks",
             "/readyz",
+            "/statusz",
             "/version",
         ]
         for group, versions in self._groups.items():

@@ -6,6 +6,7 @@ Unknown flags are accepted with a warning, so that a systemd unit written for ku
 
 import argparse
 import os
+import re
 import sys
 from dataclasses import dataclass
 
@@ -20,6 +21,7 @@ from cluster.process import flag_values
 from cluster.store.embedded.address import SCHEME
 
 MAX_WORKERS = 64
+_URL_CREDENTIALS = re.compile(r"(?<=://)[^/@,]*@")
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +97,8 @@ class Options:
     access: AccessOptions
     audit: AuditOptions
     verbosity: int
+    flags: tuple[tuple[str, str], ...]
+    """The name and value of every flag, for /flagz."""
 
 
 def _comma_list(text: str) -> tuple[str, ...]:
@@ -118,6 +122,23 @@ def _workers(text: str) -> int | None:
     if not (text.isascii() and text.isdigit() and 1 <= int(text) <= MAX_WORKERS):
         raise argparse.ArgumentTypeError(f"{text!r} is neither auto nor a number from 1 to {MAX_WORKERS}")
     return int(text)
+
+
+def _as_text(name: str, value: object) -> str:
+    """Return a flag's value as upstream prints it, without the credentials in a URL."""
+    match value:
+        case None:
+            return ""
+        case bool():
+            return str(value).lower()
+        case float():
+            return f"{value:.12g}" if name.endswith("_qps") else f"{value:.12g}s"
+        case (int(first), int(last)):
+            return f"{first}-{last}"
+        case [*words]:
+            return f"[{','.join(_as_text(name, word) for word in words)}]"
+        case _:
+            return _URL_CREDENTIALS.sub("", str(value))
 
 
 def _parser(program: str) -> argparse.ArgumentParser:
@@ -209,6 +230,7 @@ def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
         values[name] = tuple(word for words in given_words for word in words)
     if not values["api_audiences"]:
         values["api_audiences"] = values["service_account_issuer"]
+    values["flags"] = tuple((name.replace("_", "-"), _as_text(name, values[name])) for name in sorted(values))
     try:
         values["feature_gates"] = feature_gates.parse(values["feature_gates"])
         values["audit"] = audit_flags.pop_options(values)

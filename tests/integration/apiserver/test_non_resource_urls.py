@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.integration.apiserver.test_kubectl_discovery import KUBECTL
-from tests.integration.conftest import TOKEN
+from tests.integration.conftest import TOKEN, serving
 from tests.waiting import until_equal
 
 if TYPE_CHECKING:
@@ -207,3 +207,38 @@ async def test_health_checks_have_upstream_names(api: "Api") -> None:
         lines = (await api.call("GET", f"/{endpoint}?verbose=1"))[1].splitlines()
         assert {"[+]poststarthook/crd-informer-synced ok", "[+]autoregister-completion ok"} <= set(lines)
     assert await api.call("GET", "/readyz/poststarthook/rbac/bootstrap-roles") == (200, "ok")
+
+
+async def test_flagz_shows_the_flags_without_credentials(store_url: str, tmp_path: Path) -> None:
+    flags = ("--request-timeout=90s", "--service-account-jwks-uri=https://jane:secret@127.0.0.1/keys")
+    async with serving(store_url, tmp_path, *flags) as api:
+        _, page = await api.call("GET", "/flagz", Accept="application/json;as=Flagz;g=config.k8s.io;v=v1beta1")
+        _, text = await api.call("GET", "/flagz")
+    assert (page["kind"], page["apiVersion"]) == ("Flagz", "config.k8s.io/v1beta1")
+    expected = {
+        "request-timeout": "90s",
+        "authorization-mode": "[Node,RBAC]",
+        "enable-priority-and-fairness": "true",
+        "service-node-port-range": "30000-32767",
+        "service-account-jwks-uri": "https://127.0.0.1/keys",
+    }
+    assert expected.items() <= page["flags"].items()
+    assert "\nrequest-timeout=90s\n" in text
+
+
+async def test_statusz_names_pages_that_exist_and_needs_permission(api: "Api") -> None:
+    _, page = await api.call("GET", "/statusz", Accept="application/json;as=Statusz;g=config.k8s.io;v=v1beta1")
+    assert page["emulationVersion"] == "1.36"
+    assert {(await api.call("GET", path))[0] for path in page["paths"]} == {200}
+    assert (await api.call("GET", "/statusz", Accept="application/json"))[0] == 406
+    assert (await api.call("GET", "/statusz", **{"Impersonate-User": "jane"}))[0] == 403
+
+
+async def test_status_of_a_definition_keeps_its_observed_generation(api: "Api") -> None:
+    wanted = definition("v1")
+    wanted["metadata"]["name"], wanted["spec"]["group"] = "ships.observed.test", "observed.test"
+    assert (await api.call("POST", DEFINITIONS, wanted))[0] == 201
+    path, change = f"{DEFINITIONS}/ships.observed.test/status", {"status": {"observedGeneration": 1}}
+    _, patched = await api.call("PATCH", path, change, "application/merge-patch+json")
+    assert patched["status"]["observedGeneration"] == 1
+    assert (await api.call("DELETE", path.removesuffix("/status")))[0] == 200
