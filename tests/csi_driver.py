@@ -29,6 +29,13 @@ async def _nothing(_: str) -> None:
     return
 
 
+def _detach_loops_of(file: str) -> None:
+    command = ["losetup", "--list", "--noheadings", "--output=NAME", "--associated", file]
+    for device in subprocess.run(command, check=True, capture_output=True, text=True).stdout.split():
+        subprocess.run(["losetup", "--detach", device], check=True)  # takes effect when the device is no longer open
+        _detach_loops_of(device)
+
+
 @dataclass
 class DirectoryDriver:
     root: Path
@@ -217,11 +224,9 @@ class DirectoryDriver:
         return "" if request.volume_path in self.published else f"{request.volume_path} is not published"
 
     def detach_devices(self) -> None:
-        """Detach the loop devices of the volumes that are still published."""
-        for handle in set(self.published.values()):
-            device = self.root.parent / "devices" / handle
-            if device.exists():
-                subprocess.run(["losetup", "--detach", device.read_text()], check=True)
+        """Detach the loop devices that remain, and those that upstream's kubelet has put on top of them."""
+        for disk in self.root.parent.glob(f"volumes-of-driver/{self.name}-*/disk"):
+            _detach_loops_of(str(disk))
 
     def _mounts_of(self, handle: str) -> set[str]:
         """Return the mount points of a volume's directory and of anything in it."""

@@ -98,13 +98,13 @@ class Expansions:
             if error.is_in_use:
                 return
             raise
-        if is_supported:  # otherwise the external-resizer completes the claim
-            node_name = pod["spec"].get("nodeName") or ""
-            self._report(pod, bound, "Normal", "FileSystemResizeSuccessful", "succeeded", node_name)
-            if _resize_status(claim) or claim_bytes(claim) < size_bytes:
-                others = [entry for entry in _conditions(claim) if entry["type"] not in _RESIZE_CONDITIONS]
-                done = {"capacity": {"storage": size}, "allocatedResourceStatuses": {"storage": None}}
-                await self._patch(claim, {**done, "conditions": others}, is_guarded=True)
+        if not is_supported:  # the external-resizer completes the claim
+            return
+        self._report(pod, bound, "Normal", "FileSystemResizeSuccessful", "succeeded", pod["spec"].get("nodeName") or "")
+        if _resize_status(claim) or claim_bytes(claim) < size_bytes:
+            others = [entry for entry in _conditions(claim) if entry["type"] not in _RESIZE_CONDITIONS]
+            done = {"capacity": {"storage": size}, "allocatedResourceStatuses": {"storage": None}}
+            await self._patch(claim, {**done, "conditions": others}, is_guarded=True)
         on_node.size, on_node.has_failed = size_bytes, False
 
     async def _record_failure(self, claim: Object, size: int, on_node: NodeSize, error: CsiError) -> None:

@@ -349,7 +349,9 @@ class CsiVolumes:
             return {}
         found = await self._objects.get(Reference(resources.SECRETS, *named))
         if found is None:
-            raise VolumeError(f'fetching {field} {named[0]}/{named[1]} failed: secrets "{named[1]}" not found')
+            namespace, name = named
+            why = f"failed to find the secret {name} in the namespace {namespace} with error"
+            raise VolumeError(f'fetching {field} {namespace}/{name} failed: {why}: secrets "{name}" not found')
         return {key: base64.b64decode(value).decode() for key, value in (found.get("data") or {}).items()}
 
     async def _tokens(self, pod: Object, rules: Object) -> dict[str, str]:

@@ -46,8 +46,9 @@ def node_lists(**counts: Any) -> Steps:
     return [{"untilVolumes": counts}]
 
 
-def snapshot(name: str) -> Steps:
-    return [{"snapshot": None, "as": name}]
+def snapshot(name: str, *, calls: bool = True) -> Steps:
+    """While a call is being retried, leave the calls to a later snapshot."""
+    return [{"snapshot": None if calls else "without calls", "as": name}]
 
 
 def events(*patterns: str | Object) -> Steps:

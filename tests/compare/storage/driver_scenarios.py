@@ -102,7 +102,7 @@ def _failures() -> Scenarios:
     for code in ("INTERNAL", "DEADLINE_EXCEEDED"):
         for method in (STAGE, PUBLISH):
             yield f"fail/{method}-{code}-once", [*prepared(), *script(method, f"once {code}"), *pod(), *life()]
-            failing = [*script(method, code), *pod(), *events("FailedMount"), *snapshot("failed")]
+            failing = [*script(method, code), *pod(), *events("FailedMount"), *snapshot("failed", calls=False)]
             yield f"fail/{method}-{code}-and-pod-deleted", [*prepared(), *failing, *finish()]
         for method in (UNPUBLISH, UNSTAGE):
             yield f"fail/{method}-{code}-once", [*prepared(), *script(method, f"once {code}"), *pod(), *life()]

@@ -190,8 +190,8 @@ class Storage:
         csi_node = await self._client.get(resources.named(CSI_NODES), self._node.name)
         return {**observations.object_state(csi_node), "spec": None}
 
-    async def observe_objects(self, run: Run, _: Any) -> Object:
-        """Observe the scenario's objects, and the driver's calls since the last snapshot."""
+    async def observe_objects(self, run: Run, option: str | None) -> Object:
+        """Observe the scenario's objects, and the driver's calls since the last snapshot unless `without calls`."""
 
         async def listed(name: str) -> list[Object]:
             resource = resources.named(name)
@@ -203,7 +203,7 @@ class Storage:
 
         driver = self._driver(run)
         return {
-            "calls": observations.take_calls(driver),
+            "calls": None if option == "without calls" else observations.take_calls(driver),
             "refusedCalls": sorted(set(driver.refusals)),
             "pods": by_name(await listed("pods"), observations.pod_state),
             "claims": by_name(await listed("persistentvolumeclaims"), observations.object_state),

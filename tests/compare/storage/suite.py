@@ -44,7 +44,8 @@ async def _prepare_nodes(node: Node) -> None:
     annotations = {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}
     for name in OTHER_NODES:
         metadata = {"name": name, "annotations": annotations}
-        await client.create(resources.NODES, {"metadata": metadata, "spec": {"unschedulable": True}})
+        status = {"conditions": [{"type": "Ready", "status": "Unknown" if name == "lost" else "True"}]}
+        await client.create(resources.NODES, {"metadata": metadata, "spec": {"unschedulable": True}, "status": status})
 
 
 SUITE = Suite("storage", scenarios, observe)
