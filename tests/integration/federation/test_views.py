@@ -144,7 +144,7 @@ def kubelet(federated: Federated, tmp_path: Path) -> Iterator[list[tuple[str, st
         def log_message(self, *_: Any) -> None:
             pass
 
-    identity = ensure_identity(tmp_path, addresses=("127.0.0.1",), service_address="10.96.0.1")
+    identity = ensure_identity(tmp_path, addresses=("127.0.0.1",), service_address="10.96.0.1", temporary=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(identity.certificate, identity.key)
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)

@@ -52,7 +52,7 @@ class Kubelet(socketserver.StreamRequestHandler):
 
 @contextlib.contextmanager
 def working_member(folder: Path) -> Iterator[ControlPlane]:
-    identity = ensure_identity(folder, addresses=("127.0.0.1",), service_address="10.96.0.1")
+    identity = ensure_identity(folder, addresses=("127.0.0.1",), service_address="10.96.0.1", temporary=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(identity.certificate, identity.key)
     with control_plane() as plane, socketserver.ThreadingTCPServer(("127.0.0.1", 0), Kubelet) as kubelet:
