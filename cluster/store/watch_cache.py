@@ -184,6 +184,12 @@ class WatchCache:
         for reset in list(self._resets.values()):
             reset()
 
+    def forget_fields(self) -> None:
+        """Drop the values for field selectors, also in the history, because the selectable fields have changed."""
+        past = (entry for change in self._ring for entry in (change.entry, change.old) if entry is not None)
+        for entry in itertools.chain(self._entries.values(), past):
+            entry.fields = None
+
     # Updates from the store's watch.
 
     def put(self, key: str, entry: Entry) -> None:

@@ -189,8 +189,7 @@ class CustomResources:
             schemas().add_custom(resource.api_version, resource.kind, resource.schema)
             where = storage_prefix(resource, custom=True)
             cache = self._cache.register(where)
-            for entry in cache.entries():
-                entry.fields = None  # the selectable fields may have changed
+            cache.forget_fields()
             kind = CustomKind(
                 resource=resource,
                 place=where,

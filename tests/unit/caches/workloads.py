@@ -404,17 +404,17 @@ def _client_certificates(_):
 
 @fills("admission_policies")
 def _admission_policies(_):
-    programs, generation = Programs(), Clock(1)
+    programs, version = Programs(), Clock(1)
 
     def use(name):
         spec = {
             "matchConstraints": {},
-            "validations": [{"expression": f"object.size() > {generation():.0f}", "message": name}],
+            "validations": [{"expression": f"object.size() > {version():.0f}", "message": name}],
         }
-        policy = programs.of({"metadata": {"name": name, "uid": name, "generation": generation()}, "spec": spec})
+        policy = programs.of({"metadata": {"name": name, "uid": name, "resourceVersion": version()}, "spec": spec})
         return [(rule.expression.text, rule.message) for rule in policy.validations]
 
-    return Workload(use, generation.advance)
+    return Workload(use, version.advance)
 
 
 @fills("converted_objects")

@@ -133,3 +133,13 @@ def test_history_expires_without_further_changes(size: int, kept: int) -> None:
     assert len(cache.changes_since(200 - kept)) == kept
     with pytest.raises(TooOldError):
         cache.changes_since(199 - kept)
+
+
+def test_selectable_fields_are_forgotten_in_objects_and_in_the_history() -> None:
+    cache = filled()
+    cache.remove("n/b", 5)
+    entries = [*cache.entries(), *(change.entry for change in cache.changes_since(1))]
+    for entry in entries:
+        entry.fields = {"spec.flag": "red"}
+    cache.forget_fields()
+    assert [entry.fields for entry in entries] == [None] * 6

@@ -106,14 +106,14 @@ def _once(variable: Variable, evaluation: Evaluation, variables: dict[str, Any])
 
 
 class Programs:
-    """A cache of compiled policies, keyed by UID and generation."""
+    """A cache of compiled policies, keyed by UID and version. A generation can repeat after etcd is restored."""
 
     def __init__(self) -> None:
-        self._cache: Memo[tuple[str, int], Policy] = Memo("admission_policies", 64 * MIB, entry_limit=32 * MIB)
+        self._cache: Memo[tuple[object, ...], Policy] = Memo("admission_policies", 64 * MIB, entry_limit=32 * MIB)
 
     def of(self, policy: Object) -> Policy:
         metadata = policy["metadata"]
-        key = str(metadata.get("uid")), int(metadata.get("generation") or 0)
+        key = metadata.get("uid"), metadata.get("generation"), metadata.get("resourceVersion")
         return self._cache.use(key) or self._cache.put(key, compile_policy(policy))
 
 
