@@ -1,126 +1,140 @@
 """
-/metrics/cadvisor: container usage metrics with the labels that dashboards and alert rules expect.
+/metrics/cadvisor: the usage of cgroups, with the labels that dashboards and alert rules expect.
 
-Container metrics have `image` and `container` labels. Network metrics belong to the sandbox and have an empty
-`container`. Source of names and labels: google/cadvisor, metrics/prometheus.go, as the kubelet sets it up.
+The node has `id="/"`. A Pod's cgroup has `pod` but no `image`; its sandbox, which has the network metrics, has an
+`image` but no `container`. Source of names and labels: google/cadvisor, metrics/prometheus.go.
 """
 
 import time
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
-from pathlib import Path
-from typing import NamedTuple
+
+import psutil
 
 from cluster import prometheus_text
-from cluster.kubelet.node.cgroup_usage import Counters, container_directories, read_counters, read_network
-from cluster.kubelet.pods.accessors import uses_host_network
-from cluster.kubelet.resources.cgroups import CgroupTree
-from cluster.kubelet.runtime.interface import Container, ContainerUsage
-from cluster.machinery.objects import Object
+from cluster.kubelet.node.cgroup_usage import Counts, device_name, read_descriptors, read_disk_activity
+from cluster.kubelet.node.measurements import Cgroup, FileSystem, MeasuredContainer, MeasuredPod, Measurements
+from cluster.kubelet.node.status import MachineFacts
 
-_PAUSE = "pause"
-
-
-class Measured(NamedTuple):
-    pod: Object
-    container: Container
-    usage: ContainerUsage | None
-    cgroup: str
-    counters: Counters
-
-
-class SandboxNetwork(NamedTuple):
-    pod: Object
-    sandbox_id: str
-    interfaces: Mapping[str, Mapping[str, int]]
+_Labels = Mapping[str, str]
+_NO_LABELS = dict.fromkeys(("container", "image", "name", "namespace", "pod"), "")
+_STALLS = {"some": "waiting", "full": "stalled"}
 
 
 class HighWaterMarks:
-    """Keeps disk counters monotonic per container, because per-process counts drop when a process exits."""
+    """Keeps disk counters monotonic per cgroup, because per-process counts drop when a process exits."""
 
     def __init__(self) -> None:
-        self._seen: dict[str, Mapping[str, Mapping[str, int]]] = {}
+        self._seen: dict[str, Mapping[str, Counts]] = {}
 
-    def of(self, container: str, counted: Counters) -> Counters:
-        before = self._seen.get(container, {})
-        disks = {
+    def of(self, cgroup: str, disks: Mapping[str, Counts]) -> Mapping[str, Counts]:
+        before = self._seen.get(cgroup, {})
+        highest = self._seen[cgroup] = {
             disk: {name: max(value, before.get(disk, {}).get(name, 0)) for name, value in counts.items()}
-            for disk, counts in counted.disks.items()
+            for disk, counts in disks.items()
         }
-        self._seen[container] = disks
-        return replace(counted, disks=disks)
+        return highest
 
-    def keep(self, containers: Iterable[str]) -> None:
-        """Drop the state of all other containers."""
-        self._seen = {one: self._seen[one] for one in containers if one in self._seen}
-
-
-def measure(
-    tree: CgroupTree,
-    running: Iterable[tuple[Object, Container]],
-    sandboxes: Iterable[tuple[Object, str]],
-    usage: Mapping[str, ContainerUsage],
-    highest: HighWaterMarks,
-) -> tuple[list[Measured], list[SandboxNetwork]]:
-    """Read the counters of all containers and sandboxes. Blocking: reads many small files."""
-    places: dict[str, Mapping[str, Path]] = {}
-
-    def places_of(pod: Object) -> Mapping[str, Path]:
-        uid = pod["metadata"]["uid"]
-        if uid not in places:
-            places[uid] = tree.directories(pod)
-        return places[uid]
-
-    measured = []
-    for pod, container in running:
-        found = container_directories(places_of(pod), container.id)
-        name = next((location.name for location in found.values()), container.id)
-        cgroup = f"/{tree.place_of(pod)}/{name}"
-        measured.append(
-            Measured(pod, container, usage.get(container.id), cgroup, highest.of(container.id, read_counters(found)))
-        )
-    highest.keep(one.container.id for one in measured)
-    networks = [
-        SandboxNetwork(pod, sandbox, read_network(container_directories(places_of(pod), sandbox)))
-        for pod, sandbox in sandboxes
-        if not uses_host_network(pod)
-    ]
-    return measured, networks
+    def keep(self, cgroups: Iterable[str]) -> None:
+        """Drop the state of all other cgroups."""
+        self._seen = {path: self._seen[path] for path in cgroups if path in self._seen}
 
 
-def render(containers: Iterable[Measured], networks: Iterable[SandboxNetwork], *, cores: int, memory: int) -> str:
-    """Render the metrics in the Prometheus text format."""
-    samples: dict[str, list[str]] = {}
+def render(measured: Measurements, machine: MachineFacts, sandbox_image: str, highest: HighWaterMarks) -> str:
+    """Render the metrics in the Prometheus text format. Blocking."""
+    page = _Page(highest)
+    page.add_machine(machine)
+    page.add_node(measured, machine)
+    for pod in measured.pods:
+        page.add_pod(pod, sandbox_image, measured.image_files)
+    highest.keep(page.cgroups)
+    return prometheus_text.page(prometheus_text.counters_and_gauges(page.samples))
 
-    def add_sample(name: str, labels: Mapping[str, str], value: float) -> None:
-        samples.setdefault(name, []).append(prometheus_text.sample(name, dict(sorted(labels.items())), value))
 
-    add_sample("machine_cpu_cores", {}, cores)
-    add_sample("machine_memory_bytes", {}, memory)
-    for pod, container, used, cgroup, counters in containers:
-        metadata = pod["metadata"]
-        labels = {
-            "id": cgroup, "name": container.id, "image": container.image or container.image_id,
-            "pod": metadata["name"], "namespace": metadata["namespace"], "container": container.name,
-        }  # fmt: skip
-        add_sample("container_start_time_seconds", labels, container.started_at / 1e9)
-        add_sample("container_last_seen", labels, time.time())
+class _Page:
+    def __init__(self, highest: HighWaterMarks) -> None:
+        self.samples: dict[str, list[str]] = {}
+        self.cgroups: list[str] = []
+        self._highest = highest
+
+    def _add(self, labels: _Labels, counts: Counts, prefix: str = "container") -> None:
+        ordered = dict(sorted(labels.items()))
+        for suffix, value in counts.items():
+            name = f"{prefix}_{suffix}"
+            self.samples.setdefault(name, []).append(prometheus_text.sample(name, ordered, value))
+
+    def _add_each(self, labels: _Labels, label: str, counts: Mapping[str, Counts]) -> None:
+        for value, own in counts.items():
+            self._add({**labels, label: value}, own)
+
+    def add_machine(self, machine: MachineFacts) -> None:
+        labels = {"boot_id": machine.boot_id, "machine_id": machine.machine_id, "system_uuid": machine.system_uuid}
+        amounts = {
+            "cpu_cores": machine.cpus,
+            "cpu_physical_cores": psutil.cpu_count(logical=False) or machine.cpus,
+            "memory_bytes": machine.memory_bytes,
+            "swap_bytes": machine.swap_bytes,
+        }
+        self._add(labels, amounts, "machine")
+        # A failed measurement fails the whole request.
+        self._add({}, {"scrape_error": 0}, "machine")
+        self._add({}, {"scrape_error": 0})
+
+    def add_node(self, measured: Measurements, machine: MachineFacts) -> None:
+        disks = {device: dict(counts) for device, counts in measured.root.counters.disks.items()}
+        for files in (measured.node_files, measured.image_files):
+            own = disks.setdefault(device_name(files.device), {})
+            own |= {**_space(files), "fs_usage_bytes": files.usage.used, **read_disk_activity(files.device)}
+        booted = {"start_time_seconds": psutil.boot_time()}
+        labels = self._add_cgroup(measured.root, {}, {**booted, "spec_memory_limit_bytes": machine.memory_bytes}, disks)
+        self._add_each(labels, "interface", measured.interfaces)
+        for tier in measured.tiers:
+            if tier.counters.values:
+                self._add_cgroup(tier, {}, booted)
+
+    def add_pod(self, measured: MeasuredPod, sandbox_image: str, layers: FileSystem) -> None:
+        metadata = measured.pod["metadata"]
+        labels = {"pod": metadata["name"], "namespace": metadata["namespace"]}
+        created = {"start_time_seconds": measured.sandbox.created_at // 10**9}
+        self._add_cgroup(measured.cgroup, labels, created)
+        sandbox = {**labels, "name": measured.sandbox.id, "image": sandbox_image}
+        self._add_each(self._add_cgroup(measured.sandbox_cgroup, sandbox, created), "interface", measured.interfaces)
+        for container in measured.containers:
+            self._add_container(container, labels, layers)
+
+    def _add_container(self, measured: MeasuredContainer, pod: _Labels, layers: FileSystem) -> None:
+        run, used = measured.container, measured.usage
+        values: dict[str, float] = {"start_time_seconds": run.started_at // 10**9}
+        if used is not None and not measured.cgroup.counters.values:
+            values |= {
+                "cpu_usage_seconds_total": used.cpu_nanoseconds / 1e9,
+                "memory_working_set_bytes": used.memory_working_set,
+                "memory_usage_bytes": used.memory_usage or used.memory_working_set,
+            }
+        names = {**pod, "name": run.id, "image": run.image or run.image_id, "container": run.name}
+        labels = self._add_cgroup(measured.cgroup, names, values)
         if used is not None:
-            add_sample("container_cpu_usage_seconds_total", {**labels, "cpu": "total"}, used.cpu_nanoseconds / 1e9)
-            add_sample("container_memory_working_set_bytes", labels, used.memory_working_set)
-            add_sample("container_memory_usage_bytes", labels, used.memory_usage or used.memory_working_set)
-        for name, value in counters.values.items():
-            add_sample(f"container_{name}", labels, value)
-        for device, counts in counters.disks.items():
-            for name, value in counts.items():
-                add_sample(f"container_{name}", {**labels, "device": device}, value)
-    for pod, sandbox, interfaces in networks:
-        metadata = pod["metadata"]
-        labels = {
-            "id": f"/{sandbox}", "name": sandbox, "image": _PAUSE, "container": "",
-            "pod": metadata["name"], "namespace": metadata["namespace"],
-        }  # fmt: skip
-        for interface, counts in interfaces.items():
-            for name, value in counts.items():
-                add_sample(f"container_{name}", {**labels, "interface": interface}, value)
-    return prometheus_text.page(prometheus_text.counters_and_gauges(samples))
+            layer = {**_space(layers), "fs_usage_bytes": used.writable_layer_bytes}
+            self._add({**labels, "device": device_name(layers.device)}, layer)
+
+    def _add_cgroup(
+        self, cgroup: Cgroup, names: _Labels, more: Counts, disks: Mapping[str, Counts] | None = None
+    ) -> _Labels:
+        """Add the series of a cgroup and return its labels. `more` and `disks` take precedence over its counters."""
+        labels, counters = {**_NO_LABELS, **names, "id": cgroup.path}, cgroup.counters
+        values = {**counters.values, **read_descriptors(counters.processes), **more, "last_seen": int(time.time())}
+        if (seconds := values.pop("cpu_usage_seconds_total", None)) is not None:
+            self._add({**labels, "cpu": "total"}, {"cpu_usage_seconds_total": seconds})
+        for resource, stalls in counters.pressure.items():
+            values |= {f"pressure_{resource}_{_STALLS[k]}_seconds_total": v["total"] / 1e6 for k, v in stalls.items()}
+        self._add(labels, values)
+        for kind, count in counters.faults.items():
+            for scope in ("container", "hierarchy"):
+                self._add({**labels, "failure_type": kind, "scope": scope}, {"memory_failures_total": count})
+        self.cgroups.append(cgroup.path)
+        self._add_each(labels, "device", self._highest.of(cgroup.path, counters.disks) if disks is None else disks)
+        return labels
+
+
+def _space(files: FileSystem) -> Counts:
+    usage = files.usage
+    return {"fs_limit_bytes": usage.capacity, "fs_inodes_total": usage.inodes, "fs_inodes_free": usage.inodes_free}

@@ -21,6 +21,7 @@ def read_machine(root_dir: str, api_server: str) -> MachineFacts:
         memory_bytes=psutil.virtual_memory().total,
         disk_bytes=shutil.disk_usage(existing(root_dir)).total,
         hugepages=_hugepages(),
+        swap_bytes=psutil.swap_memory().total,
         architecture=_ARCHITECTURES.get(platform.machine(), platform.machine()),
         kernel=platform.release(),
         os_image=_os_image(),

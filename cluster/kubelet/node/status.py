@@ -32,6 +32,7 @@ class MachineFacts:
     disk_bytes: int
     hugepages: Mapping[str, int] = field(default_factory=dict)
     """Page size, such as `2Mi` -> bytes reserved."""
+    swap_bytes: int = 0
     architecture: str = "amd64"
     kernel: str = ""
     os_image: str = ""

@@ -144,14 +144,20 @@ class CgroupTree:
 
     def place_of(self, pod: Object) -> str:
         """Return the path of the Pod's cgroup, relative to the root of a hierarchy."""
-        return slice_path(self.parent_of(pod)) if self.driver == "systemd" else self.parent_of(pod).lstrip("/")
+        return self._place(self.parent_of(pod))
 
-    def directories(self, pod: Object) -> dict[str, Path]:
-        """Return the Pod's cgroup directory by controller. cgroup v2 has only one, named `unified` here."""
-        relative = self.place_of(pod)
+    def place_of_tier(self, tier: str) -> str:
+        """Like `place_of`, for a cgroup of `ensure_tier`."""
+        return self._place(_cgroup_name(self.root, self.driver, tier))
+
+    def _place(self, name: str) -> str:
+        return slice_path(name) if self.driver == "systemd" else name.lstrip("/")
+
+    def directories(self, place: str) -> dict[str, Path]:
+        """Return a cgroup's directory by controller. cgroup v2 has only one, named `unified` here."""
         if self.version == 2:
-            return {"unified": self.mount / relative}
-        return {name: self.mount / name / relative for name in ("cpu", "memory", "blkio")}
+            return {"unified": self.mount / place}
+        return {name: self.mount / name / place for name in ("memory", "cpu", "cpuacct", "blkio", "pids")}
 
     def processes(self, pod: Object) -> int:
         """Return the number of the Pod's processes and threads, or 0 without the pids controller."""

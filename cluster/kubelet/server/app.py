@@ -18,7 +18,7 @@ from cluster.kubelet.containers.log_selection import NoLog, logged_run
 from cluster.kubelet.containers.logs import open_log, read_log
 from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.node.serving_certificate import serving_pair
-from cluster.kubelet.node.stats import Rates, read_node_usage, summary
+from cluster.kubelet.node.summary import only_cpu_and_memory
 from cluster.kubelet.pods.accessors import find_container
 from cluster.kubelet.pods.worker import PodWorker
 from cluster.kubelet.runtime.interface import Container, ContainerRuntimeError, ContainerState
@@ -36,7 +36,6 @@ from cluster.kubelet.server.remote_command import (
 )
 from cluster.kubelet.server.request_options import forwarded_ports, log_options, query_of, stream_options
 from cluster.kubelet.server.spdy import StreamingError
-from cluster.kubelet.volumes.statistics import VolumeStatistics
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object
 from cluster.net.bounded_site import BoundedSite, exempt
@@ -56,10 +55,7 @@ class KubeletServer:
         self._kubelet, self._auth = kubelet, auth
         self.connections = ConnectionBudget()
         """The connections on which no request has been authorized yet."""
-        self._rates = Rates()
-        self._volumes = VolumeStatistics(kubelet.node.volumes.of_pod)
-        self._pages = MetricPages(kubelet, self._rates, self._volumes)
-        self._started = datetime.now(UTC)
+        self._pages = MetricPages(kubelet)
         self._routes: dict[str, Callable[[web.BaseRequest, list[str]], PendingResponse]] = {
             "healthz": self._healthz,
             "pods": self._pods,
@@ -248,19 +244,9 @@ class KubeletServer:
     async def _stats(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
         if parts != ["summary"]:
             raise web.HTTPNotFound(text="404 page not found\n")
-        usage = {u.container_id: u for u in await self._kubelet.runtime.usage()}
-        settings = self._kubelet.settings
-        document = summary(
-            settings.node_name,
-            settings.root_dir,
-            read_node_usage(self._rates),
-            self._pages.running(),
-            usage,
-            self._rates,
-            self._started,
-            await self._volumes.of_pods(w.pod for w in self._kubelet.workers.values()),
-        )
-        self._rates.keep(["", *usage])
+        document = await self._pages.summary()
+        if request.query.get("only_cpu_and_memory") == "true":
+            document = only_cpu_and_memory(document)
         return web.Response(body=orjson.dumps(document), content_type="application/json")
 
 

@@ -1,7 +1,8 @@
-"""/metrics and its subpaths: metrics of the kubelet, volumes, container usage and the host's other services."""
+"""/stats/summary, /metrics and its subpaths: metrics of the kubelet, volumes, container usage and other services."""
 
 import asyncio
 import logging
+import time
 from collections.abc import Sequence
 
 from cluster import prometheus_text
@@ -10,20 +11,27 @@ from cluster.kubelet import series
 from cluster.kubelet.containers.probe_metrics import probe_page
 from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.node import cadvisor
+from cluster.kubelet.node.measurements import Measurements, RunningPod, measure
 from cluster.kubelet.node.resource_metrics import resource_metrics
 from cluster.kubelet.node.stats import Rates, Running, read_node_usage
+from cluster.kubelet.node.summary import Summary
 from cluster.kubelet.pods.accessors import uid_of, used_volumes
-from cluster.kubelet.runtime.interface import ContainerRuntimeError, ContainerState
+from cluster.kubelet.runtime.interface import ContainerRuntimeError, ContainerState, FilesystemUsage
 from cluster.kubelet.server import service_metrics
 from cluster.kubelet.volumes.manager import plugin_of
 from cluster.kubelet.volumes.statistics import VolumeStatistics, claim_metrics
+from cluster.machinery.objects import Object
+from cluster.process.cancellation import run_uninterrupted
 
 log = logging.getLogger(__name__)
 
 
 class MetricPages:
-    def __init__(self, kubelet: Kubelet, rates: Rates, volumes: VolumeStatistics) -> None:
-        self._kubelet, self._rates, self._volumes = kubelet, rates, volumes
+    def __init__(self, kubelet: Kubelet) -> None:
+        self._kubelet, self._volumes = kubelet, VolumeStatistics(kubelet.node.volumes.of_pod)
+        self._rates, self._cgroup_rates = Rates(), Rates()
+        self._rendering = asyncio.Lock()
+        """Held while a thread uses the rates of cgroups or the high-water marks."""
         self._highest = cadvisor.HighWaterMarks()
         series.NODE_NAME.set(1, kubelet.settings.node_name)
         series.CONFIG_ERROR.set(0)
@@ -46,7 +54,7 @@ class MetricPages:
             case _:
                 return None
 
-    def running(self) -> list[Running]:
+    def _running(self) -> list[Running]:
         return [
             Running({**worker.pod, "status": worker.last_status}, run)
             for worker in self._kubelet.workers.values()
@@ -84,17 +92,30 @@ class MetricPages:
         except ContainerRuntimeError as error:
             log.warning("cannot get container stats from the runtime: %s", error)
             usage = None
-        return resource_metrics(read_node_usage(self._rates), self.running(), usage)
+        return resource_metrics(read_node_usage(self._rates), self._running(), usage)
 
     async def _cadvisor(self) -> str:
-        usage = {u.container_id: u for u in await self._kubelet.runtime.usage()}
-        sandboxes = [
-            (worker.pod, worker.observed.sandbox.id)
-            for worker in self._kubelet.workers.values()
-            if worker.observed.sandbox is not None and worker.observed.sandbox.ready
+        kubelet, images = self._kubelet, await self._kubelet.runtime.image_filesystem()
+        async with self._rendering:
+            inputs = (await self._measure(images), kubelet.machine, kubelet.settings.infra_image, self._highest)
+            return await run_uninterrupted(asyncio.to_thread(cadvisor.render, *inputs))
+
+    async def summary(self) -> Object:
+        """Return /stats/summary. Raises ContainerRuntimeError or OSError."""
+        kubelet, images = self._kubelet, await self._kubelet.runtime.image_filesystem()
+        volumes = await self._volumes.of_pods(worker.pod for worker in kubelet.workers.values())
+        async with self._rendering:
+            measured, node = await self._measure(images), read_node_usage(self._rates)
+            summary = Summary(kubelet.settings, measured, node, images, volumes, self._cgroup_rates, time.time_ns())
+            return await run_uninterrupted(asyncio.to_thread(summary.document))
+
+    async def _measure(self, images: FilesystemUsage | None) -> Measurements:
+        kubelet = self._kubelet
+        usage = {used.container_id: used for used in await kubelet.runtime.usage()}
+        pods = [
+            RunningPod(worker.pod, sandbox, worker.observed.running)
+            for worker in kubelet.workers.values()
+            if (sandbox := worker.observed.sandbox) is not None and sandbox.ready
         ]
-        tree, machine = self._kubelet.node.cgroups, self._kubelet.machine
-        containers, networks = await asyncio.to_thread(
-            cadvisor.measure, tree, self.running(), sandboxes, usage, self._highest
-        )
-        return cadvisor.render(containers, networks, cores=machine.cpus, memory=machine.memory_bytes)
+        directories = (kubelet.settings.root_dir, images.mountpoint if images else "")
+        return await asyncio.to_thread(measure, kubelet.node.cgroups, pods, usage, *directories)

@@ -23,13 +23,13 @@ def bytes_below(directory: Path) -> int:
     return use_below(directory).bytes
 
 
-def use_below(directory: Path) -> DiskUse:
+def use_below(directory: Path, *, may_have_mounts: bool = True) -> DiskUse:
     """Return the usage below a directory. Other mounts are skipped and hard links count once."""
     total, files, linked = 0, 0, set()
     try:
         device, top = directory.stat().st_dev, directory.resolve()
         # Claims may be on the same disk but are not the pod's usage. Do not even stat them: a dead server would block.
-        mounted = {Path(point).relative_to(top).parts for point in mounts_below(top)}
+        mounted = {Path(point).relative_to(top).parts for point in (mounts_below(top) if may_have_mounts else ())}
         for parent, name, is_directory in walk(top, skip=mounted):
             try:
                 found = os.stat(name, dir_fd=parent, follow_symlinks=False)

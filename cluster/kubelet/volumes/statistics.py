@@ -35,17 +35,28 @@ class Measured(NamedTuple):
     usage: VolumeUsage
 
 
+def file_system_usage(path: Path) -> VolumeUsage:
+    """Blocking. Raises OSError."""
+    disk = os.statvfs(path)
+    size = disk.f_frsize
+    return VolumeUsage(
+        disk.f_blocks * size, disk.f_bavail * size, (disk.f_blocks - disk.f_bfree) * size,
+        disk.f_files, disk.f_ffree, disk.f_files - disk.f_ffree,
+    )  # fmt: skip
+
+
+def usage_fields(usage: VolumeUsage) -> dict[str, int]:
+    """Return the fields of stats.k8s.io's FsStats."""
+    names = ("capacityBytes", "availableBytes", "usedBytes", "inodes", "inodesFree", "inodesUsed")
+    return dict(zip(names, usage, strict=True))
+
+
 def measure(volume: Volume) -> VolumeUsage:
     """Measure a volume. On a shared disk, usage counts only the volume's files. Blocking. Raises OSError."""
     if volume.is_block:  # only the application knows which blocks are in use
         with volume.path.open("rb", buffering=0) as device:
             return VolumeUsage(device.seek(0, os.SEEK_END), 0, 0, 0, 0, 0)
-    disk = os.statvfs(volume.path)
-    size = disk.f_frsize
-    disk_usage = VolumeUsage(
-        disk.f_blocks * size, disk.f_bavail * size, (disk.f_blocks - disk.f_bfree) * size,
-        disk.f_files, disk.f_ffree, disk.f_files - disk.f_ffree,
-    )  # fmt: skip
+    disk_usage = file_system_usage(volume.path)
     if volume.is_own_disk:
         return disk_usage
     own = use_below(Path(volume.path))
@@ -117,17 +128,7 @@ class VolumeStatistics:
 
 
 def _entry(pod: Object, name: str, volume: Volume, measured: Measured) -> Object:
-    usage = measured.usage
-    entry: Object = {
-        "time": format_time(measured.at),
-        "availableBytes": usage.available,
-        "capacityBytes": usage.capacity,
-        "usedBytes": usage.used,
-        "inodesFree": usage.inodes_free,
-        "inodes": usage.inodes,
-        "inodesUsed": usage.inodes_used,
-        "name": name,
-    }
+    entry: Object = {"time": format_time(measured.at), **usage_fields(measured.usage), "name": name}
     if volume.is_block and not volume.has_driver:
         entry = {field: entry[field] for field in ("time", "capacityBytes", "name")}
     if volume.claim:

@@ -32,6 +32,6 @@ panels:
       "{{namespace}}/{{persistentvolumeclaim}}": 'kubelet_volume_stats_used_bytes{cluster=~"$cluster",namespace=~"$namespace"} / kubelet_volume_stats_capacity_bytes{cluster=~"$cluster",namespace=~"$namespace"}'
   - title: Network received
     unit: Bps
-    queries: {"{{namespace}}/{{pod}}": 'topk(10, sum by (namespace, pod) (rate(container_network_receive_bytes_total{cluster=~"$cluster",namespace=~"$namespace"}[$__rate_interval])))'}
+    queries: {"{{namespace}}/{{pod}}": 'topk(10, sum by (namespace, pod) (rate(container_network_receive_bytes_total{cluster=~"$cluster",namespace=~"$namespace",pod!=""}[$__rate_interval])))'}
   - title: Failed Jobs
     queries: {"{{namespace}}/{{job_name}}": 'kube_job_failed{cluster=~"$cluster",namespace=~"$namespace"} or vector(0)'}
