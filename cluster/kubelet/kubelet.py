@@ -72,6 +72,7 @@ class Kubelet:
         self.machine = read_machine(settings.root_dir, client.server if client is not None else "")
         self.registration = NodeRegistration(settings, self.machine, client, runtime)
         self.registration.changed = self._wake_all
+        self.registration.record_event = lambda kind, reason, message: self._record_node_event(reason, message, kind)
         self.workers: dict[str, PodWorker] = {}
         self._tasks: asyncio.TaskGroup | None = None
         self._recorder = EventRecorder(client, "kubelet", host=settings.node_name) if client is not None else None
@@ -389,10 +390,10 @@ class Kubelet:
     def _warn_of_volume(self, pod: Object, reason: str, message: str) -> None:
         self.node.recorder.record(pod, "Warning", reason, message)
 
-    def _record_node_event(self, reason: str, message: str) -> None:
+    def _record_node_event(self, reason: str, message: str, kind: str = "Warning") -> None:
         name = self.settings.node_name  # also used as the UID, which `kubectl describe node` expects
         node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "uid": name}}
-        self.node.recorder.record(node, "Warning", reason, message)
+        self.node.recorder.record(node, kind, reason, message)
 
     async def _refresh_volumes(self) -> None:
         while True:

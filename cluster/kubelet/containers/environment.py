@@ -123,8 +123,8 @@ def resource_value(pod: Object, reference: Mapping[str, str], container: Object,
         container = found.spec
     kind, _, resource = reference["resource"].partition(".")
     value = (limits_of if kind == "limits" else requests_of)(container).get(resource, 0)
-    if not value and kind == "limits":
-        value = facts.node_allocatable.get(resource, 0)
+    if not value and kind == "limits" and not resource.startswith("hugepages-"):
+        value = limits_of(pod["spec"]).get(resource) or facts.node_allocatable.get(resource, 0)
     exact = Decimal(value) / 1000 if resource == "cpu" else Decimal(value)
     divisor = parse_amount(reference.get("divisor") or "1") or Decimal(1)
     quotient = exact / divisor

@@ -22,7 +22,7 @@ from cluster.kubelet.pods.accessors import (
 )
 from cluster.kubelet.pods.sysctls import normalized
 from cluster.kubelet.resources.device_allocation import ContainerDevices
-from cluster.kubelet.resources.requests_and_limits import container_resources
+from cluster.kubelet.resources.requests_and_limits import container_resources, sandbox_resources
 from cluster.kubelet.runtime.interface import (
     CONTAINER_NAME_LABEL,
     CONTAINER_TYPE_ANNOTATION,
@@ -129,6 +129,8 @@ class NodeView:
     cgroup_version: int = 1
     seccomp_default: bool = False
     """Whether containers without a seccomp profile get RuntimeDefault."""
+    masked_paths: tuple[str, ...] = ()
+    """Paths of this machine that are masked in addition to MASKED_PATHS."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +152,7 @@ def sandbox_spec(
 ) -> SandboxSpec:
     context = pod["spec"].get("securityContext") or {}
     containers = [*(pod["spec"].get("initContainers") or ()), *pod["spec"]["containers"]]
-    metadata = pod["metadata"]
+    metadata, (resources, overhead) = pod["metadata"], sandbox_resources(pod)
     return SandboxSpec(
         name=metadata["name"],
         namespace=metadata["namespace"],
@@ -173,6 +175,8 @@ def sandbox_spec(
         selinux=_selinux(context),
         seccomp=SecurityProfile("RuntimeDefault"),
         runtime_handler=isolation.handler,
+        resources=resources,
+        overhead=overhead,
     )
 
 
@@ -222,7 +226,7 @@ def security(
         seccomp=_profile(seccomp if isinstance(seccomp, dict) else None, node.seccomp_root)
         or SecurityProfile("RuntimeDefault" if node.seccomp_default else "Unconfined"),
         apparmor=_profile(apparmor if isinstance(apparmor, dict) else None, ""),
-        masked_paths=() if unmasked else MASKED_PATHS,
+        masked_paths=() if unmasked else (*MASKED_PATHS, *node.masked_paths),
         readonly_paths=() if unmasked else READONLY_PATHS,
         namespaces=namespaces(pod, users, target_id),
     )

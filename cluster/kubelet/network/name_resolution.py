@@ -4,14 +4,14 @@ Build a pod's hostname, /etc/hosts and resolv.conf. No I/O.
 Source: upstream pkg/kubelet/network/dns and pkg/kubelet/util/hosts.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
-from cluster.kubelet.pods.accessors import uses_host_network
+from cluster.kubelet.pods.accessors import full_name, uses_host_network
 from cluster.kubelet.runtime.interface import DnsConfig
 from cluster.machinery.objects import Object
 
 MAX_HOSTNAME, MAX_FQDN = 63, 64
-MAX_SEARCHES = 32
+MAX_SEARCHES, MAX_SEARCH_LINE, MAX_DOMAIN = 32, 2048, 253
 MAX_NAMESERVERS = 3
 CLUSTER_OPTIONS = ("ndots:5",)
 
@@ -79,7 +79,7 @@ def hosts_file(pod: Object, pod_ips: Sequence[str], cluster_domain: str, node_ho
 def parse_resolv_conf(text: str) -> DnsConfig:
     servers: list[str] = []
     searches: list[str] = []
-    options: list[str] = []
+    options: dict[str, str] = {}
     for line in text.splitlines():
         fields = line.split("#")[0].split()
         if len(fields) < 2:
@@ -88,22 +88,34 @@ def parse_resolv_conf(text: str) -> DnsConfig:
             case "nameserver":
                 servers.append(fields[1])
             case "search":
-                searches = [w.rstrip(".") or "." for w in fields[1:]]
+                searches = [domain.removesuffix(".") for domain in fields[1:] if domain != "."]
             case "options":
-                options = fields[1:]
+                options |= {option.partition(":")[0]: option for option in fields[1:]}
             case _:
                 continue
-    return DnsConfig(tuple(servers), tuple(searches), tuple(options))
+    return DnsConfig(tuple(servers), tuple(searches), tuple(options.values()))
 
 
-def pod_dns(pod: Object, node: DnsConfig, cluster_dns: Sequence[str], cluster_domain: str) -> DnsConfig:
-    """Return the contents of the pod's resolv.conf, from dnsPolicy and dnsConfig."""
+def pod_dns(
+    pod: Object,
+    node: DnsConfig,
+    cluster_dns: Sequence[str],
+    cluster_domain: str,
+    warn: Callable[[str, str], None] = lambda *_: None,
+) -> DnsConfig:
+    """Return the contents of the pod's resolv.conf. `warn` gets the reason and message of each Warning Event."""
     policy = pod["spec"].get("dnsPolicy") or "ClusterFirst"
     if policy == "ClusterFirst" and uses_host_network(pod):
         policy = "Default"
-    if policy in ("ClusterFirst", "ClusterFirstWithHostNet") and cluster_dns:
+    if policy.startswith("ClusterFirst") and not cluster_dns:
+        text = 'kubelet does not have ClusterDNS IP configured and cannot create Pod using "ClusterFirst" policy'
+        warn("MissingClusterDNS", f'pod: "{full_name(pod)}". {text}. Falling back to "Default" policy.')
+        base = node
+    elif policy.startswith("ClusterFirst"):
         namespace = pod["metadata"]["namespace"]
-        searches = [f"{namespace}.svc.{cluster_domain}", f"svc.{cluster_domain}", cluster_domain]
+        searches = (
+            [f"{namespace}.svc.{cluster_domain}", f"svc.{cluster_domain}", cluster_domain] if cluster_domain else []
+        )
         base = DnsConfig(tuple(cluster_dns), _distinct([*searches, *node.searches]), CLUSTER_OPTIONS)
     elif policy == "None":
         base = DnsConfig()
@@ -113,11 +125,19 @@ def pod_dns(pod: Object, node: DnsConfig, cluster_dns: Sequence[str], cluster_do
     options = dict(option.partition(":")[::2] for option in base.options)
     for option in extra.get("options") or ():
         options[option["name"]] = str(option.get("value") or "")
-    return DnsConfig(
-        _distinct([*base.servers, *(extra.get("nameservers") or ())])[:MAX_NAMESERVERS],
-        _distinct([*base.searches, *(extra.get("searches") or ())])[:MAX_SEARCHES],
-        tuple(f"{name}:{value}" if value else name for name, value in options.items()),
-    )
+    servers = _distinct([*base.servers, *(extra.get("nameservers") or ())])
+    if len(servers) > MAX_NAMESERVERS:
+        servers = servers[:MAX_NAMESERVERS]
+        text = "Nameserver limits were exceeded, some nameservers have been omitted, the applied nameserver line is"
+        warn("DNSConfigForming", f"{text}: {' '.join(servers)}")
+    wanted = _distinct([*base.searches, *(extra.get("searches") or ())])
+    domains = [domain for domain in wanted[:MAX_SEARCHES] if len(domain) <= MAX_DOMAIN]
+    while len(" ".join(domains)) > MAX_SEARCH_LINE:
+        domains.pop()
+    if len(domains) < len(wanted):
+        text = "Search Line limits were exceeded, some search paths have been omitted, the applied search line is"
+        warn("DNSConfigForming", f"{text}: {' '.join(domains)}")
+    return DnsConfig(servers, tuple(domains), tuple(f"{k}:{value}" if value else k for k, value in options.items()))
 
 
 def _distinct(items: Iterable[str]) -> tuple[str, ...]:

@@ -33,6 +33,11 @@ def read_machine(root_dir: str, api_server: str) -> MachineFacts:
     )
 
 
+def thermal_throttle_paths() -> tuple[str, ...]:
+    """Return the directories with the thermal counters of the CPUs, which are a side channel between containers."""
+    return tuple(sorted(map(str, Path("/sys/devices/system/cpu").glob("cpu[0-9]*/thermal_throttle"))))
+
+
 def existing(path: str) -> Path:
     """Return the path or its nearest existing parent."""
     current = Path(path)

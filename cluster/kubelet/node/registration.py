@@ -23,6 +23,7 @@ from cluster.kubelet.node.status import (
     node_info,
     runtime_errors,
     runtime_features,
+    status_events,
 )
 from cluster.kubelet.pods.status import format_time
 from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError, RuntimeStatus, RuntimeVersion
@@ -56,7 +57,9 @@ class NodeRegistration:
         self._version = RuntimeVersion("containerd", "unknown", "")
         self._written: Object = {}
         self._written_at = 0.0
-        self._started = datetime.now(UTC)
+        self._is_unschedulable = False
+        self.record_event: Callable[[str, str, str], None] = lambda *_: None
+        """Records an Event about the Node from a type, a reason and a message."""
         self.changed: Callable[[], None] = lambda: None
         """Called when the readiness of the runtime or its network changes."""
 
@@ -66,6 +69,7 @@ class NodeRegistration:
         return "; ".join(errors)
 
     async def run(self) -> None:
+        self.record_event("Normal", "Starting", "Starting kubelet.")
         async with asyncio.TaskGroup() as group:
             group.create_task(self._status_loop(), name="node status")
             if self._client is not None:
@@ -119,6 +123,7 @@ class NodeRegistration:
             try:
                 self.node = await client.create(resources.NODES, node)
                 log.info("registered node %s", self._settings.node_name)
+                self._record_changes({}, node["status"])
                 return
             except AlreadyExists:
                 self.node = await client.get(resources.NODES, self._settings.node_name)
@@ -174,10 +179,12 @@ class NodeRegistration:
         """
         loop = asyncio.get_running_loop()
         self.node = await client.get(resources.NODES, self._settings.node_name)
-        status = self._status(images, (self.node or {}).get("status") or {})
+        self._record_cordon(bool((self.node.get("spec") or {}).get("unschedulable")))
+        old = self.node.get("status") or {}
+        status = self._status(images, old)
         due = loop.time() - self._written_at >= self._settings.report_interval
         same = _without_heartbeats(status) == _without_heartbeats(self._written)
-        if same and not due and _conditions_agree(status, self.node.get("status") or {}):
+        if same and not due and _conditions_agree(status, old):
             return
         name = self._settings.node_name
         body = {**status, "addresses": [{"$patch": "replace"}, *status["addresses"]]}
@@ -185,6 +192,17 @@ class NodeRegistration:
             resources.NODES, name, {"status": body}, patch_type="strategic", subresource="status"
         )
         self._written, self._written_at = status, loop.time()
+        self._record_changes(old, status)
+
+    def _record_changes(self, old: Object, new: Object) -> None:
+        for event in status_events(self._settings.node_name, old, new):
+            self.record_event(*event)
+
+    def _record_cordon(self, is_unschedulable: bool) -> None:
+        if is_unschedulable != self._is_unschedulable:
+            reason = "NodeNotSchedulable" if is_unschedulable else "NodeSchedulable"
+            self.record_event("Normal", reason, f"Node {self._settings.node_name} status is now: {reason}")
+        self._is_unschedulable = is_unschedulable
 
     # --- lease ---------------------------------------------------------------------------------------------
 

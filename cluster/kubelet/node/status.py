@@ -1,6 +1,6 @@
 """Build the Node's labels, capacity, conditions and image list from the facts in machine_info.py. No I/O."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cluster.kubelet.configuration import KubeletSettings
@@ -219,6 +219,18 @@ def conditions(
     return found
 
 
+def status_events(name: str, old: Object, new: Object) -> Iterator[tuple[str, str, str]]:
+    """Yield the type, reason and message of the Events for a change of the Node's status."""
+    before = {row["type"]: row["status"] for row in old.get("conditions") or ()}
+    for row in new["conditions"]:
+        if before.get(row["type"], "False" if row["type"] == "Ready" else None) != row["status"]:
+            reason = row["reason"].replace("Kubelet", "Node")
+            yield "Normal", reason, f"Node {name} status is now: {reason}"
+    boot = new["nodeInfo"]["bootID"]
+    if ((old.get("nodeInfo") or {}).get("bootID") or boot) != boot:
+        yield "Warning", "Rebooted", f"Node {name} has been rebooted, boot id: {boot}"
+
+
 def runtime_errors(runtime: Sequence[RuntimeCondition], error: str) -> list[str]:
     if error:
         return [f"container runtime is down: {error}"]
@@ -247,6 +259,7 @@ def node_info(machine: MachineFacts, version: RuntimeVersion) -> Object:
         "operatingSystem": "linux",
         "osImage": machine.os_image,
         "systemUUID": machine.system_uuid,
+        "swap": {"capacity": machine.swap_bytes} if machine.swap_bytes else None,
     }
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 
 from cluster.api import resources
@@ -15,6 +16,7 @@ from cluster.kubelet.pods.api_objects import Reference
 from cluster.kubelet.pods.plan import Observation, PodPlan
 from cluster.kubelet.pods.user_namespaces import NoUserNamespace, check_support, user_range
 from cluster.kubelet.pods.worker_context import NodeContext
+from cluster.kubelet.resources.huge_pages import limit_huge_pages
 from cluster.kubelet.resources.pid_limits import limit_pids
 from cluster.kubelet.resources.resource_claims import DevicesMissing
 from cluster.kubelet.runtime.interface import ContainerRuntimeError, Sandbox, SandboxSpec
@@ -131,7 +133,8 @@ class PodSetup:
 
     def _sandbox_spec(self, pod: Object, attempt: int, isolation: Isolation) -> SandboxSpec:
         settings = self._node.settings
-        dns = pod_dns(pod, self._node.node_dns(), settings.cluster_dns, settings.cluster_domain)
+        warn = partial(self._event, pod, "Warning")
+        dns = pod_dns(pod, self._node.node_dns(), settings.cluster_dns, settings.cluster_domain, warn)
         return sandbox_spec(pod, attempt, dns, self._node.cgroups.parent_of(pod), self._node.view, isolation)
 
     async def _new_sandbox(self, pod: Object, spec: SandboxSpec, observed: Observation) -> Sandbox:
@@ -151,6 +154,8 @@ class PodSetup:
             message = f"Failed to create pod sandbox: {error.message}"
             self._event(pod, "Warning", "FailedCreatePodSandBox", message)
             raise SetupFailed(f"cannot create the sandbox: {error.message}") from error
+        # Only now, because with the systemd driver the cgroup appears with its first process.
+        await asyncio.to_thread(limit_huge_pages, node.cgroups, pod)
         sandbox = await node.runtime.sandbox_status(sandbox_id)
         if sandbox is None:
             raise SetupFailed("the sandbox disappeared right after it was created", NETWORK_RETRY_SECONDS)

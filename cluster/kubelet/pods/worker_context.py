@@ -13,6 +13,7 @@ from cluster.kubelet.containers.specs import NodeView
 from cluster.kubelet.images.credential_providers import CredentialProviders
 from cluster.kubelet.images.manager import ImagePuller
 from cluster.kubelet.network.name_resolution import parse_resolv_conf
+from cluster.kubelet.node.machine_info import thermal_throttle_paths
 from cluster.kubelet.pods.api_objects import ApiObjects
 from cluster.kubelet.pods.status_manager import StatusWriter
 from cluster.kubelet.resources.cgroups import CgroupTree
@@ -70,6 +71,7 @@ class NodeContext:
     """Called when a pod requests a resize or releases its resources."""
     devices: DevicePlugins | None = None
     clock: Callable[[], float] = time.time
+    _masked_paths: tuple[str, ...] = field(default_factory=thermal_throttle_paths)
     _dns: tuple[float, DnsConfig] = field(default=(0.0, DnsConfig()))
 
     @property
@@ -83,6 +85,7 @@ class NodeContext:
             seccomp,
             self.cgroups.version,
             settings.seccomp_default,
+            self._masked_paths,
         )
 
     def node_dns(self) -> DnsConfig:

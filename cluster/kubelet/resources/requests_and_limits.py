@@ -157,12 +157,26 @@ def container_resources(pod: Object, container: Object, node_memory: int, *, cgr
     )
 
 
+def sandbox_resources(pod: Object) -> tuple[LinuxResources, LinuxResources]:
+    """Return the resources of the pod's containers, and its overhead. A runtime sizes a virtual machine by them."""
+
+    def resources(request: int, limits: Amounts) -> LinuxResources:
+        quota, memory = cpu_quota(limits.get("cpu", 0)), limits.get("memory", 0)
+        return LinuxResources(CPU_PERIOD_MICROSECONDS, quota, cpu_shares(request), memory)
+
+    overhead = amounts(pod["spec"].get("overhead"))
+    extra = overhead.get("cpu", 0)
+    own = resources(pod_requests(pod).get("cpu", 0) - extra, stated_limits(pod))
+    return own, resources(extra, overhead) if overhead else LinuxResources()
+
+
 def pod_limits(pod: Object) -> Amounts:
     """Return the limits of the pod's cgroup: the pod-level ones, and those that every container sets."""
     pod_level = amounts((pod["spec"].get("resources") or {}).get("limits"))
     parts = [limits_of(c.spec) for c in (*app_containers(pod), *init_containers(pod))]
+    overhead = amounts(pod["spec"].get("overhead"))
     return {
-        name: amount
+        name: amount + overhead.get(name, 0)
         for name, amount in stated_limits(pod).items()
         if pod_level.get(name) or (parts and all(part.get(name) for part in parts))
     }

@@ -103,6 +103,8 @@ def sandbox_config(spec: SandboxSpec) -> Any:
         linux=cri.LinuxPodSandboxConfig(
             cgroup_parent=spec.cgroup_parent,
             sysctls=dict(spec.sysctls),
+            resources=linux_resources(spec.resources),
+            overhead=linux_resources(spec.overhead),
             security_context=cri.LinuxSandboxSecurityContext(
                 namespace_options=_namespaces(spec.namespaces),
                 privileged=spec.privileged,

@@ -138,6 +138,9 @@ class SandboxSpec:
     """user, role, type and level."""
     seccomp: SecurityProfile | None = None
     runtime_handler: str = ""
+    resources: LinuxResources = field(default_factory=LinuxResources)
+    """The sum for the pod's containers."""
+    overhead: LinuxResources = field(default_factory=LinuxResources)
 
 
 @dataclass(frozen=True, slots=True)

@@ -97,3 +97,15 @@ async def test_a_log_that_is_being_rotated_is_waited_for(tmp_path: Path) -> None
     task = asyncio.create_task(appear())
     assert [block async for block in read_log(path, LogOptions(), lambda: False)] == [b"here\n"]
     await task
+
+
+def test_all_option_lines_of_the_node_count_and_the_root_is_no_search_domain() -> None:
+    node = parse_resolv_conf("search .\noptions ndots:1 edns0\noptions ndots:2\n")
+    assert (node.searches, node.options) == ((), ("ndots:2", "edns0"))
+
+
+def test_pod_without_cluster_dns_gets_a_warning_and_the_resolver_of_the_node() -> None:
+    reasons: list[str] = []
+    node = parse_resolv_conf("nameserver 127.0.0.53\n")
+    assert pod_dns(POD, node, [], "cluster.local", lambda reason, _: reasons.append(reason)) == node
+    assert reasons == ["MissingClusterDNS"]
