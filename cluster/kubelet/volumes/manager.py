@@ -232,7 +232,9 @@ class Volumes:
         """Unmount the pod's volumes and delete its directory. Raises OSError or VolumeError, and can be retried."""
         if self._csi is not None:
             # A subPath mount would keep the file system in use while its disk is detached.
-            await run_uninterrupted(asyncio.to_thread(_unmount_all, self.pod_dir(uid) / "volume-subpaths"))
+            sub_paths = self.pod_dir(uid) / "volume-subpaths"
+            await nfs.unmount_nfs(sub_paths)  # also if the server is down
+            await run_uninterrupted(asyncio.to_thread(_unmount_all, sub_paths))
             await self._csi.tear_down(uid)
         await nfs.unmount_nfs(self.pod_dir(uid))
         await run_uninterrupted(asyncio.to_thread(_unmount_all, self.pod_dir(uid)))

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 
 from cluster.api.storage.claims import class_of_claim
-from cluster.api.storage.cloud_volumes import as_csi, inline_volume_as_csi
+from cluster.api.storage.cloud_volumes import DRIVERS, as_csi, inline_volume_as_csi
 from cluster.machinery.objects import Key, Object
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.plugins.claims import Lookup
@@ -47,7 +47,7 @@ class Attached:
             return handle_of(volume)
         made_by = self.storage_class(Key("", class_of_claim(claim))) or {}
         provisioner = made_by.get("provisioner")
-        return (str(provisioner), f"/{claim['metadata']['uid']}") if provisioner else None
+        return (DRIVERS.get(provisioner, str(provisioner)), f"/{claim['metadata']['uid']}") if provisioner else None
 
 
 def handle_of(volume: Object) -> Handle | None:

@@ -15,7 +15,7 @@ from cluster.kubelet.csi.drivers import CsiDrivers
 from cluster.kubelet.pods.api_objects import Reference
 from cluster.kubelet.resources import plugin_registry
 from cluster.kubelet.resources.plugin_registry import PluginRegistry
-from cluster.kubelet.volumes import statistics
+from cluster.kubelet.volumes import nfs, statistics
 from cluster.kubelet.volumes.manager import Volumes
 from tests.compare.storage.driver import ScriptedDriver
 from tests.csi_driver import NAME
@@ -99,3 +99,17 @@ async def test_other_volumes_are_refreshed_when_republishing_fails(directory):
         driver.failures["NodePublishVolume"] = grpc.StatusCode.INTERNAL
         await volumes.refresh(user, facts, {reference: {"data": {"level": "2"}}})
     assert ((mounted["settings"].path / "level").read_text(), events) == ("2", ["FailedMount"])
+
+
+async def test_sub_paths_on_nfs_are_unmounted_with_a_timeout_before_the_driver_is_called(directory, monkeypatch):
+    driver, calls_before = ScriptedDriver(directory, mounts=False), {}
+
+    async def unmount_nfs(root):
+        calls_before[root.name] = list(driver.calls)
+
+    monkeypatch.setattr(nfs, "unmount_nfs", unmount_nfs)
+    async with driver.running(), kubelet(directory, Api(), driver) as service:
+        await service.volumes.claimed(pod("p1"), claim("Filesystem"))
+        driver.calls.clear()
+        await Volumes(directory / "pods", None, csi=service.volumes).tear_down("p1")
+    assert (calls_before["volume-subpaths"], driver.calls) == ([], ["Unpublish", "Unstage"])
