@@ -32,6 +32,8 @@ BURST = 25
 REFILL = 1 / 300
 """Refill rate of the burst allowance, in Events per second."""
 QUEUE_LENGTH = 1000
+MAX_MESSAGE_LENGTH = 16 * KIB
+"""In characters. It leaves room for the 10 KiB of output that the Event of a probe may have."""
 
 DROPPED = Counter("hanse_events_dropped_total", "Events not sent, by cause.", ("cause",))
 
@@ -150,7 +152,7 @@ class EventRecorder:
             },
             "involvedObject": about,
             "reason": reason,
-            "message": message[:1024],
+            "message": message[:MAX_MESSAGE_LENGTH],
             "source": {"component": self._component, **({"host": self._host} if self._host else {})},
             "reportingComponent": self._component,
             "reportingInstance": self._host,

@@ -165,38 +165,35 @@ class Kubelet:
     # --- running -------------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        try:
-            async with asyncio.TaskGroup() as tasks:
-                self._tasks = tasks
-                tasks.create_task(self.registration.run(), name="registration")
-                tasks.create_task(self.watch.run(), name="runtime watch")
-                for name, loop in (
-                    ("housekeeping", self._housekeeping),
-                    ("volume refresh", self._refresh_volumes),
-                    ("eviction", self.eviction.run),
-                    ("pod resizes", self._resizes.run),
-                    ("cpusets", self._cpusets.run),
-                    ("QoS cgroups", self._qos.run),
-                    ("deleted volumes", self.local_volumes.run),
-                ):
-                    tasks.create_task(restart_on_error(name, loop), name=name)
-                tasks.create_task(self.node.statuses.run(), name="pod statuses")
-                tasks.create_task(self.devices.run(), name="device plugins")
-                tasks.create_task(self.node.claims.run(), name="dynamic resources")
-                tasks.create_task(self._plugins.run(), name="plugin registry")
-                tasks.create_task(self._pod_resources.run(), name="pod resources API")
-                if self._csi is not None:
-                    csi = self._csi.run(self.registration.registered, lambda: self.registration.node)
-                    tasks.create_task(csi, name="CSI")
-                if self.settings.pod_manifest_path:
-                    tasks.create_task(self._read_static_pods(), name="static pods")
-                if self._recorder is not None and self._services is not None and self._pods is not None:
-                    tasks.create_task(self._recorder.run(), name="events")
-                    tasks.create_task(self._rotate_certificates(), name="certificates")
-                    tasks.create_task(self._services.run(), name="services")
-                    tasks.create_task(self._watch_pods(self._pods, self._services), name="pods")
-        finally:
-            await self.node.handlers.close()
+        async with asyncio.TaskGroup() as tasks:
+            self._tasks = tasks
+            tasks.create_task(self.registration.run(), name="registration")
+            tasks.create_task(self.watch.run(), name="runtime watch")
+            for name, loop in (
+                ("housekeeping", self._housekeeping),
+                ("volume refresh", self._refresh_volumes),
+                ("eviction", self.eviction.run),
+                ("pod resizes", self._resizes.run),
+                ("cpusets", self._cpusets.run),
+                ("QoS cgroups", self._qos.run),
+                ("deleted volumes", self.local_volumes.run),
+            ):
+                tasks.create_task(restart_on_error(name, loop), name=name)
+            tasks.create_task(self.node.statuses.run(), name="pod statuses")
+            tasks.create_task(self.devices.run(), name="device plugins")
+            tasks.create_task(self.node.claims.run(), name="dynamic resources")
+            tasks.create_task(self._plugins.run(), name="plugin registry")
+            tasks.create_task(self._pod_resources.run(), name="pod resources API")
+            if self._csi is not None:
+                csi = self._csi.run(self.registration.registered, lambda: self.registration.node)
+                tasks.create_task(csi, name="CSI")
+            if self.settings.pod_manifest_path:
+                tasks.create_task(self._read_static_pods(), name="static pods")
+            if self._recorder is not None and self._services is not None and self._pods is not None:
+                tasks.create_task(self._recorder.run(), name="events")
+                tasks.create_task(self._rotate_certificates(), name="certificates")
+                tasks.create_task(self._services.run(), name="services")
+                tasks.create_task(self._watch_pods(self._pods, self._services), name="pods")
 
     async def end_pods(self) -> None:
         """Terminate all pods for a node shutdown. Return when none runs or the grace period has expired."""

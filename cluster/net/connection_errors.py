@@ -26,8 +26,7 @@ def why(fault: BaseException, authority: str = "") -> str:
     if isinstance(fault, aiohttp.ClientConnectorCertificateError):
         return _certificate(fault.certificate_error)
     if isinstance(fault, aiohttp.ClientConnectorDNSError):
-        silent = fault.os_error.errno == socket.EAI_AGAIN  # the name server did not respond
-        return f"dial tcp: lookup {fault.host}: {fault.os_error.strerror if silent else 'no such host'}"
+        return _lookup(fault.host, fault.os_error)
     if isinstance(fault, aiohttp.ClientConnectorSSLError):
         return f"tls: {_reason(fault.os_error)}"
     if isinstance(fault, aiohttp.ClientConnectorError):
@@ -47,8 +46,15 @@ def why(fault: BaseException, authority: str = "") -> str:
 
 def dial(host: str, port: int | None, error: OSError) -> str:
     """Describe a failed connection attempt: `dial tcp 10.0.0.1:80: connect: connection refused`."""
+    if isinstance(error, socket.gaierror):
+        return _lookup(host, error)
     shown = f"[{host}]" if ":" in host else host
     return f"dial tcp {shown}:{port}: connect: {_system(error)}"
+
+
+def _lookup(host: str, error: OSError) -> str:
+    silent = error.errno == socket.EAI_AGAIN  # the name server did not respond
+    return f"dial tcp: lookup {host}: {error.strerror if silent else 'no such host'}"
 
 
 def _certificate(error: BaseException) -> str:

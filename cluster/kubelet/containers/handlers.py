@@ -1,157 +1,175 @@
 """
 Run the actions of probes and lifecycle hooks: HTTP, TCP, gRPC, exec and sleep.
 
-Failures raise `HandlerFailed` with the message for the Event. The caller enforces timeouts.
+Failures raise `HandlerFailed` with upstream's message.
 """
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Sequence
 
+from cluster.kubelet.backoff import format_seconds
+from cluster.kubelet.containers import http_get
 from cluster.kubelet.containers.environment import expand_all
-from cluster.kubelet.containers.http_get import HttpFailed, HttpGet, PlainHttpResponse
+from cluster.kubelet.containers.grpc_health import health_error
+from cluster.kubelet.containers.http_get import BodyFailed, HttpFailed, PlainHttpResponse
+from cluster.kubelet.containers.probe_urls import host_and_port
 from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError
 from cluster.kubelet.size_budget import TooLarge
+from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 from cluster.net.connection_errors import dial
-from cluster.net.grpc.channel import Channel
-from cluster.net.grpc.errors import GrpcError
+from cluster.net.grpc.errors import rpc_error
 
 MAX_OUTPUT = 10 * 1024
+EXEC_MARGIN_SECONDS = 1
+"""The runtime enforces the timeout of an exec probe. This additional time lets it report that."""
+
+Warn = Callable[[str, str], None]
+"""Records a Warning Event about the Pod: (reason, message)."""
 
 
 class HandlerFailed(Exception):
-    """The probe or hook action failed."""
+    """The probe or hook action failed. `output` is what the command of a hook printed."""
+
+    def __init__(self, message: str, output: str = "") -> None:
+        super().__init__(message)
+        self.output = output
 
 
-class HandlerNotRun(HandlerFailed):
-    """The action could not be attempted, so its result is unknown."""
+class HandlerErrored(HandlerFailed):
+    """The action gave no result, so a probe counts as neither a success nor a failure. `state` is for the Event."""
+
+    def __init__(self, message: str, state: str = "unknown") -> None:
+        super().__init__(message)
+        self.state = state
 
 
 def resolve_port(container: Object, port: int | str) -> int:
-    """Resolve a port number or the name of a container port. Raises HandlerNotRun."""
+    """Resolve a port number or the name of a container port. Raises HandlerErrored."""
     if isinstance(port, int) or str(port).isdigit():
         return int(port)
     for named in container.get("ports") or ():
         if named.get("name") == port:
             return int(named["containerPort"])
-    raise HandlerNotRun(f"couldn't find port: {port} of container {container['name']}")
+    raise HandlerErrored(f"strconv.Atoi: parsing {quoted(port)}: invalid syntax")
+
+
+def hook_failure(hook: Object, container: str, pod: str, failure: HandlerFailed) -> str:
+    """Describe a failed hook. The text may contain secrets, so it is not for Events."""
+    subject = f"for Container {quoted(container)} in Pod {quoted(pod)} failed - error: {failure}"
+    if command := hook.get("exec"):
+        words = " ".join(command.get("command") or ())
+        return f"Exec lifecycle hook ([{words}]) {subject}, message: {quoted(failure.output)}"
+    if http := hook.get("httpGet"):
+        return f"HTTP lifecycle hook ({http.get('path') or ''}) {subject}"
+    return f"Cannot run handler: {failure}"
 
 
 class Handlers:
     def __init__(self, runtime: ContainerRuntime) -> None:
-        self._runtime, self._http = runtime, HttpGet()
-
-    async def close(self) -> None:
-        await self._http.close()
+        self._runtime = runtime
 
     async def probe(self, probe: Object, container: Object, container_id: str, pod_ip: str, seconds: int) -> str:
-        """
-        Run a probe once and return a warning, or an empty string. `seconds` is the timeout for exec probes.
-
-        Exec commands are expanded with the variables that have a literal value in the container spec.
-        """
+        """Run a probe once with a timeout of `seconds`, and return a warning or an empty string."""
         if command := probe.get("exec"):
-            plain = {e["name"]: str(e.get("value") or "") for e in container.get("env") or () if not e.get("valueFrom")}
-            try:
-                arguments = expand_all(command.get("command") or (), plain)
-            except TooLarge as error:
-                raise HandlerFailed(str(error)) from error
-            await self._command(container_id, arguments, seconds)
+            await self._exec_probe(command.get("command") or (), container, container_id, seconds)
         elif http := probe.get("httpGet"):
-            return await self._http_probe(http, container, pod_ip)
+            return await _http_probe(http, pod_ip, resolve_port(container, http["port"]), seconds)
         elif tcp := probe.get("tcpSocket"):
-            await self._tcp(tcp.get("host") or pod_ip, resolve_port(container, tcp["port"]))
+            await _tcp_probe(tcp.get("host") or pod_ip, resolve_port(container, tcp["port"]), seconds)
         elif grpc := probe.get("grpc"):
-            await self._grpc(pod_ip, int(grpc["port"]), grpc.get("service") or "")
+            if error := await health_error(host_and_port(pod_ip, grpc["port"]), grpc.get("service") or "", seconds):
+                raise HandlerFailed(error)
         else:
             raise HandlerFailed("the probe specifies no action")
         return ""
 
-    async def hook(
-        self,
-        hook: Object,
-        container: Object,
-        container_id: str,
-        pod_ip: str,
-        seconds: int,
-        warn: Callable[[str, str], None],
-    ) -> None:
-        """Run a postStart or preStop hook. Any HTTP status is a success. `warn` takes an Event reason and message."""
+    async def hook(self, hook: Object, container: Object, container_id: str, pod_ip: str, warn: Warn) -> None:
+        """Run a postStart or preStop hook, without a timeout. Any HTTP status is a success."""
         if command := hook.get("exec"):
-            await self._command(container_id, command.get("command") or (), seconds)
+            await self._exec_hook(command.get("command") or (), container_id)
         elif http := hook.get("httpGet"):
-            await self._http_hook(http, container, pod_ip, warn)
-        elif pause := hook.get("sleep"):
-            await asyncio.sleep(float(pause["seconds"]))
+            await _http_hook(http, pod_ip, resolve_port(container, http["port"]), warn)
+        elif (pause := hook.get("sleep")) is not None:
+            await asyncio.sleep(float(pause.get("seconds") or 0))
         else:
             raise HandlerFailed("the hook specifies no action")
 
-    async def _http_probe(self, http: Object, container: Object, pod_ip: str) -> str:
-        port = resolve_port(container, http["port"])
+    async def _exec_probe(self, command: Sequence[str], container: Object, container_id: str, seconds: int) -> None:
+        # Only literal values are known here. As upstream, a variable with valueFrom expands to nothing.
+        literals = {variable["name"]: str(variable.get("value") or "") for variable in container.get("env") or ()}
         try:
-            response = await self._http.get(http, pod_ip, port, "probe", follow_other_hosts=False)
-        except HttpFailed as failure:
-            raise HandlerFailed(str(failure)) from failure
-        if 300 <= response.status < 400:
-            return f"Probe terminated redirects, Response body: {response.body}"
-        if not 200 <= response.status < 300:
-            raise HandlerFailed(f"HTTP probe failed with statuscode: {response.status}")
-        return ""
-
-    async def _http_hook(self, http: Object, container: Object, pod_ip: str, warn: Callable[[str, str], None]) -> None:
-        port = resolve_port(container, http["port"])
+            arguments = expand_all(command, literals)
+        except TooLarge as error:
+            raise HandlerFailed(str(error)) from error
         try:
-            try:
-                await self._http.get(http, pod_ip, port, "lifecycle", follow_other_hosts=True)
-            except PlainHttpResponse:
-                plain = [h for h in http.get("httpHeaders") or () if h["name"].lower() != "authorization"]
-                again = {**http, "scheme": "HTTP", "httpHeaders": plain}
-                await self._http.get(again, pod_ip, port, "lifecycle", follow_other_hosts=True)
-                where = f"{http.get('host') or pod_ip}:{port}"
-                text = f"request to HTTPS lifecycle hook {where} got HTTP response, retry with HTTP succeeded"
-                warn("LifecycleHTTPFallback", text)
-        except HttpFailed as failure:
-            raise HandlerFailed(str(failure)) from failure
-
-    async def _command(self, container_id: str, command: Sequence[str], seconds: int) -> None:
-        try:
-            result = await self._runtime.exec_sync(container_id, command, seconds)
-        except ContainerRuntimeError as error:
-            if error.code == "DEADLINE_EXCEEDED":
-                raise HandlerFailed(f"command timed out: {error.message}") from error
-            raise HandlerNotRun(error.message) from error
+            async with asyncio.timeout(seconds + EXEC_MARGIN_SECONDS):
+                result = await self._runtime.exec_sync(container_id, arguments, seconds)
+        except (TimeoutError, ContainerRuntimeError) as error:
+            if isinstance(error, ContainerRuntimeError) and error.code != "DEADLINE_EXCEEDED":
+                raise HandlerErrored(rpc_error(error.code, error.message)) from error
+            message = f"command timed out: {quoted(' '.join(arguments))} timed out after {format_seconds(seconds)}"
+            raise HandlerFailed(message) from error
         if result.exit_code:
-            output = (result.stdout + result.stderr)[:MAX_OUTPUT].decode(errors="replace")
-            raise HandlerFailed(output or f"command exited with {result.exit_code}")
+            raise HandlerFailed(_output(result.stdout + result.stderr))
 
-    async def _tcp(self, host: str, port: int) -> None:
+    async def _exec_hook(self, command: Sequence[str], container_id: str) -> None:
         try:
+            result = await self._runtime.exec_sync(container_id, command, 0)
+        except ContainerRuntimeError as error:
+            raise HandlerFailed(rpc_error(error.code, error.message)) from error
+        if result.exit_code:
+            message = f"command '{' '.join(command)}' exited with {result.exit_code}: {_output(result.stderr)}"
+            raise HandlerFailed(message, _output(result.stdout + result.stderr))
+
+
+def _output(printed: bytes) -> str:
+    return printed[:MAX_OUTPUT].decode(errors="replace")
+
+
+async def _http_probe(http: Object, pod_ip: str, port: int, seconds: int) -> str:
+    try:
+        response = await http_get.get(http, pod_ip, port, "probe", seconds)
+    except HttpFailed as failure:
+        raise HandlerFailed(str(failure)) from failure
+    except BodyFailed as failure:
+        raise HandlerErrored(str(failure), "failure") from failure
+    if 300 <= response.status < 400:
+        return f"Probe terminated redirects, Response body: {response.body}"
+    if not 200 <= response.status < 300:
+        raise HandlerFailed(f"HTTP probe failed with statuscode: {response.status}")
+    return ""
+
+
+async def _http_hook(http: Object, pod_ip: str, port: int, warn: Warn) -> None:
+    async def send(action: Object) -> None:
+        with contextlib.suppress(BodyFailed):  # a hook does not use the response
+            await http_get.get(action, pod_ip, port, "lifecycle")
+
+    try:
+        await send(http)
+    except PlainHttpResponse as failure:
+        headers = [header for header in http.get("httpHeaders") or () if header["name"].lower() != "authorization"]
+        try:
+            await send({**http, "scheme": "HTTP", "httpHeaders": headers})
+        except HttpFailed:
+            raise HandlerFailed(str(failure)) from failure
+        address = host_and_port(http.get("host") or pod_ip, port)
+        text = f"request to HTTPS lifecycle hook {address} got HTTP response, retry with HTTP succeeded"
+        warn("LifecycleHTTPFallback", text)
+    except HttpFailed as failure:
+        raise HandlerFailed(str(failure)) from failure
+
+
+async def _tcp_probe(host: str, port: int, seconds: int) -> None:
+    try:
+        async with asyncio.timeout(seconds):
             _, writer = await asyncio.open_connection(host, port)
-        except OSError as error:
-            raise HandlerFailed(dial(host, port, error)) from error
-        writer.close()
-
-    async def _grpc(self, host: str, port: int, service: str) -> None:
-        name = service.encode()
-        request = b"\x0a" + _varint(len(name)) + name if name else b""
-        channel = Channel(f"{host}:{port}")
-        try:
-            response = await channel.unary("/grpc.health.v1.Health/Check", request, None)
-        except GrpcError as error:
-            raise HandlerFailed(f"error: health rpc failed: {error.details}") from error
-        finally:
-            await channel.close()
-        if response != b"\x08\x01":  # HealthCheckResponse{status: SERVING}
-            message = _SERVING_STATES.get(response[1] if len(response) > 1 else 0, "UNKNOWN")
-            raise HandlerFailed(f'service unhealthy (responded with "{message}")')
-
-
-_SERVING_STATES = {1: "SERVING", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN"}
-
-
-def _varint(number: int) -> bytes:
-    out = bytearray()
-    while number > 0x7F:
-        out.append(number & 0x7F | 0x80)
-        number >>= 7
-    return bytes([*out, number])
+    except TimeoutError as error:
+        raise HandlerFailed(f"dial tcp {host_and_port(host, port)}: i/o timeout") from error
+    except OSError as error:
+        raise HandlerFailed(dial(host, port, error)) from error
+    except ValueError as error:
+        raise HandlerFailed(f"dial tcp: invalid address {quoted(host)}") from error
+    writer.close()

@@ -5,12 +5,11 @@ The pod worker reads `results()` and is woken when they change.
 """
 
 import asyncio
-import contextlib
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 
-from cluster.kubelet.containers.handlers import HandlerFailed, HandlerNotRun, Handlers
+from cluster.kubelet.containers.handlers import HandlerErrored, HandlerFailed, Handlers
 from cluster.kubelet.containers.probe_metrics import ProbeCounts
 from cluster.kubelet.pods.accessors import PodContainer, all_containers
 from cluster.kubelet.pods.plan import Observation, ProbeResults
@@ -18,6 +17,9 @@ from cluster.kubelet.runtime.interface import Container, ContainerState
 from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
+
+ATTEMPTS = 3
+"""How often a probe that gives no result is tried in one period. Source: upstream maxProbeRetries."""
 
 Recorder = Callable[[str, str, str, str], None]
 """(container name, type, reason, message)."""
@@ -110,38 +112,41 @@ class PodProbes:
     async def _wait_started(self, item: PodContainer, run: Container, ip: str) -> bool:
         probe = item.spec["startupProbe"]
         failures = 0
-        await _initial_delay(probe, run)
-        while not self._is_ending:
-            found = await self._once("Startup", probe, item, run, ip)
-            if found:
+        async for _ in _periods(probe, run):
+            if self._is_ending:
+                break
+            result = await self._once("Startup", probe, item, run, ip)
+            if result:
                 return True
-            failures += found is False
-            if failures >= int(probe.get("failureThreshold") or 3) and not self._is_ending:
-                self._failed[run.id] = "startup"
-                self._changed()
-                return False
-            await asyncio.sleep(_period(probe))
+            failures += result is False
+            if self._has_failed("startup", probe, run, failures):
+                break
         return False
 
     async def _watch_liveness(self, item: PodContainer, run: Container, ip: str) -> None:
         probe = item.spec["livenessProbe"]
         failures = 0
-        await _initial_delay(probe, run)
-        while not self._is_ending:
-            found = await self._once("Liveness", probe, item, run, ip)
-            if found is not None:
-                failures = 0 if found else failures + 1
-            if failures >= int(probe.get("failureThreshold") or 3) and not self._is_ending:
-                self._failed[run.id] = "liveness"
-                self._changed()
+        async for _ in _periods(probe, run):
+            if self._is_ending:
                 return
-            await asyncio.sleep(_period(probe))
+            result = await self._once("Liveness", probe, item, run, ip)
+            if result is not None:
+                failures = 0 if result else failures + 1
+            if self._has_failed("liveness", probe, run, failures):
+                return
+
+    def _has_failed(self, kind: str, probe: Object, run: Container, failures: int) -> bool:
+        """Return whether the failures reach the threshold, and if so have the container killed."""
+        if failures < int(probe.get("failureThreshold") or 3) or self._is_ending:
+            return False
+        self._failed[run.id] = kind
+        self._changed()
+        return True
 
     async def _watch_readiness(self, item: PodContainer, run: Container, ip: str) -> None:
         probe = item.spec["readinessProbe"]
         streak = 0  # positive for successes, negative for failures
-        await _initial_delay(probe, run)
-        while True:
+        async for _ in _periods(probe, run):
             good = await self._once("Readiness", probe, item, run, ip)
             if good is not None:
                 streak = max(streak, 0) + 1 if good else min(streak, 0) - 1
@@ -152,10 +157,9 @@ class PodProbes:
             elif is_ready and -streak >= int(probe.get("failureThreshold") or 3):
                 self._ready.discard(run.id)
                 self._changed()
-            await asyncio.sleep(_period(probe))
 
     async def _once(self, kind: str, probe: Object, item: PodContainer, run: Container, ip: str) -> bool | None:
-        """Run a probe once. Return None if it could not be run, which counts as neither success nor failure."""
+        """Run a probe once. Return None if it gave no result, which counts as neither success nor failure."""
         began = time.monotonic()
         result = await self._run(kind, probe, item, run, ip)
         self.counts.setdefault((item.name, kind), ProbeCounts()).add(result, time.monotonic() - began)
@@ -163,24 +167,20 @@ class PodProbes:
 
     async def _run(self, kind: str, probe: Object, item: PodContainer, run: Container, ip: str) -> bool | None:
         seconds = int(probe.get("timeoutSeconds") or 1)
-        try:
-            # The runtime enforces the exec timeout itself. The extra second lets it report that.
-            async with asyncio.timeout(seconds + (1 if probe.get("exec") else 0)):
+        for _ in range(ATTEMPTS):
+            try:
                 warning = await self._handlers.probe(probe, item.spec, run.id, ip, seconds)
-            if warning:
-                self._record(item.name, "Warning", "ProbeWarning", f"{kind} probe warning: {warning}")
-        except TimeoutError:
-            message = f"{kind} probe failed: context deadline exceeded: no response within {seconds} s"
-            self._record(item.name, "Warning", "Unhealthy", message)
-            return False
-        except HandlerNotRun as error:
-            text = f"{kind} probe errored and resulted in unknown state: {error}"
-            self._record(item.name, "Warning", "Unhealthy", text)
-            return None
-        except HandlerFailed as failure:
-            self._record(item.name, "Warning", "Unhealthy", f"{kind} probe failed: {failure}")
-            return False
-        return True
+            except HandlerErrored as error:
+                message = f"{kind} probe errored and resulted in {error.state} state: {error}"
+            except HandlerFailed as failure:
+                self._record(item.name, "Warning", "Unhealthy", f"{kind} probe failed: {failure}")
+                return False
+            else:
+                if warning:
+                    self._record(item.name, "Warning", "ProbeWarning", f"{kind} probe warning: {warning}")
+                return True
+        self._record(item.name, "Warning", "Unhealthy", message)
+        return None
 
 
 def _reported_probe_results(pod: Object) -> dict[str, tuple[bool, bool]]:
@@ -194,12 +194,11 @@ def _reported_probe_results(pod: Object) -> dict[str, tuple[bool, bool]]:
     }
 
 
-def _period(probe: Object) -> float:
-    return float(probe.get("periodSeconds") or 10)
-
-
-async def _initial_delay(probe: Object, run: Container) -> None:
-    left = run.started_at / 1e9 + float(probe.get("initialDelaySeconds") or 0) - time.time()
-    if left > 0:
-        with contextlib.suppress(TimeoutError):
-            await asyncio.sleep(left)
+async def _periods(probe: Object, run: Container) -> AsyncIterator[None]:
+    """Yield after the initial delay and then once per period. The time that a probe takes is part of the period."""
+    await asyncio.sleep(run.started_at / 1e9 + float(probe.get("initialDelaySeconds") or 0) - time.time())
+    clock = asyncio.get_running_loop().time
+    while True:
+        due = clock() + float(probe.get("periodSeconds") or 10)
+        yield
+        await asyncio.sleep(due - clock())

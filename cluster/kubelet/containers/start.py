@@ -21,7 +21,7 @@ from cluster.kubelet.containers.environment import (
     container_environment,
     service_variables,
 )
-from cluster.kubelet.containers.handlers import HandlerFailed
+from cluster.kubelet.containers.handlers import HandlerFailed, hook_failure
 from cluster.kubelet.containers.log_links import link_log
 from cluster.kubelet.containers.specs import (
     ConfigurationError,
@@ -55,6 +55,8 @@ log = logging.getLogger(__name__)
 
 RETRY_SECONDS = 10.0
 """Delay before retrying a container that could not be configured or created."""
+PULL_ERROR_SECONDS = 5.0
+"""How long the status shows ErrImagePull. For the rest of the back-off it shows ImagePullBackOff."""
 
 
 class StartFailed(Exception):
@@ -97,12 +99,7 @@ class ContainerStart:
     async def run(self, start: Start, observed: Observation) -> None:
         """Start the container. Raises StartFailed, or ContainerRuntimeError if the runtime is unavailable."""
         container = start.container.spec
-        namespace = self.pod["metadata"]["namespace"]
-        secrets = [
-            self.pod_resources.snapshot.get(Reference(resources.SECRETS, namespace, name))
-            for name in dict.fromkeys(s.get("name") for s in self.pod["spec"].get("imagePullSecrets") or ())
-            if name
-        ]
+        secrets = self._pull_secrets()
         try:
             image = await self.node.images.ensure(
                 container,
@@ -135,13 +132,30 @@ class ContainerStart:
             )
             spec = container_spec(self.pod, start.container, inputs, self.node.view)
         except ImageError as error:
-            raise StartFailed(error.reason, error.message, error.retry_in or RETRY_SECONDS) from error
+            self._event(start, "Warning", "Failed", f"Error: {error.reason}")
+            retry_in = PULL_ERROR_SECONDS if error.reason == "ErrImagePull" else error.retry_in or RETRY_SECONDS
+            raise StartFailed(error.reason, error.message, retry_in) from error
         except (
             MissingReference, ConfigurationError, VolumeError, DevicesUnavailable, DevicesMissing, OSError, ValueError
         ) as error:  # fmt: skip
             self._event(start, "Warning", "Failed", f"Error: {error}")
             raise StartFailed("CreateContainerConfigError", str(error)) from error
         await self._create(start, spec)
+
+    def _pull_secrets(self) -> list[Object | None]:
+        """Return the pod's image pull Secrets, and record an Event if some do not exist."""
+        namespace = self.pod["metadata"]["namespace"]
+        secrets = {
+            name: self.pod_resources.snapshot.get(Reference(resources.SECRETS, namespace, name))
+            for reference in self.pod["spec"].get("imagePullSecrets") or ()
+            if (name := reference.get("name"))
+        }
+        if missing := ", ".join(name for name, secret in secrets.items() if secret is None):
+            text = (
+                f"Unable to retrieve some image pull secrets ({missing}); attempting to pull the image may not succeed."
+            )
+            self.node.recorder.record(self.pod, "Warning", "FailedToRetrieveImagePullSecret", text)
+        return list(secrets.values())
 
     async def _devices(self, start: Start) -> ContainerDevices:
         """Return the container's devices. Raises DevicesUnavailable or DevicesMissing."""
@@ -175,7 +189,8 @@ class ContainerStart:
         try:
             await runtime.start_container(container_id)
         except ContainerRuntimeError as error:
-            self._event(start, "Warning", "Failed", f"Error: {error.message}")
+            message = error.message.replace(container_id, start.container.name)  # so that repeated Events are merged
+            self._event(start, "Warning", "Failed", f"Error: {message}")
             raise StartFailed("RunContainerError", error.message, await self._retry_after(container_id)) from error
         self._event(start, "Normal", "Started", "Container started")
         return container_id
@@ -187,16 +202,12 @@ class ContainerStart:
 
     async def _post_start(self, start: Start, hook: Object, container_id: str) -> None:
         ip = self.pod_resources.ips[0] if self.pod_resources.ips else "127.0.0.1"
-        name = start.container.name
-
-        def warn(reason: str, message: str) -> None:
-            self._event(start, "Warning", reason, message)
-
+        warn = partial(self.node.recorder.record, self.pod, "Warning")
         try:
-            await self.node.handlers.hook(hook, start.container.spec, container_id, ip, 0, warn)
+            await self.node.handlers.hook(hook, start.container.spec, container_id, ip, warn)
         except HandlerFailed as failure:
             # Hook output may contain secrets and Events are widely readable, so only the pod status includes it.
-            warn("FailedPostStartHook", "PostStartHook failed")
+            self._event(start, "Warning", "FailedPostStartHook", "PostStartHook failed")
             run = await self.node.runtime.container_status(container_id)
             if run is not None:
                 await stop_container(
@@ -208,7 +219,7 @@ class ContainerStart:
                     ip=ip,
                     record=lambda _, kind, reason, text: self._event(start, kind, reason, text),
                 )
-            text = f'postStart hook for Container "{name}" in Pod "{full_name(self.pod)}" failed - error: {failure}'
+            text = hook_failure(hook, start.container.name, full_name(self.pod), failure)
             raise StartFailed("PostStartHookError", text, None) from failure
 
     def _target(self, container: Object, observed: Observation) -> str:

@@ -7,6 +7,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 import orjson
 
@@ -27,7 +28,7 @@ MIN_GRACE_PERIOD = 2
 """Minimum grace period in seconds. Source: upstream minimumGracePeriodInSeconds."""
 
 Recorder = Callable[[str, str, str, str], None]
-"""(container name, type, reason, message)."""
+"""(container name, type, reason, message). An empty name refers to the Pod."""
 
 
 async def stop_container(
@@ -55,11 +56,10 @@ async def stop_container(
     if hook and grace > 0 and run.state is ContainerState.RUNNING:
         found = find_container(pod, run.name) if pod is not None else None
         spec: Object = found.spec if found is not None else {"name": run.name}
+        warn = partial(record, "", "Warning")
         try:
             async with asyncio.timeout(grace):
-                await node.handlers.hook(
-                    hook, spec, run.id, ip, grace, lambda reason, text: record(run.name, "Warning", reason, text)
-                )
+                await node.handlers.hook(hook, spec, run.id, ip, warn)
         except TimeoutError:
             log.warning("preStop hook of %s timed out after %d s", run.name, grace)
         except HandlerFailed as failure:

@@ -8,6 +8,12 @@ CODES = (
 )  # fmt: skip
 
 
+def rpc_error(code: str, details: str) -> str:
+    """Describe a failed call as Go's client does: `rpc error: code = NotFound desc = ...`."""
+    name = "Canceled" if code == "CANCELLED" else code.title().replace("_", "")
+    return f"rpc error: code = {name} desc = {details}"
+
+
 class GrpcError(Exception):
     """A call failed. `code` is the gRPC status name, and `details` the server's or the client's message."""
 

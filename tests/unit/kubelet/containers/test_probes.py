@@ -25,7 +25,7 @@ async def port() -> AsyncIterator[int]:
         if first != "to":
             return web.Response(status=int(first), text="body")
         host, _, path = rest.partition("/")
-        target = f"/{path}" if host == "self" else f"http://{host}:9/{path}"
+        target = f"/{path}" if host == "self" else f"http://{host}:{request.url.port}/{path}"
         return web.Response(status=302, headers={"Location": target})
 
     runner = web.ServerRunner(web.Server(response))
@@ -41,7 +41,7 @@ async def port() -> AsyncIterator[int]:
     [
         ("/204", "", ""),
         ("/to/self/200", "", ""),
-        ("/to/sso.example.com/login", "Probe terminated redirects, Response body: ", ""),
+        ("/to/localhost/200", "Probe terminated redirects, Response body: ", ""),
         ("/to/self/404", "", "HTTP probe failed with statuscode: 404"),
         ("/500", "", "HTTP probe failed with statuscode: 500"),
         ("/agent", "", ""),
@@ -58,15 +58,10 @@ async def probed(path: str, port: int) -> tuple[str, str]:
         return await handlers.probe({"httpGet": {"path": path, "port": port}}, CONTAINER, "id", "127.0.0.1", 1), ""
     except HandlerFailed as failure:
         return "", str(failure)
-    finally:
-        await handlers.close()
 
 
 async def test_hook_accepts_any_status_and_falls_back_to_http(port: int) -> None:
     handlers, warnings = Handlers(FakeRuntime()), []
     hook = {"httpGet": {"path": "/500", "port": port, "scheme": "HTTPS"}}
-    try:
-        await handlers.hook(hook, CONTAINER, "id", "127.0.0.1", 1, lambda *warning: warnings.append(warning))
-    finally:
-        await handlers.close()
+    await handlers.hook(hook, CONTAINER, "id", "127.0.0.1", lambda *warning: warnings.append(warning))
     assert [reason for reason, _ in warnings] == ["LifecycleHTTPFallback"]
