@@ -7,6 +7,7 @@ The options are those of the pods/log subresource.
 import asyncio
 import contextlib
 import os
+import re
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -16,6 +17,9 @@ from typing import BinaryIO
 BLOCK = 64 * 1024
 FOLLOW_SECONDS = 0.25
 ROTATION_TRIES, ROTATION_SECONDS = 20, 0.05
+_ENTRY = re.compile(
+    rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d) (stdout|stderr) ([^ ]*)(?: (.*))?", re.DOTALL
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +36,7 @@ class LogOptions:
 @dataclass(frozen=True, slots=True)
 class LogLine:
     time: str
+    """RFC 3339, always with nine digits of nanoseconds."""
     stream: str
     text: bytes
     """Ends with a newline unless it is a partial line."""
@@ -39,12 +44,30 @@ class LogLine:
 
 def parse_line(raw: bytes) -> LogLine | None:
     """Parse one log entry. Return None if it is malformed."""
-    parts = raw.rstrip(b"\n").split(b" ", 3)
-    if len(parts) < 3 or parts[1] not in (b"stdout", b"stderr"):
+    entry = _ENTRY.fullmatch(raw.removesuffix(b"\n"))
+    if entry is None:
         return None
-    text = parts[3] if len(parts) > 3 else b""
-    partial = parts[2].split(b":")[0] == b"P"
-    return LogLine(parts[0].decode("latin-1"), parts[1].decode(), text if partial else text + b"\n")
+    seconds, fraction, zone, stream, tags, text = entry.groups(b"")
+    time = b"%b.%b%b" % (seconds, fraction[:9].ljust(9, b"0"), zone)
+    is_partial = tags.partition(b":")[0] == b"P"
+    return LogLine(time.decode(), stream.decode(), text if is_partial else text + b"\n")
+
+
+class LogFormatter:
+    """Converts log entries to output. The runtime splits a long line into partial entries, which get one timestamp."""
+
+    def __init__(self, options: LogOptions) -> None:
+        self._options = options
+        self._starts_line = True
+
+    def format(self, raw: bytes) -> bytes:
+        line, options = parse_line(raw), self._options
+        if line is None or (options.stream and line.stream != options.stream):
+            return b""
+        starts_line, self._starts_line = self._starts_line, line.text.endswith(b"\n") or not line.text
+        if options.since is not None and parse_time(line.time) < options.since:
+            return b""
+        return line.time.encode() + b" " + line.text if options.timestamps and starts_line else line.text
 
 
 def parse_time(text: str) -> datetime:
@@ -93,7 +116,7 @@ async def read_log(path: Path, options: LogOptions, is_running: Callable[[], boo
     With `follow`, continue across rotations until `is_running` returns False. Otherwise stop at the size that the file
     had when the request started.
     """
-    left = options.limit_bytes
+    left, formatter = options.limit_bytes, LogFormatter(options)
     file = await open_log(path)
     try:
         end = os.fstat(file.fileno()).st_size
@@ -120,7 +143,7 @@ async def read_log(path: Path, options: LogOptions, is_running: Callable[[], boo
                 continue
             replaced = False
             *lines, rest = (rest + block).split(b"\n")
-            out = b"".join(filter(None, (_format_line(line, options) for line in lines)))
+            out = b"".join(map(formatter.format, lines))
             if left is not None:
                 out, left = out[:left], left - len(out)
             if out:
@@ -136,12 +159,3 @@ def _is_replaced(descriptor: int, path: Path) -> bool:
         return os.fstat(descriptor).st_ino != path.stat().st_ino
     except FileNotFoundError:
         return False
-
-
-def _format_line(raw: bytes, options: LogOptions) -> bytes:
-    line = parse_line(raw)
-    if line is None or (options.stream and line.stream != options.stream):
-        return b""
-    if options.since is not None and parse_time(line.time) < options.since:
-        return b""
-    return line.time.encode() + b" " + line.text if options.timestamps else line.text

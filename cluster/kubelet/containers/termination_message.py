@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from cluster.kubelet.containers.logs import parse_line
+from cluster.kubelet.containers.logs import LogFormatter, LogOptions, tail_offset
 from cluster.kubelet.runtime.interface import TERMINATION_PATH_ANNOTATION, TERMINATION_POLICY_ANNOTATION, Container
 from cluster.process.file_trees import open_regular
 
@@ -39,10 +39,10 @@ def log_tail(path: Path) -> str:
     """Return the last lines of a CRI log without their prefixes."""
     try:
         with path.open("rb") as file:
-            file.seek(0, 2)
-            file.seek(max(0, file.tell() - 64 * 1024))
-            lines = file.read().splitlines()[-LOG_LINES:]
+            end = file.seek(0, 2)
+            start = file.seek(tail_offset(file, LOG_LINES, end))
+            entries = file.read(end - start).split(b"\n")
     except OSError:
         return ""
-    text = b"".join(line.text for line in map(parse_line, lines) if line is not None)
+    text = b"".join(map(LogFormatter(LogOptions()).format, entries))
     return text[-LOG_BYTES:].decode(errors="replace")

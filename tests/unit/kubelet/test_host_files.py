@@ -109,3 +109,11 @@ def test_pod_without_cluster_dns_gets_a_warning_and_the_resolver_of_the_node() -
     node = parse_resolv_conf("nameserver 127.0.0.53\n")
     assert pod_dns(POD, node, [], "cluster.local", lambda reason, _: reasons.append(reason)) == node
     assert reasons == ["MissingClusterDNS"]
+
+
+async def test_long_line_has_one_timestamp_of_fixed_width(tmp_path: Path) -> None:
+    path = tmp_path / "0.log"
+    entries = ["2026-01-01T00:00:00.1Z stdout P a", "2026-01-01T00:00:01Z stdout F b", "never stdout F c"]
+    await asyncio.to_thread(path.write_text, "\n".join([*entries, "2026-01-01T02:00:02+02:00 stderr F d", ""]))
+    blocks = [block async for block in read_log(path, LogOptions(timestamps=True), lambda: False)]
+    assert b"".join(blocks) == b"2026-01-01T00:00:00.100000000Z ab\n2026-01-01T02:00:02.000000000+02:00 d\n"
