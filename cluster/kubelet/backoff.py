@@ -35,7 +35,7 @@ class BackOff:
         """Record an attempt at `now` and return the delay that applies if it fails."""
         entry = self._entries.get(key)
         if entry is None or now - entry[1] > FORGET_AFTER_SECONDS:
-            delay = self.initial
+            delay = min(self.initial, self.longest)
         else:
             delay = min(entry[0] * 2, self.longest)
         self._entries[key] = (delay, now)

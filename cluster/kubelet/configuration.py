@@ -215,6 +215,10 @@ def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
         found["anonymous_auth"] = anonymous
     if mode := (document.get("authorization") or {}).get("mode"):
         found["authorization_mode"] = mode
+    if period := (document.get("crashLoopBackOff") or {}).get("maxContainerRestartPeriod"):
+        found["max_restart_wait"] = seconds(str(period))
+        if not 1 <= found["max_restart_wait"] <= 300:
+            raise SettingsError(f"crashLoopBackOff.maxContainerRestartPeriod {period} is not between 1s and 300s")
     found |= _eviction(document)
     found |= _managers(document)
     found |= _image_verification(document)

@@ -53,7 +53,7 @@ class OldCluster(Operator):
 
     def containers(self):
         return {
-            pod["metadata"]["uid"]: [status["containerID"] for status in pod["status"]["containerStatuses"]]
+            pod["metadata"]["uid"]: sorted(status["containerID"] for status in pod["status"]["containerStatuses"])
             for pod in self.get("pods")["items"]
         }
 

@@ -156,7 +156,6 @@ class ImagePuller:
             self._failed[key] = (self._clock(), error.message)
             delay = self._backoff.grow(key, self._clock())
             record("Warning", "Failed", f'Failed to pull image "{reference}": {error.message}')
-            record("Warning", "Failed", "Error: ErrImagePull")
             raise ImageError("ErrImagePull", error.message, delay) from error
         self._forget_failure(key)
         pulling, in_total = (_duration(self._clock() - since) for since in (turn_began, began))

@@ -29,6 +29,8 @@ from cluster.kubelet.resources.allocation import Granted, Resize, resize_of
 from cluster.kubelet.runtime.interface import HASH_ANNOTATION, Container, ContainerState, Sandbox
 from cluster.machinery.objects import Object
 
+SECOND = 1_000_000_000
+
 
 @dataclass(frozen=True, slots=True)
 class Observation:
@@ -43,6 +45,9 @@ class Observation:
 
     def latest(self, name: str) -> Container | None:
         return next((c for c in self.containers if c.name == name), None)
+
+    def last_exited(self, name: str) -> Container | None:
+        return next((c for c in self.containers if c.name == name and c.state is ContainerState.EXITED), None)
 
     def previous(self, name: str) -> Container | None:
         """Return the container instance before the latest."""
@@ -69,6 +74,8 @@ class ProbeResults:
 class Start:
     container: PodContainer
     attempt: int
+    follows_exit: bool = False
+    """Whether an earlier instance has exited, so that this start lengthens the back-off."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,13 +172,14 @@ def _plan_new_sandbox(pod: Object, observed: Observation) -> PodPlan:
     plan = PodPlan(new_sandbox=True, sandbox_attempt=attempt)
     inits = init_containers(pod)
     first = inits[:1] if inits else wanted
-    plan.start = [Start(c, _next_attempt(observed, c.name)) for c in first]
+    plan.start = [_next_start(observed, container) for container in first]
     return plan
 
 
-def _next_attempt(observed: Observation, name: str) -> int:
-    latest = observed.latest(name)
-    return latest.restart_count + 1 if latest is not None else 0
+def _next_start(observed: Observation, container: PodContainer) -> Start:
+    latest = observed.latest(container.name)
+    attempt = latest.restart_count + 1 if latest is not None else 0
+    return Start(container, attempt, observed.last_exited(container.name) is not None)
 
 
 class _Planner:
@@ -189,7 +197,7 @@ class _Planner:
         self.pod, self.observed, self.probes, self.backoff, self.now = pod, observed, probes, backoff, now
         self.actuated = actuated
         newest = observed.sandboxes[0]  # needs_new_sandbox checked that one exists
-        self.sandbox_id = newest.id
+        self.sandbox = newest
         self.result = PodPlan(sandbox_attempt=newest.attempt)
 
     def plan(self) -> PodPlan:
@@ -212,7 +220,10 @@ class _Planner:
     def _current(self, name: str) -> Container | None:
         """Return the latest instance in this sandbox, including one known only from the status (reported_runs.py)."""
         latest = self.observed.latest(name)
-        return latest if latest is not None and latest.sandbox_id in (self.sandbox_id, "") else None
+        if latest is None or latest.sandbox_id == self.sandbox.id:
+            return latest
+        ran_until = max(latest.started_at, latest.finished_at) + SECOND  # the status has whole seconds
+        return latest if not latest.sandbox_id and ran_until > self.sandbox.created_at else None
 
     def _plan_init(self, begun: bool) -> bool:
         """Plan the init containers; True when app containers may run."""
@@ -227,12 +238,13 @@ class _Planner:
         return True
 
     def _plan_sidecar(self, container: PodContainer, current: Container | None) -> bool:
-        if current is not None and current.state is ContainerState.RUNNING:
-            if self._plan_kill(container, current):
-                return False
-            return current.id in self.probes.started
-        self._start(container, current)
-        return False
+        if current is None or current.state is not ContainerState.RUNNING:
+            self._start(container, current)
+            return False
+        if why := self._kill_reason(container, current):
+            self._replace(container, Kill(current, f"Init container {container.name} {why}"))
+            return False
+        return not self._is_resized_by_restart(container, current) and current.id in self.probes.started
 
     def _plan_one_init(self, container: PodContainer, current: Container | None) -> bool:
         if current is not None and current.state is ContainerState.RUNNING:
@@ -249,51 +261,75 @@ class _Planner:
 
     def _plan_app(self, container: PodContainer) -> bool:
         """Plan one app container. Return False if it has finished and will not restart."""
-        current = self._current(container.name)
-        if current is None:
-            self._start(container, self.observed.latest(container.name))
-            return True
-        if current.state is ContainerState.RUNNING:
-            if self._plan_kill(container, current):
-                return restarts(self.pod, container, 137)
-            return True
-        if current.state is ContainerState.EXITED and not restarts(self.pod, container, current.exit_code):
+        current, latest = self._current(container.name), self.observed.latest(container.name)
+        if current is not None and current.state is ContainerState.RUNNING:
+            return self._plan_running_app(container, current)
+        if latest and latest.state is ContainerState.EXITED and not restarts(self.pod, container, latest.exit_code):
             return False
-        self._start(container, current)
+        self._start(container, latest)
         return True
 
-    def _plan_kill(self, container: PodContainer, current: Container) -> bool:
+    def _plan_running_app(self, container: PodContainer, current: Container) -> bool:
+        why = self._kill_reason(container, current)
+        if not why:
+            self._is_resized_by_restart(container, current)
+            return True
+        if (
+            _has_changed(container, current)
+            or (container.spec.get("restartPolicy") or restart_policy(self.pod)) != "Never"
+        ):
+            self._replace(container, Kill(current, f"Container {container.name} {why}, will be restarted"))
+            return True
+        self.result.kill.append(Kill(current, f"Container {container.name} {why}"))
+        return restarts(self.pod, container, 137)
+
+    def _kill_reason(self, container: PodContainer, current: Container) -> str:
+        if _has_changed(container, current):
+            return "definition changed"
         probe = self.probes.failed.get(current.id)
-        if probe is not None:
-            message = f"Container {container.name} failed {probe} probe"
-            if restarts(self.pod, container, 137):
-                message += ", will be restarted"
-            self.result.kill.append(Kill(current, message))
-            return True
-        known = current.annotations.get(HASH_ANNOTATION)
-        if known and known != container_hash(container.spec):
-            message = f"Container {container.name} definition changed, will be restarted"
-            self.result.kill.append(Kill(current, message))
-            return True
-        return self._is_resized_by_restart(container, current)
+        return f"failed {probe} probe" if probe else ""
 
     def _is_resized_by_restart(self, container: PodContainer, current: Container) -> bool:
         resize = resize_of(self.pod, container.spec, self.actuated)
         if resize is Resize.BY_RESTART:
             message = f"Container {container.name} resize requires restart"
-            self.result.kill.append(Kill(current, message, for_resize=True))
+            self._replace(container, Kill(current, message, for_resize=True))
         elif resize is Resize.IN_PLACE:
             self.result.resize.append(current)
         return resize is Resize.BY_RESTART
 
+    def _replace(self, container: PodContainer, kill: Kill) -> None:
+        """
+        Plan a kill and the next start together, so that the exit code of the killed instance does not decide.
+
+        The back-off counts from the exit before this one. While it lasts, the restart policy decides later.
+        """
+        self.result.kill.append(kill)
+        if kill.for_resize or self._back_off_end(container, self.observed.last_exited(container.name)) is None:
+            self.result.start.append(_next_start(self.observed, container))
+
     def _start(self, container: PodContainer, last: Container | None) -> None:
         """Plan a start, or record that the container is in backoff."""
-        if last is not None and last.state is ContainerState.EXITED:
-            until = self.backoff.wait_until(crash_key(container.spec), last.finished_at / 1e9)
-            if until is not None and until > self.now:
-                delay = format_seconds(self.backoff.delay(crash_key(container.spec)))
-                text = f"back-off {delay} restarting failed container={container.name} pod={full_name(self.pod)}"
-                self.result.waiting[container.name] = Waiting("CrashLoopBackOff", text)
-                self.result.retry_at = min(until, self.result.retry_at or until)
-                return
-        self.result.start.append(Start(container, _next_attempt(self.observed, container.name)))
+        if last is not None and last.state is ContainerState.UNKNOWN:
+            subject = "Container" if container.kind is ContainerKind.APP else "Init container"
+            self.result.kill.append(Kill(last, f'{subject} is in "unknown" state, try killing it before restart'))
+        until = self._back_off_end(container, last)
+        if until is None:
+            self.result.start.append(_next_start(self.observed, container))
+            return
+        delay = format_seconds(self.backoff.delay(crash_key(container.spec)))
+        text = f"back-off {delay} restarting failed container={container.name} pod={full_name(self.pod)}"
+        self.result.waiting[container.name] = Waiting("CrashLoopBackOff", text)
+        self.result.retry_at = min(until, self.result.retry_at or until)
+
+    def _back_off_end(self, container: PodContainer, last: Container | None) -> float | None:
+        """Return when the back-off after the exit of `last` ends, or None if the container may start now."""
+        if last is None or last.state is not ContainerState.EXITED:
+            return None
+        until = self.backoff.wait_until(crash_key(container.spec), last.finished_at / SECOND)
+        return until if until is not None and until > self.now else None
+
+
+def _has_changed(container: PodContainer, current: Container) -> bool:
+    known = current.annotations.get(HASH_ANNOTATION)
+    return bool(known) and known != container_hash(container.spec)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from cluster.api.node_terms import node_term
-from cluster.kubelet.pods.accessors import all_containers, is_static
+from cluster.kubelet.pods.accessors import ContainerKind, all_containers, is_static
 from cluster.kubelet.pods.sysctls import sysctl_error
 from cluster.kubelet.resources.requests_and_limits import Amounts, amounts, is_extended, pod_requests, total_requests
 from cluster.machinery.objects import Object
@@ -127,8 +127,9 @@ def matches_node(pod: Object, labels: Mapping[str, str], name: str) -> bool:
 def _host_ports(pod: Object) -> set[tuple[str, int, str]]:
     return {
         (p.get("protocol") or "TCP", int(p["hostPort"]), p.get("hostIP") or "0.0.0.0")  # noqa: S104
-        for c in pod["spec"].get("containers") or ()
-        for p in c.get("ports") or ()
+        for c in all_containers(pod)
+        if c.kind in (ContainerKind.APP, ContainerKind.SIDECAR)
+        for p in c.spec.get("ports") or ()
         if p.get("hostPort")
     }
 

@@ -1,7 +1,7 @@
 """
 Recover container instances that exist only in the pod's status because the runtime has lost them. No I/O.
 
-Otherwise a finished container in a pod with restartPolicy Never would run twice.
+Otherwise a container in a pod with restartPolicy Never would run twice.
 """
 
 import dataclasses
@@ -13,6 +13,11 @@ from cluster.kubelet.runtime.interface import RESTART_COUNT_ANNOTATION, Containe
 from cluster.machinery.objects import Object
 
 ALL_RESTARTING = "AllContainersRestarting"
+LOST: Object = {
+    "exitCode": 137,
+    "reason": "ContainerStatusUnknown",
+    "message": "The container could not be located when the pod was terminated",
+}
 
 
 def nanoseconds(timestamp: str | None) -> int:
@@ -22,7 +27,7 @@ def nanoseconds(timestamp: str | None) -> int:
 
 def with_remembered(pod: Object, observed: Observation, forgotten: Collection[str] = ()) -> Observation:
     """
-    Add an exited instance for each container that the status shows as terminated but the runtime lacks.
+    Add an exited instance for each container that the status shows as running or terminated but the runtime lacks.
 
     `forgotten` contains the IDs of instances that were removed to restart the entire pod.
     """
@@ -32,7 +37,10 @@ def with_remembered(pod: Object, observed: Observation, forgotten: Collection[st
     extra = []
     for field in ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"):
         for entry in status.get(field) or ():
-            terminated = (entry.get("state") or {}).get("terminated")
+            state = entry.get("state") or {}
+            terminated = state.get("terminated")
+            if state.get("running") is not None:
+                terminated = {**LOST, **state["running"], "containerID": entry.get("containerID")}
             if terminated and observed.latest(entry["name"]) is None and _id(terminated) not in forgotten:
                 extra.append(_exited_container(entry, terminated))
     return dataclasses.replace(observed, containers=(*observed.containers, *extra)) if extra else observed

@@ -23,6 +23,7 @@ from cluster.kubelet.runtime.interface import ContainerRuntimeError, Sandbox, Sa
 from cluster.kubelet.volumes.volume import NodeFull, VolumeError
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from cluster.net.grpc.errors import rpc_error
 
 NETWORK_RETRY_SECONDS = 1.0
 SETUP_RETRY_SECONDS = 5.0
@@ -151,7 +152,7 @@ class PodSetup:
         try:
             sandbox_id = await node.runtime.run_sandbox(spec)
         except ContainerRuntimeError as error:
-            message = f"Failed to create pod sandbox: {error.message}"
+            message = f"Failed to create pod sandbox: {rpc_error(error.code, error.message)}"
             self._event(pod, "Warning", "FailedCreatePodSandBox", message)
             raise SetupFailed(f"cannot create the sandbox: {error.message}") from error
         # Only now, because with the systemd driver the cgroup appears with its first process.

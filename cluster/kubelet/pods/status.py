@@ -8,6 +8,7 @@ and pkg/kubelet/status/generate.go.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from operator import itemgetter
 
 from cluster.api import quota
 from cluster.kubelet.pods.accessors import (
@@ -17,13 +18,14 @@ from cluster.kubelet.pods.accessors import (
     app_containers,
     ephemeral_containers,
     init_containers,
+    is_being_deleted,
     is_terminal,
     may_restart_all,
     restarts,
     uses_host_network,
 )
 from cluster.kubelet.pods.plan import Observation, ProbeResults, Waiting
-from cluster.kubelet.pods.reported_runs import ALL_RESTARTING
+from cluster.kubelet.pods.reported_runs import ALL_RESTARTING, LOST
 from cluster.kubelet.resources.requests_and_limits import qos_class
 from cluster.kubelet.resources.resize_status import RESIZE_CONDITIONS
 from cluster.kubelet.runtime.interface import Container, ContainerState
@@ -56,11 +58,11 @@ class StatusInputs:
 
 
 MAX_MESSAGES = 12 * 1024
-"""Characters of all containers' termination messages together."""
-LOST: Object = {
-    "exitCode": 137,
-    "reason": "ContainerStatusUnknown",
-    "message": "The container could not be located when the pod was terminated",
+"""Bytes of all containers' termination messages together."""
+_TERMINAL_REASONS = {"Succeeded": "PodCompleted", "Failed": "PodFailed"}
+RESET: Object = {
+    "reason": "RestartingAllContainers",
+    "message": "The container is removed because RestartAllContainers in place",
 }
 
 
@@ -78,6 +80,8 @@ def build_status(pod: Object, observed: Observation, inputs: StatusInputs) -> Ob
     inits = [_container_status(pod, c, observed, inputs) for c in init_containers(pod)]
     apps = [_container_status(pod, c, observed, inputs) for c in app_containers(pod)]
     ephemerals = [_container_status(pod, c, observed, inputs) for c in ephemeral_containers(pod)]
+    was_pending = inputs.ended and not inputs.verdict and _phase(pod, inits, apps, ended=False) == "Pending"
+    incomplete = _incomplete_for_condition(pod, inits, apps)
     if inputs.ended:
         _account_for_lost(pod, inits, apps)
     phase = "Failed" if inputs.verdict else _phase(pod, inits, apps, inputs.ended)
@@ -90,8 +94,8 @@ def build_status(pod: Object, observed: Observation, inputs: StatusInputs) -> Ob
         **({"observedGeneration": g} if (g := pod["metadata"].get("generation")) else {}),
         **_addresses(pod, old, observed, inputs),
         **({"initContainerStatuses": inits} if inits else {}),
-        "containerStatuses": apps,
-        **({"ephemeralContainerStatuses": ephemerals} if ephemerals else {}),
+        "containerStatuses": sorted(apps, key=itemgetter("name")),
+        **({"ephemeralContainerStatuses": sorted(ephemerals, key=itemgetter("name"))} if ephemerals else {}),
         **_resources(pod, inputs),
     }
     reason, message = inputs.verdict or (old.get("reason"), old.get("message"))
@@ -99,7 +103,10 @@ def build_status(pod: Object, observed: Observation, inputs: StatusInputs) -> Ob
         status["reason"] = reason
     if message:
         status["message"] = message
-    status["conditions"] = _conditions(pod, old, observed, phase, inits, apps, inputs)
+    # A pod that is deleted before it runs fails, but its conditions still say what it was waiting for.
+    status["conditions"] = _conditions(
+        pod, observed, "Pending" if was_pending else phase, incomplete, [*inits, *apps], inputs
+    )
     return status
 
 
@@ -118,10 +125,8 @@ def _resources(pod: Object, inputs: StatusInputs) -> Object:
 def _addresses(pod: Object, old: Object, observed: Observation, inputs: StatusInputs) -> Object:
     host = {"hostIP": inputs.host_ips[0], "hostIPs": [{"ip": ip} for ip in inputs.host_ips]} if inputs.host_ips else {}
     sandbox = observed.sandbox
-    if uses_host_network(pod):
-        ips = inputs.host_ips if sandbox is not None else ()
-    else:
-        ips = sandbox.ips if sandbox is not None and sandbox.ready else ()
+    sandbox_ips = sandbox.ips if sandbox is not None and sandbox.ready else ()
+    ips = inputs.host_ips if uses_host_network(pod) else sandbox_ips
     if not ips and old.get("podIPs"):  # a stopped sandbox has none; the address last used stays visible
         return {**host, "podIP": old["podIP"], "podIPs": old["podIPs"]}
     return {**host, "podIP": ips[0], "podIPs": [{"ip": ip} for ip in ips]} if ips else host
@@ -129,12 +134,12 @@ def _addresses(pod: Object, old: Object, observed: Observation, inputs: StatusIn
 
 def _terminated_state(run: Container, messages: Mapping[str, str], longest: int) -> Object:
     reason = run.reason or ("Completed" if run.exit_code == 0 else "Error")
-    message = ": ".join(filter(None, (run.message, messages.get(run.id))))[:longest]
+    message = ": ".join(filter(None, (run.message, messages.get(run.id)))).encode()[:longest].decode(errors="replace")
     return {
         "exitCode": run.exit_code,
         "reason": reason,
         **({"message": message} if message else {}),
-        "startedAt": timestamp(run.started_at) if run.started_at else None,
+        "startedAt": timestamp(run.started_at) if run.started_at or run.finished_at else None,
         "finishedAt": timestamp(run.finished_at) if run.finished_at else None,
         **({"containerID": f"containerd://{run.id}"} if run.id else {}),
     }
@@ -148,16 +153,17 @@ def _account_for_lost(pod: Object, inits: Sequence[Object], apps: Sequence[Objec
     """
     begun = [s for s in inits if not _is_untouched(s)]
     started = inits[: inits.index(begun[-1]) + 1] if begun else inits[:1]
-    initialized = not inits or any(not _is_untouched(s) for s in apps) or _has_completed(inits[-1])
+    initialized = not inits or any(not _is_untouched(s) for s in apps) or _was_initialized(pod)
     for status in (*started, *(apps if initialized else ())):
         if "terminated" not in status["state"]:
             status["state"] = {"terminated": dict(LOST)}
             status["started"] = status["ready"] = False
 
 
-def _has_completed(status: Object) -> bool:
-    terminated = status["state"].get("terminated") or status["lastState"].get("terminated")
-    return bool(terminated and terminated["exitCode"] == 0)
+def _was_initialized(pod: Object) -> bool:
+    """Return whether the pod's last status had the condition Initialized."""
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    return any(c["type"] == "Initialized" and c["status"] == "True" for c in conditions)
 
 
 def _default_waiting(pod: Object) -> Waiting:
@@ -168,26 +174,40 @@ def _waiting_state(waiting: Waiting) -> Object:
     return {"waiting": {"reason": waiting.reason, **({"message": waiting.message} if waiting.message else {})}}
 
 
-def _container_status(pod: Object, container: PodContainer, observed: Observation, inputs: StatusInputs) -> Object:
+def _states(
+    pod: Object, container: PodContainer, observed: Observation, inputs: StatusInputs
+) -> tuple[Object, Object | None]:
+    """Return a container's state and the terminated state before it."""
     run, before = observed.latest(container.name), observed.previous(container.name)
-    old = _old_entry(pod, container.name) if may_restart_all(pod) else {}
+    old = _old_entry(pod, container.name)
     longest = MAX_MESSAGES // max(1, sum(1 for _ in all_containers(pod)))
-    state: Object
-    last: Object = {"terminated": _terminated_state(before, inputs.messages, longest)} if before is not None else {}
-    if not last and (shown := _before_reset(old, run)):
-        last = {"terminated": shown}
-    running = run is not None and run.state is ContainerState.RUNNING
-    wait = inputs.waiting.get(container.name)
-    if run is None or run.state in (ContainerState.CREATED, ContainerState.UNKNOWN):
-        state = _waiting_state(wait or _default_waiting(pod))
-        if run is not None and run.state is ContainerState.UNKNOWN:
-            state = {"terminated": dict(LOST)}
-    elif running:
-        state = {"running": {"startedAt": timestamp(run.started_at)}}
-    elif wait is not None:
-        state, last = _waiting_state(wait), {"terminated": _terminated_state(run, inputs.messages, longest)}
-    else:
-        state = {"terminated": _terminated_state(run, inputs.messages, longest)}
+    if _is_just_reset(pod, old, run):
+        return {"waiting": dict(RESET)}, {**RESET, "exitCode": 137}
+    last = _terminated_state(before, inputs.messages, longest) if before is not None else _last_reported(old, run)
+    wait = None if is_being_deleted(pod) else inputs.waiting.get(container.name)
+    if run is None or run.state is ContainerState.CREATED:
+        return _waiting_state(wait or _default_waiting(pod)), last
+    if run.state is ContainerState.UNKNOWN:
+        return {"terminated": dict(LOST)}, last
+    if run.state is ContainerState.RUNNING:
+        return {"running": {"startedAt": timestamp(run.started_at)}}, last
+    terminated = _terminated_state(run, inputs.messages, longest)
+    # Only a container that will start again waits. For the others, the exit is the result.
+    if wait is not None and restarts(pod, container, run.exit_code):
+        return _waiting_state(wait), terminated
+    return {"terminated": terminated}, last
+
+
+def _is_just_reset(pod: Object, old: Object, run: Container | None) -> bool:
+    """Return whether the container was removed since the last status, to restart the entire pod."""
+    return run is None and may_restart_all(pod) and bool(old.get("state")) and "waiting" not in old["state"]
+
+
+def _container_status(pod: Object, container: PodContainer, observed: Observation, inputs: StatusInputs) -> Object:
+    run, old = observed.latest(container.name), _old_entry(pod, container.name)
+    state, last = _states(pod, container, observed, inputs)
+    restart_count = int(old.get("restartCount") or 0) + _is_just_reset(pod, old, run)
+    running = "running" in state
     started = running and run is not None and run.id in inputs.probes.started
     ready = started and run is not None and run.id in inputs.probes.ready
     if container.kind is ContainerKind.INIT:
@@ -195,9 +215,9 @@ def _container_status(pod: Object, container: PodContainer, observed: Observatio
     entry: Object = {
         "name": container.name,
         "state": state,
-        "lastState": last,
+        "lastState": {"terminated": last} if last else {},
         "ready": ready,
-        "restartCount": run.restart_count if run is not None else int(old.get("restartCount") or 0),
+        "restartCount": run.restart_count if run is not None else restart_count,
         "image": (run.image if run is not None else "") or container.spec.get("image", ""),
         "imageID": run.image_id if run is not None else "",
         "started": started,
@@ -209,7 +229,7 @@ def _container_status(pod: Object, container: PodContainer, observed: Observatio
         entry["user"] = {"linux": {"uid": run.user.uid, "gid": run.user.gid, **groups}}
     if mounts := container.spec.get("volumeMounts"):
         entry["volumeMounts"] = [_mount_status(mount, inputs.recursive_read_only) for mount in mounts]
-    if container.kind is not ContainerKind.EPHEMERAL:
+    if run is not None:
         allocated = container.spec.get("resources") or {}
         entry["resources"] = inputs.actuated.get(container.name, allocated) if running else allocated
         if allocated.get("requests"):
@@ -231,8 +251,8 @@ def _old_entry(pod: Object, name: str) -> Object:
     return next((e for e in entries if e["name"] == name), {})
 
 
-def _before_reset(old: Object, run: Container | None) -> Object | None:
-    """Return the terminated state of an instance removed by a pod restart, which only the old status has."""
+def _last_reported(old: Object, run: Container | None) -> Object | None:
+    """Return the terminated state of an instance that was removed, which only the old status has."""
     terminated = (old.get("state") or {}).get("terminated")
     if terminated and (run is None or str(old.get("containerID") or "").rpartition("//")[2] != run.id):
         return dict(terminated)
@@ -242,7 +262,7 @@ def _before_reset(old: Object, run: Container | None) -> Object | None:
 def _phase(pod: Object, inits: Sequence[Object], apps: Sequence[Object], ended: bool) -> str:
     for container, status in zip(init_containers(pod), inits, strict=True):
         code = _exit_code(status)
-        if container.kind is ContainerKind.INIT and code and (ended or not restarts(pod, container, code)):
+        if container.kind is ContainerKind.INIT and code and (ended or not _will_restart(pod, container, status)):
             return "Failed"
     if not ended and not _is_initialized(pod, inits, apps):
         return "Pending"
@@ -256,7 +276,7 @@ def _phase(pod: Object, inits: Sequence[Object], apps: Sequence[Object], ended: 
         else:
             stopped += 1
             succeeded += code == 0 and "terminated" in status["state"]
-            restarting += restarts(pod, container, code)
+            restarting += _will_restart(pod, container, status)
     if ended:
         return "Succeeded" if stopped and stopped == succeeded and not waiting else "Failed"
     if waiting:
@@ -266,6 +286,11 @@ def _phase(pod: Object, inits: Sequence[Object], apps: Sequence[Object], ended: 
     return "Succeeded" if stopped == succeeded else "Failed"
 
 
+def _will_restart(pod: Object, container: PodContainer, status: Object) -> bool:
+    terminated = status["state"].get("terminated") or status["lastState"]["terminated"]
+    return terminated.get("reason") == RESET["reason"] or restarts(pod, container, terminated["exitCode"])
+
+
 def _exit_code(status: Object) -> int | None:
     """Return the latest exit code, or None if the container is running or has never exited."""
     terminated = status["state"].get("terminated") or status["lastState"].get("terminated")
@@ -273,6 +298,9 @@ def _exit_code(status: Object) -> int | None:
 
 
 def _is_initialized(pod: Object, inits: Sequence[Object], apps: Sequence[Object]) -> bool:
+    pairs = zip(init_containers(pod), inits, strict=True)
+    if any(container.kind is ContainerKind.INIT and "running" in status["state"] for container, status in pairs):
+        return False  # also when it runs again in a new sandbox
     if any(not _is_untouched(status) for status in apps):
         return True
     return not _incomplete(pod, inits)
@@ -293,20 +321,24 @@ def _incomplete(pod: Object, inits: Sequence[Object]) -> list[str]:
     return names
 
 
+def _incomplete_for_condition(pod: Object, inits: Sequence[Object], apps: Sequence[Object]) -> list[str]:
+    """Like `_incomplete`, but a pod stays initialized when its init containers run again."""
+    return [] if _was_initialized(pod) or any(not _is_untouched(s) for s in apps) else _incomplete(pod, inits)
+
+
 def _conditions(
     pod: Object,
-    old: Object,
     observed: Observation,
     phase: str,
-    inits: Sequence[Object],
-    apps: Sequence[Object],
+    incomplete: Sequence[str],
+    statuses: Sequence[Object],
     inputs: StatusInputs,
 ) -> list[Object]:
+    old = pod.get("status") or {}
     sandbox = observed.sandbox
     has_network = sandbox is not None and sandbox.ready and (bool(sandbox.ips) or uses_host_network(pod))
-    incomplete = [] if any(not _is_untouched(s) for s in apps) else _incomplete(pod, inits)
-    sidecars = [s for c, s in zip(init_containers(pod), inits, strict=True) if c.kind is ContainerKind.SIDECAR]
-    unready = [s["name"] for s in (*sidecars, *apps) if not s["ready"]]
+    exempt = {container.name for container in init_containers(pod) if container.kind is ContainerKind.INIT}
+    unready = [s["name"] for s in statuses if not s["ready"] and s["name"] not in exempt]
     wanted: dict[str, tuple[bool, str, str]] = {"PodReadyToStartContainers": (has_network, "", "")}
     text = f"containers with incomplete status: [{' '.join(incomplete)}]"
     wanted["Initialized"] = (False, "ContainersNotInitialized", text) if incomplete else (True, "", "")
@@ -318,7 +350,9 @@ def _conditions(
     else:
         text = f"containers with unready status: [{' '.join(unready)}]"
         wanted["ContainersReady"] = (False, "ContainersNotReady", text) if unready else (True, "", "")
-        wanted["Ready"] = _apply_readiness_gates(pod, old, wanted["ContainersReady"])
+        present = {c["type"]: c.get("status") for c in old.get("conditions") or ()}
+        present |= {kind: str(wanted[kind][0]) for kind in ("PodReadyToStartContainers", "Initialized")}
+        wanted["Ready"] = _apply_readiness_gates(pod, present, wanted["ContainersReady"])
     merged = {c["type"]: c for c in old.get("conditions") or () if c["type"] not in RESIZE_CONDITIONS}
     merged |= {c["type"]: c for c in inputs.resizes}
     generation = pod["metadata"].get("generation")
@@ -326,7 +360,7 @@ def _conditions(
         merged[kind] = _condition(kind, wanted[kind], merged.get(kind), inputs.now, generation)
     if may_restart_all(pod):
         begins = (inputs.restarting_all, "RestartAllContainersStarted", "container exited with restart policy rule")
-        row = begins if inputs.restarting_all else (False, "", "")
+        row = begins if inputs.restarting_all else (False, _TERMINAL_REASONS.get(phase, ""), "")
         merged[ALL_RESTARTING] = _condition(ALL_RESTARTING, row, merged.get(ALL_RESTARTING), inputs.now, generation)
     merged["PodScheduled"] = _condition(
         "PodScheduled", (True, "", ""), merged.get("PodScheduled"), inputs.now, generation
@@ -334,11 +368,12 @@ def _conditions(
     return list(merged.values())
 
 
-def _apply_readiness_gates(pod: Object, old: Object, containers: tuple[bool, str, str]) -> tuple[bool, str, str]:
+def _apply_readiness_gates(
+    pod: Object, present: Mapping[str, str], containers: tuple[bool, str, str]
+) -> tuple[bool, str, str]:
     gates = [g["conditionType"] for g in pod["spec"].get("readinessGates") or ()]
     if not containers[0] or not gates:
         return containers
-    present = {c["type"]: c.get("status") for c in old.get("conditions") or ()}
     texts = []
     for gate in gates:
         if gate not in present:

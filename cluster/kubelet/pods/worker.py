@@ -15,7 +15,7 @@ from cluster.kubelet import series
 from cluster.kubelet.backoff import BackOff
 from cluster.kubelet.containers.probes import PodProbes
 from cluster.kubelet.containers.start import ContainerStart, StartFailed
-from cluster.kubelet.containers.stop import stop_container
+from cluster.kubelet.containers.stop import stop_all, stop_container
 from cluster.kubelet.pods.accessors import (
     crash_key,
     find_container,
@@ -38,7 +38,7 @@ from cluster.kubelet.pods.termination import GracePeriod, clean_up_pod, confirm_
 from cluster.kubelet.pods.worker_context import NodeContext
 from cluster.kubelet.resources.resize import PodResize, ResizeFailed
 from cluster.kubelet.resources.resource_claims import DevicesMissing
-from cluster.kubelet.runtime.interface import ContainerRuntimeError, ContainerState
+from cluster.kubelet.runtime.interface import ContainerRuntimeError
 from cluster.kubelet.volumes.volume import NodeFull, VolumeError
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
@@ -377,7 +377,7 @@ class PodWorker:
         return {**self.pod, "status": {**api_status, **self.last_status, "conditions": list(merged.values())}}
 
     def _status(self, *, ended: bool = False) -> Object:
-        if self._verdict is not None and not self.observed.containers:
+        if self._verdict is not None and self._is_refused:
             now = format_time(datetime.fromtimestamp(self.node.clock(), UTC))
             generation = self.pod["metadata"].get("generation")
             return {
@@ -400,7 +400,11 @@ class PodWorker:
             actuated=self.resize.resources.actuated,
             verdict=self._verdict if ended else None,  # Failed only after the last process has exited
         )
-        return build_status(self._current_pod(), self.observed, inputs)
+        status = build_status(self._current_pod(), self.observed, inputs)
+        if not ended and is_terminal({"status": status}):
+            # A terminal phase frees the pod's resources and address, so it waits for the sidecars and the sandbox.
+            status["phase"] = self.last_status.get("phase") or "Pending"
+        return status
 
     def _report(self) -> None:
         if not self.is_ending and (seconds := self._replacements.status_delay(self.observed, self.node.clock())):
@@ -449,6 +453,9 @@ class PodWorker:
         """Execute the plan. Return whether anything changed."""
         if plan.reset:
             await self._restart_all()
+        if plan.new_sandbox:
+            running, grace = self.observed.running, grace_period(self.pod)
+            await stop_all(self.node, self.pod, running, grace=grace, ip=self._view.ip, record=self._record)
         for kill in plan.kill:
             await self._kill(kill)
         if plan.resize:
@@ -507,8 +514,7 @@ class PodWorker:
 
     async def _start_one(self, starter: ContainerStart, start: Start) -> None:
         name, now = start.container.name, self.node.clock()
-        last = self.observed.latest(name)
-        if last is not None and last.state is ContainerState.EXITED and name not in self._retry_at:
+        if start.follows_exit and name not in self._retry_at:
             self._backoff.grow(crash_key(start.container.spec), now)
         try:
             await starter.run(start, self.observed)

@@ -27,6 +27,7 @@ def configz(settings: KubeletSettings) -> Object:
                 {"priority": priority, "shutdownGracePeriodSeconds": seconds}
                 for priority, seconds in settings.shutdown_periods
             ],
+            "crashLoopBackOff": {"maxContainerRestartPeriod": f"{settings.max_restart_wait:g}s"},
             "evictionHard": own | {str(signal): amount for signal, amount in settings.eviction_hard.items()},
             "evictionSoft": dict(settings.eviction_soft),
             "evictionSoftGracePeriod": {name: f"{time:g}s" for name, time in settings.eviction_soft_grace.items()},

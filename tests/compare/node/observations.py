@@ -17,6 +17,7 @@ _VARYING = (
 _REWORDED_SINCE_1_34 = (
     (re.compile(r"^Created container: \S+$"), "Container created"),
     (re.compile(r"^Started container \S+$"), "Container started"),
+    (re.compile(r" already present on machine$"), " already present on machine and can be accessed by the pod"),
 )
 _EPOCH = "1970-01-01T00:00:00Z"
 

@@ -17,6 +17,7 @@ import json
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 import aiohttp
@@ -73,6 +74,11 @@ class Run:
     @property
     def pod(self) -> Object:
         return self.pods.versions[self.position]
+
+    @property
+    def directory(self) -> Path:
+        """The value of $DIRECTORY."""
+        return self.node.host.directory / "scenarios" / self.namespace
 
     def path(self, subresource: str, pod: str = POD) -> str:
         return resources.PODS.path(self.namespace, pod, subresource)
@@ -193,29 +199,38 @@ STEPS: Mapping[str, Step] = {
 
 
 async def run_scenarios(
-    node: Node, scenarios: Sequence[Scenario], *, parallel: int = 12, steps: Mapping[str, Step] = STEPS
+    node: Node,
+    scenarios: Sequence[Scenario],
+    *,
+    parallel: int = 12,
+    steps: Mapping[str, Step] = STEPS,
+    variables: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
-    """Run at most `parallel` scenarios at a time, and return their observations by name."""
+    """Run at most `parallel` scenarios at a time, with additional variables. Return their observations by name."""
     slots = asyncio.Semaphore(parallel)
 
     async def run_in_slot(scenario: Scenario) -> Any:
         async with slots:
-            return await _run_scenario(node, scenario, steps)
+            return await _run_scenario(node, scenario, steps, variables or {})
 
     async with asyncio.TaskGroup() as group:
         tasks = {scenario.name: group.create_task(run_in_slot(scenario)) for scenario in scenarios}
     return {name: task.result() for name, task in tasks.items()}
 
 
-async def _run_scenario(node: Node, scenario: Scenario, steps: Mapping[str, Step]) -> Any:
-    run = Run(node, f"scenario-{hashlib.sha256(scenario.name.encode()).hexdigest()[:8]}")
-    directory = node.host.directory / "scenarios" / run.namespace
-    directory.mkdir(parents=True)
+def namespace_of(scenario: Scenario) -> str:
+    return f"scenario-{hashlib.sha256(scenario.name.encode()).hexdigest()[:8]}"
+
+
+async def _run_scenario(node: Node, scenario: Scenario, steps: Mapping[str, Step], more: Mapping[str, str]) -> Any:
+    run = Run(node, namespace_of(scenario))
+    run.directory.mkdir(parents=True)
     variables = {
-        "$DIRECTORY": str(directory),
+        "$DIRECTORY": str(run.directory),
         "$HOST_DIRECTORY": str(node.host.directory),
         "$CGROUP_ROOT": node.host.cgroup_root,
         "$NAMESPACE": run.namespace,
+        **more,
     }
     given = substituted(scenario.input, {**variables, "$NODE_IP": node.host.gateway})
     metadata = {"name": POD, **given.get("pod", {}).get("metadata", {})}

@@ -121,7 +121,7 @@ async def _ask(kubelet: Kubelet) -> None:
                 return await response.text()
 
         await until_equal(log, "prepared\n")
-        found = await run_command(session, "web-n1", "command=sh&command=-c&command=echo+e+>%262;exit+7", b"")
+        found = await run_command(session, "web-n1", "command=sh&command=-c&command=echo+e+>%262%3Bexit+7", b"")
         assert found[2] == b"e\n"
         verdict = json.loads(found[3])
         assert verdict["details"]["causes"] == [{"reason": "ExitCode", "message": "7"}]

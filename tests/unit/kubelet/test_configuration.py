@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 
 from cluster.kubelet.__main__ import build_settings, parser
-from cluster.kubelet.configuration import KubeletSettings, SettingsError
+from cluster.kubelet.backoff import BackOff
+from cluster.kubelet.configuration import KubeletSettings, SettingsError, from_configuration
 
 KIND = "kind: KubeletConfiguration\n"
 
@@ -34,3 +35,12 @@ def test_last_drop_in_overrides_and_other_fields_are_kept(tmp_path: Path) -> Non
 def test_drop_in_without_kind_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match=r"10\.conf in --config-dir must have kind"):
         settings(tmp_path, main_yaml=KIND, conf_d__10_conf="maxPods: 60")
+
+
+def test_longest_crash_back_off_is_configurable() -> None:
+    def longest(period: str) -> float:
+        return from_configuration({"crashLoopBackOff": {"maxContainerRestartPeriod": period}})["max_restart_wait"]
+
+    assert BackOff(longest=longest("3s")).grow("container", 0) == 3
+    with pytest.raises(SettingsError, match="not between 1s and 300s"):
+        longest("6m")

@@ -1,5 +1,6 @@
 """The plan for one pod sync."""
 
+from dataclasses import replace
 from typing import Any
 
 from cluster.kubelet.backoff import BackOff
@@ -115,6 +116,27 @@ def test_another_image_replaces_the_container() -> None:
     assert not plan(p, same).kill
     other = run("main", annotations={HASH_ANNOTATION: "old"})
     assert [k.message for k in plan(p, other).kill] == ["Container main definition changed, will be restarted"]
+
+
+def test_back_off_of_killed_container_counts_from_the_exit_before() -> None:
+    backoff, failed = BackOff(), ProbeResults(failed={"main-id": "liveness"})
+    backoff.grow(crash_key(pod()["spec"]["containers"][0]), NOW - 20)
+    for seconds_ago, starts in ((11, [("main", 2)]), (9, [])):
+        before = replace(run("main", EXITED, finished_at=int((NOW - seconds_ago) * 1e9)), id="before")
+        result = plan(pod(), run("main", attempt=1), before, backoff=backoff, probes=failed)
+        assert (len(result.kill), started(result)) == (1, starts)
+
+
+def test_container_in_unknown_state_is_killed_before_its_restart() -> None:
+    result = plan(pod(), run("main", ContainerState.UNKNOWN))
+    assert [kill.container.id for kill in result.kill] == ["main-id"]
+    assert started(result) == [("main", 1)]
+
+
+def test_lost_instance_from_an_earlier_sandbox_does_not_skip_init_containers() -> None:
+    lost = run("main", EXITED, 137, sandbox_id="", finished_at=int((NOW - 60) * 1e9))
+    new = replace(sandbox(), created_at=int(NOW * 1e9))
+    assert started(plan(pod(init=({"name": "init", "image": "i"},)), run("init"), lost, sandboxes=(new,))) == []
 
 
 def test_a_dead_sandbox_is_replaced_with_the_next_attempt() -> None:

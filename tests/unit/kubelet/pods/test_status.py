@@ -176,3 +176,35 @@ def test_instance_known_only_from_status_counts() -> None:
     }
     observed = with_remembered(over, Observation())
     assert [(c.id, c.exit_code, c.restart_count) for c in observed.containers] == [("x", 4, 1)]
+
+
+def test_running_container_that_the_runtime_lost_has_failed() -> None:
+    lost = {**pod("Never"), "status": status(pod("Never"), seen(run()))}
+    built = status(lost, with_remembered(lost, Observation()))
+    assert built["phase"] == "Failed"
+    assert built["containerStatuses"][0]["state"]["terminated"]["reason"] == "ContainerStatusUnknown"
+
+
+def test_container_that_cannot_start_shows_its_exit_unless_it_restarts() -> None:
+    observed, waiting = seen(run(state=EXITED, code=128)), {"main": Waiting("RunContainerError", "text")}
+    (never,) = status(pod("Never"), observed, waiting=waiting, ended=True)["containerStatuses"]
+    assert (never["state"]["terminated"]["exitCode"], never["lastState"]) == (128, {})
+    (always,) = status(pod(), observed, waiting=waiting)["containerStatuses"]
+    assert always["state"]["waiting"]["reason"] == "RunContainerError"
+
+
+def test_pod_is_pending_but_initialized_while_an_init_container_runs_again() -> None:
+    built = status(pod(init=True), seen(run("first", attempt=1), run(state=EXITED, code=137)))
+    assert (built["phase"], condition(built, "Initialized")["status"]) == ("Pending", "True")
+
+
+def test_restart_of_all_containers_does_not_fail_the_pod() -> None:
+    restarting = pod("Never", init=True)
+    rule = {"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [42]}}
+    restarting["spec"]["containers"][0] |= {"restartPolicy": "Never", "restartPolicyRules": [rule]}
+    restarting["status"] = status(restarting, seen(run("first", EXITED), run(state=EXITED, code=42)))
+    for reason in ("RestartingAllContainers", "PodInitializing"):
+        restarting["status"] = built = status(restarting, seen())
+        (entry,) = built["containerStatuses"]
+        assert (built["phase"], entry["state"]["waiting"]["reason"], entry["restartCount"]) == ("Running", reason, 1)
+        assert entry["lastState"]["terminated"]["reason"] == "RestartingAllContainers"

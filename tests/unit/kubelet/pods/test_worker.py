@@ -60,8 +60,9 @@ async def test_eviction_fails_pod_with_reason(tmp_path: Path) -> None:
     evicted = worker(tmp_path)
     evicted.evict("Evicted", "The node was low on resource: memory. ", disruption="memory")
     assert evicted.is_ending
-    assert (evicted._status()["phase"], evicted._status()["reason"]) == ("Failed", "Evicted")
-    (condition,) = evicted.last_status["conditions"]
+    await evicted._step()
+    assert (evicted.last_status["phase"], evicted.last_status["reason"]) == ("Failed", "Evicted")
+    (condition,) = [each for each in evicted.last_status["conditions"] if each["type"] == "DisruptionTarget"]
     assert (condition["type"], condition["reason"]) == ("DisruptionTarget", "TerminationByKubelet")
 
 
