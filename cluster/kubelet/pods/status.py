@@ -222,6 +222,9 @@ def _container_status(pod: Object, container: PodContainer, observed: Observatio
         "imageID": run.image_id if run is not None else "",
         "started": started,
     }
+    if container.kind is ContainerKind.EPHEMERAL:  # it has no probes, and is never ready
+        entry["ready"] = False
+        del entry["started"]
     if run is not None and run.id:
         entry["containerID"] = f"containerd://{run.id}"
     if run is not None and run.user is not None:
