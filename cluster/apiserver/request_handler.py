@@ -11,7 +11,7 @@ from aiohttp import web
 from cluster.api.resources import PODS
 from cluster.apiserver import responses
 from cluster.apiserver.aggregation.aggregator import Aggregator
-from cluster.apiserver.authentication.impersonation import Impersonation, impersonate, requested_user
+from cluster.apiserver.authentication.impersonation import impersonate, requested_user
 from cluster.apiserver.authorization.authorizer import forbidden_error
 from cluster.apiserver.call import Call
 from cluster.apiserver.encoding import indentation
@@ -20,7 +20,7 @@ from cluster.apiserver.negotiation import View, negotiate, not_acceptable
 from cluster.apiserver.profile import PublicPages, Views
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.request_timeout import seconds_allowed
-from cluster.apiserver.requests import ANONYMOUS, Attributes, Authorizer, Decision, UserInfo
+from cluster.apiserver.requests import ANONYMOUS, Attributes, Authorizer, Decision, Impersonation, UserInfo
 from cluster.apiserver.router import Route, request_attributes, route, segments_are_safe
 from cluster.apiserver.subresources import binding_and_eviction
 from cluster.apiserver.subresources.dispatch import Subresources

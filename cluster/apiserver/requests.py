@@ -25,6 +25,15 @@ class UserInfo:
     extra: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
+@dataclass(frozen=True, slots=True)
+class Impersonation:
+    user: UserInfo
+    constraint: str = ""
+    """The verb of the constrained mode that allowed it, such as `impersonate:user-info`."""
+
+
+WEBSOCKET_TOKEN_PREFIX = "base64url.bearer.authorization.k8s.io."  # noqa: S105
+"""A WebSocket subprotocol with this prefix carries a bearer token."""
 ANONYMOUS = UserInfo("system:anonymous", ("system:unauthenticated",))
 LOOPBACK = UserInfo("system:apiserver", ("system:masters", "system:authenticated"))
 """The identity for the apiserver's own writes."""

@@ -23,9 +23,8 @@ from cluster.apiserver.audit.options import AuditOptions
 from cluster.apiserver.audit.policy import AuditConfig, Level, Stage
 from cluster.apiserver.audit.queue import AuditQueue
 from cluster.apiserver.audit.trail import HEADER, KEY, Origin, Trail, trail_of
-from cluster.apiserver.authentication.impersonation import Impersonation
 from cluster.apiserver.limits.share import Share
-from cluster.apiserver.requests import Attributes, Decision, UserInfo
+from cluster.apiserver.requests import Attributes, Decision, Impersonation, UserInfo
 from cluster.apiserver.webhooks.kubeconfig import KubeconfigWebhook, load_config
 from cluster.machinery.decode import BODY_LIMIT
 from cluster.machinery.status_errors import InternalError

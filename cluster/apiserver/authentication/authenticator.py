@@ -29,7 +29,7 @@ from cluster import text_file
 from cluster.api import resources
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected, TokenVerifier
 from cluster.apiserver.authentication.token_cache import TokenCache
-from cluster.apiserver.requests import ANONYMOUS, ObjectReader, UserInfo
+from cluster.apiserver.requests import ANONYMOUS, WEBSOCKET_TOKEN_PREFIX, ObjectReader, UserInfo
 from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
@@ -42,7 +42,6 @@ UNAUTHENTICATED_GROUP = "system:unauthenticated"
 BOOTSTRAP_NAMESPACE = "kube-system"
 BOOTSTRAP_TOKEN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")
 BOOTSTRAP_GROUP = "system:bootstrappers"
-WEBSOCKET_TOKEN_PREFIX = "base64url.bearer.authorization.k8s.io."  # noqa: S105
 # Upstream's OID for a user's UID in a certificate. Hanse has no private enterprise number of its own.
 UID_OID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
 

@@ -6,7 +6,7 @@ The verb `impersonate` allows every request as the impersonated user. A constrai
 Source: kubernetes, staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from cluster.api.validation.rules import domain_prefixed_path
 from cluster.apiserver.authentication.authenticator import (
@@ -17,7 +17,7 @@ from cluster.apiserver.authentication.authenticator import (
 )
 from cluster.apiserver.authentication.service_account_tokens import EXTRA_PREFIX as TOKEN_EXTRA, service_account_groups
 from cluster.apiserver.authorization.authorizer import forbidden_error
-from cluster.apiserver.requests import ANONYMOUS, Attributes, Authorizer, UserInfo
+from cluster.apiserver.requests import ANONYMOUS, Attributes, Authorizer, Impersonation, UserInfo
 from cluster.machinery.names import dns_label, dns_subdomain
 from cluster.machinery.status_errors import BadRequest, Forbidden
 
@@ -29,13 +29,6 @@ AUTHENTICATION_GROUP = "authentication.k8s.io"
 _ASSOCIATED_NODE, _ARBITRARY_NODE = "associated-node", "arbitrary-node"
 _MANY = 4
 """From this number of groups or extra values on, a constrained mode first asks for the permission for all of them."""
-
-
-@dataclass(frozen=True, slots=True)
-class Impersonation:
-    user: UserInfo
-    constraint: str = ""
-    """The verb of the constrained mode that allowed it, such as `impersonate:user-info`."""
 
 
 def requested_user(headers: Headers) -> UserInfo | None:

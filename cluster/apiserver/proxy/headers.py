@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
-from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
+from cluster.apiserver.requests import WEBSOCKET_TOKEN_PREFIX
 
 Headers = CIMultiDict[str] | CIMultiDictProxy[str]
 

@@ -11,9 +11,9 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
 from cluster.apiserver.proxy.headers import remove_websocket_token
 from cluster.apiserver.reads.watch_sinks import events_in
+from cluster.apiserver.requests import WEBSOCKET_TOKEN_PREFIX
 from cluster.machinery.status_errors import Forbidden
 
 _LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")

@@ -13,8 +13,8 @@ import yaml
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
 from cluster.apiserver.authentication.oidc import key_set
+from cluster.apiserver.requests import WEBSOCKET_TOKEN_PREFIX
 from cluster.pki.service_account_key import make_service_account_key
 from tests.integration.apiserver.kubeconfig_webhook import new_authority, webhook
 from tests.integration.apiserver.openid_issuer import Issuer, issuer

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 from multidict import CIMultiDict
 
-from cluster.apiserver.authentication.impersonation import Impersonation, impersonate, requested_user
+from cluster.apiserver.authentication.impersonation import impersonate, requested_user
 from cluster.apiserver.authorization.authorizer import build_authorizer
-from cluster.apiserver.requests import ANONYMOUS, Attributes, UserInfo
+from cluster.apiserver.requests import ANONYMOUS, Attributes, Impersonation, UserInfo
 from cluster.machinery.status_errors import BadRequest, Forbidden
 from tests.fakes.object_store import FakeObjects
 

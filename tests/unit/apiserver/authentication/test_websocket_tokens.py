@@ -3,8 +3,8 @@
 import pytest
 from multidict import CIMultiDict
 
-from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
 from cluster.apiserver.proxy.headers import onward
+from cluster.apiserver.requests import WEBSOCKET_TOKEN_PREFIX
 
 TOKEN, PROTOCOL = WEBSOCKET_TOKEN_PREFIX + "c2VjcmV0", "v4.channel.k8s.io"
 

@@ -47,7 +47,7 @@ async def test_other_plugins_register_meanwhile(directory):
 
 @pytest.mark.parametrize(("code", "errors"), [(grpc.StatusCode.INTERNAL, 1), (grpc.StatusCode.UNAVAILABLE, 0)])
 async def test_registration_is_retried(directory, monkeypatch, code, errors):
-    """The plugin's registrar exits when it is told of an error, so only a final error is passed on."""
+    """The plugin's registrar exits when it receives an error, so only a final error is passed on."""
     monkeypatch.setattr(plugin_registry, "RETRY_SECONDS", 0)
     drivers = CsiDrivers(None, "n1")
     registry = PluginRegistry(directory / "plugins_registry", {"CSIPlugin": drivers})
