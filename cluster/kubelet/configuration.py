@@ -4,6 +4,7 @@ Kubelet settings. Flags override the KubeletConfiguration file, which overrides 
 Flag names and file fields match upstream.
 """
 
+import contextlib
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
@@ -18,6 +19,7 @@ from cluster.kubelet.node.eviction_signals import DEFAULTS, Signal, Threshold, a
 from cluster.kubelet.pods.sysctls import unnamespaced
 from cluster.kubelet.resources.cpu_topology import parse_cpus
 from cluster.machinery.patches import merge_patch
+from cluster.machinery.quantity import Quantity
 from cluster.process.flag_values import HIGHEST_PORT
 
 MAX_CONFIGURATION_BYTES = 1024 * 1024
@@ -182,6 +184,11 @@ FILE_FIELDS: Mapping[str, str] = {
     "podLogsDir": "log_dir",
     "nodeLeaseDurationSeconds": "lease_seconds",
 }
+FILE_DURATIONS: Mapping[str, str] = {
+    "syncFrequency": "volume_interval",
+    "nodeStatusUpdateFrequency": "status_interval",
+    "nodeStatusReportFrequency": "report_interval",
+}
 
 
 def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
@@ -200,6 +207,11 @@ def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
     for file_field, setting in FILE_FIELDS.items():
         if document.get(file_field) is not None:
             found[setting] = document[file_field]
+    for file_field, setting in FILE_DURATIONS.items():
+        if interval := seconds(str(document.get(file_field) or "0")):  # as upstream, 0 selects the default
+            found[setting] = interval
+    if document.get("containerLogMaxSize"):
+        found["log_max_size"] = _size("containerLogMaxSize", document["containerLogMaxSize"])
     if document.get("clusterDNS"):
         found["cluster_dns"] = tuple(document["clusterDNS"])
     if document.get("allowedUnsafeSysctls"):
@@ -283,6 +295,14 @@ def _image_verification(document: Mapping[str, Any]) -> dict[str, Any]:
         if why := verification.allowlist_error(pattern):
             raise SettingsError(f"preloadedImagesVerificationAllowlist: {pattern!r}: {why}")
     return {"image_verification_policy": policy, "image_verification_allowlist": patterns} if policy else {}
+
+
+def _size(file_field: str, value: object) -> int:
+    """Parse a quantity into bytes. Raises SettingsError."""
+    with contextlib.suppress(ValueError):
+        if (size := Quantity.parse(str(value)).decimal) > 0:
+            return int(size)
+    raise SettingsError(f"{file_field} {value!r} is not a size such as 10Mi")
 
 
 def _cpus(text: str) -> frozenset[int]:

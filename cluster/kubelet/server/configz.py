@@ -1,6 +1,6 @@
 """/configz: the effective settings, rendered as a KubeletConfiguration."""
 
-from cluster.kubelet.configuration import CHOICES, FILE_FIELDS, KubeletSettings
+from cluster.kubelet.configuration import CHOICES, FILE_DURATIONS, FILE_FIELDS, KubeletSettings
 from cluster.kubelet.node.eviction_signals import Signal
 from cluster.machinery.objects import Object
 
@@ -13,6 +13,8 @@ def configz(settings: KubeletSettings) -> Object:
             "apiVersion": "kubelet.config.k8s.io/v1beta1",
             "kind": "KubeletConfiguration",
             **{file_field: getattr(settings, setting) for file_field, setting in names.items()},
+            **{name: f"{getattr(settings, setting):g}s" for name, setting in FILE_DURATIONS.items()},
+            "containerLogMaxSize": _binary(settings.log_max_size),
             "readOnlyPort": 0,
             "authentication": {
                 "anonymous": {"enabled": settings.anonymous_auth},
@@ -42,3 +44,8 @@ def configz(settings: KubeletSettings) -> Object:
             ],
         }
     }
+
+
+def _binary(size: int) -> str:
+    units = (("Gi", 30), ("Mi", 20), ("Ki", 10), ("", 0))
+    return next(f"{size >> shift}{unit}" for unit, shift in units if size % (1 << shift) == 0)

@@ -10,14 +10,13 @@ from cluster.kubelet.volumes.volume import VolumeError
 def check_host_path(path: str, kind: str) -> None:
     """Check the path's type, creating the path for the OrCreate types. Raises VolumeError with upstream's message."""
     target = Path(path)
-    match kind:
-        case "DirectoryOrCreate":
-            target.mkdir(mode=0o755, parents=True, exist_ok=True)
-        case "FileOrCreate":
-            if not target.exists():
-                target.touch(mode=0o644)
-        case _:
-            pass
+    if kind == "DirectoryOrCreate" and not target.exists():
+        target.mkdir(mode=0o755, parents=True, exist_ok=True)
+    elif kind == "FileOrCreate" and not target.exists():
+        try:
+            target.touch(mode=0o644)
+        except OSError as error:
+            raise VolumeError(f"open {path}: {str(error.strerror).lower()}") from error
     tests = {
         "Directory": (stat.S_ISDIR, "directory"), "DirectoryOrCreate": (stat.S_ISDIR, "directory"),
         "File": (stat.S_ISREG, "file"), "FileOrCreate": (stat.S_ISREG, "file"),
@@ -26,7 +25,7 @@ def check_host_path(path: str, kind: str) -> None:
     }  # fmt: skip
     if kind in tests:
         check, what = tests[kind]
-        with contextlib.suppress(FileNotFoundError):
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError):
             if check(target.stat().st_mode):
                 return
         raise VolumeError(f"hostPath type check failed: {path} is not a {what}")

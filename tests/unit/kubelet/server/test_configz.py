@@ -8,6 +8,8 @@ from cluster.kubelet.server.configz import configz
 
 UNUSUAL = {
     "maxPods": 7,
+    "syncFrequency": "1m30s",
+    "containerLogMaxSize": "1500Ki",
     "clusterDNS": ["192.0.2.10"],
     "enableSystemLogHandler": False,
     "authentication": {"anonymous": {"enabled": True}, "x509": {"clientCAFile": "/ca.crt"}},
@@ -30,3 +32,4 @@ def test_configz_round_trips(document) -> None:
     settings = KubeletSettings(node_name="one", **from_configuration(document))
     reported = orjson.loads(orjson.dumps(configz(settings)))["kubeletconfig"]
     assert KubeletSettings(node_name="one", **from_configuration(reported)) == settings
+    assert reported["containerLogMaxSize"] == document.get("containerLogMaxSize", "10Mi")
