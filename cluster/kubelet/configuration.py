@@ -210,6 +210,8 @@ def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
     for file_field, setting in FILE_DURATIONS.items():
         if interval := seconds(str(document.get(file_field) or "0")):  # as upstream, 0 selects the default
             found[setting] = interval
+    if "status_interval" in found:
+        found.setdefault("report_interval", found["status_interval"])
     if document.get("containerLogMaxSize"):
         found["log_max_size"] = _size("containerLogMaxSize", document["containerLogMaxSize"])
     if document.get("clusterDNS"):

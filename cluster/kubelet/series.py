@@ -13,6 +13,15 @@ _SLOW = (0.5, 1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 20.0, 30.0, 45.0, 60.0, 1
 
 NODE_NAME = Gauge("kubelet_node_name", "This node; always 1.", ("node",))
 CONFIG_ERROR = Gauge("kubelet_node_config_error", "Always 0: the kubelet exits on a configuration error.")
+BUILD = Gauge("kubernetes_build_info", "The Kubernetes version; always 1.", ("git_version", "major", "minor"))
+CGROUP_VERSION = Gauge("kubelet_cgroup_version", "The cgroup version of the host.")
+DESIRED_PODS = Gauge("kubelet_desired_pods", "Pods that the kubelet knows.", ("static",))
+ACTIVE_PODS = Gauge("kubelet_active_pods", "Pods that have not ended.", ("static",))
+EPHEMERAL_CONTAINERS = Gauge("kubelet_managed_ephemeral_containers", "Ephemeral containers in this node's Pods.")
+STARTED_PODS = Counter("kubelet_started_pods_total", "Attempts to start a sandbox.")
+STARTED_PODS_ERRORS = Counter("kubelet_started_pods_errors_total", "Attempts to start a sandbox that failed.")
+SANDBOX_SECONDS = Histogram("kubelet_run_podsandbox_duration_seconds", "Duration of starting a sandbox.")
+LAST_RELIST = Gauge("kubelet_pleg_last_seen_seconds", "When the last relist began, in seconds since the epoch.")
 RUNNING_PODS = Gauge("kubelet_running_pods", "Pods with a sandbox that is ready.")
 RUNNING_CONTAINERS = Gauge("kubelet_running_containers", "Containers by state.", ("container_state",))
 TERMINATED = Counter(
@@ -66,11 +75,15 @@ def runtime_operation(path: str) -> Iterator[None]:
     name = _WORD.sub("_", path.rpartition("/")[2]).lower().replace("pod_sandbox", "podsandbox")
     OPERATIONS.inc(name)
     OPERATION_ERRORS.inc(name, by=0)
+    starts_pod = name == "run_podsandbox"
+    STARTED_PODS.inc(by=starts_pod)
+    STARTED_PODS_ERRORS.inc(by=0)
     try:
-        with timed(OPERATION_SECONDS, name):
+        with timed(OPERATION_SECONDS, name), timed(SANDBOX_SECONDS) if starts_pod else contextlib.nullcontext():
             yield
     except Exception:
         OPERATION_ERRORS.inc(name)
+        STARTED_PODS_ERRORS.inc(by=starts_pod)
         raise
 
 
@@ -111,5 +124,6 @@ def relist() -> Iterator[None]:
     if _last_relist:
         RELIST_INTERVAL.observe(now - _last_relist)
     _last_relist = now
+    LAST_RELIST.set(int(time.time()))
     with timed(RELIST):
         yield

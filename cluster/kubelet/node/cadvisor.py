@@ -11,7 +11,13 @@ from collections.abc import Iterable, Mapping
 import psutil
 
 from cluster import prometheus_text
-from cluster.kubelet.node.cgroup_usage import Counts, device_name, read_descriptors, read_disk_activity
+from cluster.kubelet.node.cgroup_usage import (
+    Counts,
+    device_name,
+    read_descriptors,
+    read_disk_activity,
+    read_open_file_limit,
+)
 from cluster.kubelet.node.measurements import Cgroup, FileSystem, MeasuredContainer, MeasuredPod, Measurements
 from cluster.kubelet.node.status import MachineFacts
 
@@ -130,6 +136,8 @@ class _Page:
         for kind, count in counters.faults.items():
             for scope in ("container", "hierarchy"):
                 self._add({**labels, "failure_type": kind, "scope": scope}, {"memory_failures_total": count})
+        if counters.processes and (limit := read_open_file_limit(counters.processes[0])):
+            self._add({**labels, "ulimit": "max_open_files"}, {"ulimits_soft": limit})
         self.cgroups.append(cgroup.path)
         self._add_each(labels, "device", self._highest.of(cgroup.path, counters.disks) if disks is None else disks)
         return labels

@@ -43,6 +43,8 @@ NODE_SERVICES = ("kube-proxy", "cluster-dns", "cluster-ingress")
 """Other node services whose certificates are in the kubelet's certificate directory."""
 
 EXPIRY = Gauge("hanse_certificate_expiration_timestamp_seconds", "Expiry time of each certificate.", ("certificate",))
+CLIENT_TTL = Gauge("kubelet_certificate_manager_client_ttl_seconds", "Seconds until the client certificate expires.")
+SERVER_TTL = Gauge("kubelet_certificate_manager_server_ttl_seconds", "Seconds until the serving certificate expires.")
 ERRORS = Counter("kubelet_certificate_manager_client_expiration_renew_errors", "Renewals that failed.")
 
 
@@ -127,6 +129,8 @@ class CertificateManager:
             one.files.finish()
             former = one.files.certificate.read_bytes()
             life = read_validity(former)
+            ttl = SERVER_TTL if one.serves else CLIENT_TTL
+            ttl.set_function(lambda: int((life.not_after - self._now()).total_seconds()))
             wait = (life.renew_at - self._now()).total_seconds()
             if wait > 0 and not (one.is_generated and self._is_self_signed(former)):
                 return wait

@@ -198,6 +198,12 @@ def read_descriptors(members: Iterable[str], processes: Path = PROCESSES) -> Cou
     return {"file_descriptors": files, "sockets": sockets}
 
 
+def read_open_file_limit(process: str, processes: Path = PROCESSES) -> int | None:
+    """Return the soft limit of a process, or None if it has exited."""
+    lines = (line for line in _lines(processes / process / "limits") if line.startswith("Max open files"))
+    return next((_amount(line.split()[3]) for line in lines), None)
+
+
 def read_network(members: Iterable[str], processes: Path = PROCESSES) -> dict[str, Counts]:
     """Return the counters of each interface in the network namespace of these processes."""
     return next(filter(None, (dict(_interfaces(processes / process / "net/dev")) for process in members)), {})

@@ -21,7 +21,6 @@ _TEXTS = {
     "pod_cpu_usage_seconds_total": ("counter", "CPU time that the Pod has used, in core-seconds."),
     "pod_memory_working_set_bytes": ("gauge", "Working set of the Pod."),
     "pod_swap_usage_bytes": ("gauge", "Swap that the Pod uses."),
-    "scrape_error": ("gauge", "The deprecated name of resource_scrape_error."),
     "resource_scrape_error": ("gauge", "1 when the containers could not be measured, else 0."),
 }
 
@@ -55,8 +54,7 @@ def resource_metrics(node: NodeUsage, running: Sequence[Running], usage: Mapping
         add_sample("pod_memory_working_set_bytes", labels, sum(part.memory_working_set for part in parts), at)
         if any(part.swap_usage is not None for part in parts):
             add_sample("pod_swap_usage_bytes", labels, sum(part.swap_usage or 0 for part in parts), at)
-    for name in ("scrape_error", "resource_scrape_error"):
-        add_sample(name, {}, int(usage is None))
+    add_sample("resource_scrape_error", {}, int(usage is None))
     lines = []
     for name, (kind, text) in _TEXTS.items():
         if samples[name]:

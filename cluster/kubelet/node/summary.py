@@ -48,7 +48,7 @@ class Summary:
     def _node(self) -> Object:
         measured, node, tasks = self.measured, self.node, read_pressure(self.settings.root_dir)
         booted = format_time(datetime.fromtimestamp(psutil.boot_time(), UTC))
-        whole = self._cgroup(measured.root)
+        whole, pods = self._cgroup(measured.root), self._cgroup(measured.tiers[0])
         images = DiskUse(self.images.used_bytes, self.images.used_inodes) if self.images else NOTHING
         image_files = self._files(measured.image_files, images)
         memory = {
@@ -59,7 +59,7 @@ class Summary:
         return {
             "nodeName": self.settings.node_name,
             "startTime": booted,
-            "systemContainers": [{"name": "pods", "startTime": booted, **self._cgroup(measured.tiers[0])}],
+            "systemContainers": [{"name": "pods", "startTime": booted, **pods}],
             **whole,
             "cpu": {**whole["cpu"], "usageNanoCores": node.cpu_nanocores, "usageCoreNanoSeconds": node.cpu_nanoseconds},
             "memory": {**whole["memory"], **memory},
@@ -93,7 +93,7 @@ class Summary:
     def _container(self, pod: Object, measured: MeasuredContainer, used: ContainerUsage) -> Object:
         run, layer = measured.container, DiskUse(used.writable_layer_bytes, used.writable_layer_inodes)
         cgroup = measured.cgroup if measured.cgroup.counters.values else Cgroup(measured.cgroup.path, _counters(used))
-        logs = use_below(Path(log_directory(self.settings.log_dir, pod), run.name), may_have_mounts=False)
+        logs = log_usage(self.settings.log_dir, pod, run.name)
         return {
             "name": run.name,
             "startTime": timestamp(run.started_at),
@@ -144,6 +144,11 @@ class Summary:
             for name, counts in interfaces.items()
         }
         return self._timed(**listed.get("eth0", {"name": ""}), interfaces=list(listed.values()))
+
+
+def log_usage(log_dir: str, pod: Object, container: str) -> DiskUse:
+    """Blocking."""
+    return use_below(Path(log_directory(log_dir, pod), container), may_have_mounts=False)
 
 
 def only_cpu_and_memory(document: Object) -> Object:

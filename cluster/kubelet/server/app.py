@@ -46,6 +46,8 @@ log = logging.getLogger(__name__)
 SHUTDOWN_SECONDS = 0.2
 """Timeout per shutdown step. Log streams and terminals end with the kubelet; containers keep running."""
 
+_ONLY_METHODS = {"pods": "GET", "runningpods": "GET", "stats": "GET", "run": "POST"}
+
 PendingResponse = Awaitable[web.StreamResponse]
 
 
@@ -79,6 +81,10 @@ class KubeletServer:
             exempt(self.connections, request)
             if route is None:
                 raise web.HTTPNotFound(text="404 page not found\n")
+            if rest and first in ("pods", "runningpods", "configz"):
+                raise web.HTTPNotFound(text="404 page not found\n")
+            if request.method != (allowed := _ONLY_METHODS.get(first, request.method)):
+                raise web.HTTPMethodNotAllowed(request.method, [allowed])
             return await route(request, rest)
         except web.HTTPException as rejection:
             return web.Response(status=rejection.status, text=rejection.text)
@@ -93,16 +99,16 @@ class KubeletServer:
             metadata = worker.pod["metadata"]
             if (metadata["namespace"], metadata["name"]) == (namespace, name):
                 return worker
-        raise web.HTTPNotFound(text=f'pod "{name}_{namespace}" does not exist\n')
+        raise web.HTTPNotFound(text="pod does not exist")
 
     def _container(self, parts: list[str], *, running: bool = False) -> tuple[PodWorker, Container]:
-        """Resolve the path segments [namespace, pod, (uid,) container]. Raises HTTPNotFound."""
+        """Resolve the path segments [namespace, pod, (uid,) container]. Raises HTTPException."""
         if len(parts) not in (3, 4):
             raise web.HTTPNotFound(text="404 page not found\n")
         worker = self._worker(parts[0], parts[1])
         run = worker.observed.latest(parts[-1])
         if run is None or (running and run.state is not ContainerState.RUNNING):
-            raise web.HTTPNotFound(text=f'container not found ("{parts[-1]}")\n')
+            raise web.HTTPInternalServerError(text=f'container not found ("{parts[-1]}")')
         return worker, run
 
     # --- logs ----------------------------------------------------------------------------------------------
@@ -201,8 +207,8 @@ class KubeletServer:
         _, run = self._container(parts, running=True)
         command = query_of(request).texts("cmd")
         arguments = command[0].split() if len(command) == 1 else command
-        if request.method != "POST" or not arguments:
-            raise web.HTTPBadRequest(text="expected a POST request with a cmd parameter\n")
+        if not arguments:
+            raise web.HTTPBadRequest(text="expected a cmd parameter\n")
         result = await self._kubelet.runtime.exec_sync(run.id, arguments, 60)
         status = 200 if result.exit_code == 0 else 500
         return web.Response(status=status, body=result.stdout + result.stderr, content_type="text/plain")
@@ -210,10 +216,17 @@ class KubeletServer:
     # --- status and metrics ---
 
     async def _healthz(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
-        return web.Response(text="ok")
+        if parts not in ([], ["ping"]):
+            raise web.HTTPNotFound(text="404 page not found\n")
+        return web.Response(text="[+]ping ok\nhealthz check passed\n" if "verbose" in request.query else "ok")
 
     async def _pods(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
-        return _pod_list([{**w.pod, "status": w.last_status} for w in self._kubelet.workers.values()])
+        return _pod_list(
+            [
+                {"metadata": w.pod["metadata"], "spec": w.pod["spec"], "status": w.last_status}
+                for w in self._kubelet.workers.values()
+            ]
+        )
 
     async def _running_pods(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
         """List the pods that have running containers in the runtime."""
@@ -221,7 +234,11 @@ class KubeletServer:
             [
                 {
                     "metadata": {key: w.pod["metadata"][key] for key in ("name", "namespace", "uid")},
-                    "spec": {"containers": [{"name": run.name, "image": run.image} for run in w.observed.running]},
+                    "spec": {
+                        "containers": [
+                            {"name": run.name, "image": run.image_id, "resources": {}} for run in w.observed.running
+                        ]
+                    },
                 }
                 for w in self._kubelet.workers.values()
                 if w.observed.running

@@ -14,14 +14,16 @@ from cluster.kubelet.node import cadvisor
 from cluster.kubelet.node.measurements import Measurements, RunningPod, measure
 from cluster.kubelet.node.resource_metrics import resource_metrics
 from cluster.kubelet.node.stats import Rates, Running, read_node_usage
-from cluster.kubelet.node.summary import Summary
-from cluster.kubelet.pods.accessors import uid_of, used_volumes
+from cluster.kubelet.node.status import KUBELET_VERSION
+from cluster.kubelet.node.summary import Summary, log_usage
+from cluster.kubelet.pods.accessors import ephemeral_containers, is_static, uid_of, used_volumes
 from cluster.kubelet.runtime.interface import ContainerRuntimeError, ContainerState, FilesystemUsage
 from cluster.kubelet.server import service_metrics
 from cluster.kubelet.volumes.manager import plugin_of
 from cluster.kubelet.volumes.statistics import VolumeStatistics, claim_metrics
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import run_uninterrupted
+from cluster.settings import KUBERNETES_MINOR
 
 log = logging.getLogger(__name__)
 
@@ -35,6 +37,8 @@ class MetricPages:
         self._highest = cadvisor.HighWaterMarks()
         series.NODE_NAME.set(1, kubelet.settings.node_name)
         series.CONFIG_ERROR.set(0)
+        series.BUILD.set(1, KUBELET_VERSION, *KUBERNETES_MINOR.split("."))
+        series.CGROUP_VERSION.set(kubelet.node.cgroups.version)
 
     async def page(self, parts: Sequence[str]) -> str | None:
         """Render a metrics page, or return None for an unknown path. Raises ContainerRuntimeError or OSError."""
@@ -77,6 +81,11 @@ class MetricPages:
         states = [run.state for worker in workers for run in worker.observed.containers]
         for state in ContainerState:
             series.RUNNING_CONTAINERS.set(states.count(state), state.value)
+        for label in ("", "true"):
+            own = [worker for worker in workers if is_static(worker.pod) == bool(label)]
+            series.DESIRED_PODS.set(len(own), label)
+            series.ACTIVE_PODS.set(sum(not worker.has_ended for worker in own), label)
+        series.EPHEMERAL_CONTAINERS.set(sum(len(ephemeral_containers(worker.pod)) for worker in workers))
         wanted = [(worker, one) for worker in workers for one in used_volumes(worker.pod)]
         made = self._kubelet.node.volumes.of_pod
         series.count_volumes(
@@ -84,7 +93,8 @@ class MetricPages:
             [plugin_of(one) for worker, one in wanted if one["name"] in made(uid_of(worker.pod))],
         )
         volumes = await self._volumes.of_pods(worker.pod for worker in workers)
-        return exposition() + claim_metrics(entry for entries in volumes.values() for entry in entries)
+        logs = await asyncio.to_thread(_log_metrics, self._kubelet.settings.log_dir, self._running())
+        return exposition() + claim_metrics(entry for entries in volumes.values() for entry in entries) + logs
 
     async def _resource(self) -> str:
         try:
@@ -119,3 +129,14 @@ class MetricPages:
         ]
         directories = (kubelet.settings.root_dir, images.mountpoint if images else "")
         return await asyncio.to_thread(measure, kubelet.node.cgroups, pods, usage, *directories)
+
+
+def _log_metrics(log_dir: str, running: Sequence[Running]) -> str:
+    """Blocking."""
+    name, samples = "kubelet_container_log_filesystem_used_bytes", []
+    for pod, container in running:
+        metadata = pod["metadata"]
+        labels = {"container": container.name, "namespace": metadata["namespace"], "pod": metadata["name"]}
+        used = log_usage(log_dir, pod, container.name).bytes
+        samples.append(prometheus_text.sample(name, {**labels, "uid": uid_of(pod)}, used))
+    return prometheus_text.page(prometheus_text.family(name, "gauge", samples, "The size of a container's logs."))
