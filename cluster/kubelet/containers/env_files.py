@@ -70,7 +70,7 @@ def _read(volume: Path, path: str) -> str:
     base, parts = resolve_below(volume, path)
     if not base.joinpath(*parts).is_file():
         raise OSError("no such file")
-    descriptor = open_below(base, parts, None, create=False)
+    descriptor = open_below(base, parts, create=False)
     try:
         with open_regular(Path(f"/proc/self/fd/{descriptor}")) as file:
             return file.read(MAX_BYTES).decode(errors="surrogateescape")

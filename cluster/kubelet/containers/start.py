@@ -272,11 +272,10 @@ class ContainerStart:
     ) -> tuple[Mount, ...]:
         """Return the mounts for volumes, /etc/hosts and the termination message file. Blocking."""
         container = start.container.spec
-        group = (self.pod["spec"].get("securityContext") or {}).get("fsGroup")
         pod_dir = self.node.volumes.pod_dir(uid_of(self.pod))
         recursive = self.node.runtime_status().recursive_read_only(self.pod_resources.sandbox.runtime_handler)
         volumes = {**self.pod_resources.volumes, **images}
-        mounts = list(container_mounts(container, volumes, env, group, pod_dir, recursive=recursive))
+        mounts = list(container_mounts(container, volumes, env, pod_dir, recursive=recursive))
         taken = {mount.container_path for mount in mounts}
         if "/etc/hosts" not in taken:
             mounts.append(Mount("/etc/hosts", str(self._hosts_file(pod_dir))))

@@ -41,7 +41,6 @@ def container_mounts(
     container: Object,
     volumes: Mapping[str, Volume],
     env: Mapping[str, str],
-    group: int | None,
     pod_dir: Path,
     *,
     recursive: bool = False,
@@ -66,7 +65,7 @@ def container_mounts(
         if sub_path:
             target = pod_dir / "volume-subpaths" / wanted["name"] / container["name"] / str(index)
             try:
-                host = bind_sub_path(volume.path, sub_path, target, group)
+                host = bind_sub_path(volume.path, sub_path, target)
             except OutsideVolume as error:
                 raise VolumeError(str(error)) from error
         elif not volume.is_remote and not host.exists():

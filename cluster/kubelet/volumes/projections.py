@@ -50,8 +50,14 @@ def volume_files(pod: Object, volume: Object, sources: FileSources) -> dict[str,
         return _downward(pod, source, _mode(source), sources)
     projected = volume["projected"]
     files: dict[str, FileContent] = {}
+    missing: list[str] = []
     for part in projected.get("sources") or ():
-        files.update(_projection(pod, part, _mode(projected), sources))
+        try:
+            files.update(_projection(pod, part, _mode(projected), sources))
+        except MissingReference as error:
+            missing.append(str(error))
+    if missing := list(dict.fromkeys(missing)):
+        raise MissingReference(missing[0] if len(missing) == 1 else f"[{', '.join(missing)}]")
     return files
 
 
@@ -126,7 +132,7 @@ def _config_map(source: Object, name: str, mode: int, sources: FileSources) -> d
         raise MissingReference(f'configmap "{name}" not found')
     found = found or {}
     text, binary = found.get("data") or {}, found.get("binaryData") or {}
-    return _items(source, text, binary, mode, sources, "references non-existent config key")
+    return _items(source, text, binary, mode, sources, "configmap references non-existent config key")
 
 
 def _secret(source: Object, name: str, mode: int, sources: FileSources) -> dict[str, FileContent]:

@@ -20,10 +20,10 @@ class OutsideVolume(Exception):
     """The subPath resolves outside its volume. The container does not start until that is fixed."""
 
 
-def bind_sub_path(volume: Path, sub_path: str, target: Path, group: int | None) -> Path:
+def bind_sub_path(volume: Path, sub_path: str, target: Path) -> Path:
     """Bind-mount a subPath at `target`, creating it as a directory if missing. Raises OutsideVolume or OSError."""
     base, parts = resolve_below(volume, sub_path)
-    descriptor = open_below(base, parts, group)
+    descriptor = open_below(base, parts)
     try:
         _bind(descriptor, target)
     finally:
@@ -33,8 +33,10 @@ def bind_sub_path(volume: Path, sub_path: str, target: Path, group: int | None) 
 
 def resolve_below(volume: Path, sub_path: str) -> tuple[Path, tuple[str, ...]]:
     """Return the volume's real path and the subPath's components after resolving symlinks inside it."""
-    if Path(sub_path).is_absolute() or ".." in Path(sub_path).parts:
-        raise OutsideVolume(f"subPath {sub_path!r} must be relative and without ..")
+    if Path(sub_path).is_absolute():
+        raise OutsideVolume(f"error SubPath `{sub_path}` must not be an absolute path")
+    if ".." in Path(sub_path).parts:
+        raise OutsideVolume(f"unable to provision SubPath `{sub_path}`: must not contain '..'")
     base = volume.resolve()
     if len(sub_path) > MAX_PATH_LENGTH:
         raise OutsideVolume(f"failed to prepare subPath: it is longer than {MAX_PATH_LENGTH} characters")
@@ -47,7 +49,7 @@ def resolve_below(volume: Path, sub_path: str) -> tuple[Path, tuple[str, ...]]:
     return base, target.relative_to(base).parts
 
 
-def open_below(base: Path, parts: tuple[str, ...], group: int | None, *, create: bool = True) -> int:
+def open_below(base: Path, parts: tuple[str, ...], *, create: bool = True) -> int:
     """
     Open the path with O_PATH. A symlink in any component means that the volume changed, and is rejected.
 
@@ -57,7 +59,7 @@ def open_below(base: Path, parts: tuple[str, ...], group: int | None, *, create:
     mode = stat.S_IMODE(os.fstat(here).st_mode)
     for part in parts:
         try:
-            existing = _step(here, part, group, mode) if create else os.open(part, FLAGS, dir_fd=here)
+            existing = _step(here, part, mode) if create else os.open(part, FLAGS, dir_fd=here)
         finally:
             os.close(here)
         if stat.S_ISLNK(os.fstat(existing).st_mode):
@@ -67,16 +69,14 @@ def open_below(base: Path, parts: tuple[str, ...], group: int | None, *, create:
     return here
 
 
-def _step(here: int, part: str, group: int | None, mode: int) -> int:
+def _step(here: int, part: str, mode: int) -> int:
     try:
         return os.open(part, FLAGS, dir_fd=here)
     except FileNotFoundError:
         os.mkdir(part, 0o750, dir_fd=here)
-    # Set ownership and mode through a descriptor, because the name may already refer to another file.
+    # Set the mode through a descriptor, because the name may already refer to another file.
     made = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC, dir_fd=here)
     try:
-        if group is not None:
-            os.fchown(made, -1, group)
         os.fchmod(made, mode)
     finally:
         os.close(made)

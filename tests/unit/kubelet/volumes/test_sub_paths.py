@@ -16,7 +16,7 @@ def test_links_inside_the_volume_are_followed(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("sub_path", ["/etc", "..", "a/../../x"])
 def test_absolute_and_upward_paths_are_refused(tmp_path: Path, sub_path: str) -> None:
-    with pytest.raises(OutsideVolume, match="relative and without"):
+    with pytest.raises(OutsideVolume, match=r"must not (be an absolute path|contain)"):
         resolve_below(tmp_path, sub_path)
 
 
@@ -36,7 +36,7 @@ def test_a_directory_that_becomes_a_link_after_the_check_is_not_opened(tmp_path:
     (volume / swapped).rename(volume / "aside")
     (volume / swapped).symlink_to(outside)
     with pytest.raises(OutsideVolume, match="became a link"):
-        open_below(base, parts, None)
+        open_below(base, parts)
 
 
 def test_nothing_is_created_through_a_symlink(tmp_path: Path) -> None:
@@ -46,14 +46,14 @@ def test_nothing_is_created_through_a_symlink(tmp_path: Path) -> None:
     base, parts = resolve_below(volume, "new/dir")
     (volume / "new").symlink_to(outside)
     with pytest.raises(OutsideVolume):
-        open_below(base, parts, None)
+        open_below(base, parts)
     assert not list(outside.iterdir())
 
 
 @pytest.mark.parametrize("mode", [0o700, 0o755, 0o777, 0o2770])
 def test_missing_directories_get_the_mode_of_the_volume(tmp_path: Path, mode: int) -> None:
     tmp_path.chmod(mode)
-    descriptor = open_below(tmp_path, ("x", "y"), None)
+    descriptor = open_below(tmp_path, ("x", "y"))
     try:
         assert os.fstat(descriptor).st_ino == (tmp_path / "x" / "y").stat().st_ino
         assert [(tmp_path / name).stat().st_mode & 0o7777 for name in ("x", "x/y")] == [mode, mode]

@@ -50,4 +50,4 @@ def test_unusable_medium_does_not_fall_back_to_the_disk(tmp_path, medium, why):
 def test_sub_path_expression_needs_its_variables(tmp_path):
     container = {"name": "c", "volumeMounts": [{"name": "v", "mountPath": "/v", "subPathExpr": "$(A)/$(B)/$$(C)"}]}
     with pytest.raises(VolumeError, match=r"missing value for A, B$"):
-        container_mounts(container, {"v": Volume(Path(tmp_path))}, {"B": ""}, None, tmp_path)
+        container_mounts(container, {"v": Volume(Path(tmp_path))}, {"B": ""}, tmp_path)
