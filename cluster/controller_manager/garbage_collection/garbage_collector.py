@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import dataclasses
 import logging
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from cluster.api.resources import Resource
@@ -29,7 +29,7 @@ from cluster.controller_manager.garbage_collection.owner_graph import (
     OwnerRef,
     owners_of,
 )
-from cluster.machinery.memo import KIB, Memo
+from cluster.machinery.memo import KIB, MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 
@@ -76,6 +76,8 @@ class GarbageCollector:
         self._shared = context.informers
         self._watched: dict[tuple[str, str, str], tuple[Informer, asyncio.Task[None] | None]] = {}
         self._kinds: dict[tuple[str, str], Resource] = {}
+        self._former_kinds: Memo[tuple[str, str], Resource] = Memo("former_owner_kinds", 4 * MIB)
+        """Kinds that are no longer served. The dependents of their last objects may still have to be collected."""
         self._absent: Memo[tuple[OwnerRef, str], None] = Memo("absent_owners", 512 * KIB)
         """Dangling owner references, each with its namespace ("" for cluster-scoped owners)."""
         self._events = context.events("garbage-collector-controller")
@@ -136,7 +138,7 @@ class GarbageCollector:
             for r in found
             if {"list", "watch", "delete"} <= r.verbs and r.qualified not in IGNORED
         }
-        self._kinds |= {(r.api_version, r.kind): r for r in wanted.values()}
+        self._update_kinds(wanted.values(), groups, missing)
         new = wanted.keys() - self._watched.keys()
         if new:
             for uid in self._kept:
@@ -162,6 +164,14 @@ class GarbageCollector:
                 informer,
                 tasks.create_task(self._follow(informer), name=f"gc {wanted[key].qualified}"),
             )
+
+    def _update_kinds(self, served: Iterable[Resource], groups: Collection[str], missing: Collection[str]) -> None:
+        current = {(resource.api_version, resource.kind): resource for resource in served}
+        for key, resource in list(self._kinds.items()):
+            was_discovered = not groups or resource.group in groups
+            if was_discovered and key not in current and f"{resource.group}/{resource.version}" not in missing:
+                self._former_kinds.put(key, self._kinds.pop(key))
+        self._kinds |= current
 
     async def _follow(self, informer: Informer) -> None:
         """Run an informer. The first lists take turns, so that they leave connections for the collector's requests."""
@@ -310,12 +320,12 @@ class GarbageCollector:
         self._events.record(about, "Warning", "OwnerRefInvalidNamespace", message)
 
     async def _find_owner_resource(self, owner: OwnerRef) -> Resource | None:
-        """Find the owner's resource when the reference uses a non-preferred version."""
+        """Find the owner's resource when the reference uses a non-preferred version or a kind that was removed."""
         group = owner.api_version.rpartition("/")[0]
         for (api_version, kind), resource in self._kinds.items():
             if kind == owner.kind and api_version.rpartition("/")[0] == group:
                 return resource
-        return None
+        return self._former_kinds.get((owner.api_version, owner.kind))
 
     async def _latest(self, node: Node) -> Object | None:
         try:

@@ -12,7 +12,7 @@ from cluster.machinery import memo
 ROOT = Path(__file__).parents[3]
 _PACKAGES = ("cluster", "federation")
 _TABLES = {"dict", "set", "defaultdict", "OrderedDict", "Counter"}
-_ADDING = {"setdefault", "add"}
+_ADDING = {"setdefault", "add", "update"}
 _REMOVING = {"pop", "discard", "remove", "difference_update", "intersection_update"}
 
 
@@ -131,5 +131,7 @@ def _uses(node: ast.AST) -> Iterator[tuple[ast.AST, str]]:
             yield table, "look up"
         case ast.Assign(targets=[table], value=ast.DictComp() | ast.SetComp() | ast.Name()):
             yield table, "remove"  # it is rebuilt from what still exists
+        case ast.AugAssign(target=table, op=ast.BitOr()):
+            yield table, "add"
         case ast.AugAssign(target=table, op=ast.Sub() | ast.BitAnd()):
             yield table, "remove"

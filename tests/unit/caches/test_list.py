@@ -20,12 +20,12 @@ BOUNDED_OTHERWISE = {
         SchemaTypes._named PodReferences.by_resource Ports._tried Tally.awaiting Budgets.used Rules.elements
         ProbeCounts.results PodProbes._started PodProbes.counts PodView._sandboxes Replacements._old _Builder._anchors
         Search._left Cacher._applied_keys MergedWatch._named Pods.by_node Shortages._counts Shipper._lost
-        PolicyRules._new PullRecords._recently_used Generation._written
+        PolicyRules._new PullRecords._recently_used Generation._written _Page.samples
     """,
     "it describes objects that exist, and is rebuilt with them": """
         Discovery._documents OpenApi._documents IngressController._targets HaproxyManager._endpoints NodeApi._images
         NodeApi._pods EquivalenceClass._refused Route53Provider._sets DynamicAnswer._compiled DynamicAnswer._groups
-        Sharer._last_by_owner
+        Sharer._last_by_owner CustomResource._keywords
     """,
     "the keys come from the Nodes' labels or the address pools": """
         ClusterState._domains NodeLifecycleController._may_execute_at Balancer._disputed

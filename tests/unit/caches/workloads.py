@@ -112,7 +112,7 @@ class Clock:
 WORKLOADS: dict[tuple[str, ...], Callable[[pytest.MonkeyPatch], Workload]] = {}
 STATEFUL = {
     "absent_owners", "address_holder_heartbeats", "event_buckets", "event_rate_buckets", "exited_worker_metrics",
-    "finished_deletions", "metric_series", "stale_token_warnings", "webhook_metrics",
+    "finished_deletions", "former_owner_kinds", "metric_series", "stale_token_warnings", "webhook_metrics",
 }  # fmt: skip
 """Workloads whose results depend on their table, because it counts or records what has happened."""
 
@@ -546,9 +546,31 @@ def _device_selectors(_):
     )
 
 
+def _garbage_collector() -> GarbageCollector:
+    return GarbageCollector(SimpleNamespace(client=None, informers=None, events=lambda _: None))
+
+
+@fills("former_owner_kinds")
+def _former_owner_kinds(_):
+    collector, served = _garbage_collector(), []
+
+    async def use(name):
+        resource = await collector._find_owner_resource(OwnerRef(f"{name}/v1", "Ship", name, name))
+        collector._update_kinds([*served, Resource(name, "v1", "ships", "Ship", True)], (), ())
+        collector._update_kinds(served, (), ())
+        assert len(collector._kinds) == len(served)
+        return resource
+
+    def serve_another_version():
+        served.extend(Resource(name, "v2", "ships", "Ship", True) for name in NAMES)
+        collector._update_kinds(served, (), ())
+
+    return Workload(use, serve_another_version)
+
+
 @fills("absent_owners")
 def _absent_owners(_):
-    collector = GarbageCollector(SimpleNamespace(client=None, informers=None, events=lambda _: None))
+    collector = _garbage_collector()
 
     def use(name):
         owner = OwnerRef("v1", "Pod", name, name)
