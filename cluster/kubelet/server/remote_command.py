@@ -34,6 +34,8 @@ PORT_FORWARD_TUNNEL = "SPDY/3.1+portforward.k8s.io"
 PORT_FORWARD = "portforward.k8s.io"
 STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 HALF_CLOSE_PROTOCOL = "v5.channel.k8s.io"
+INPUT_SECONDS = 30.0
+"""How long a command may take to read the input of a client that has disconnected."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +60,8 @@ async def bridge_websocket(request: web.BaseRequest, url: str, options: StreamOp
         streams = {
             channel: await runtime.open({"streamtype": kind}) for channel, kind, is_wanted in wanted if is_wanted
         }
-        socket = web.WebSocketResponse(protocols=PROTOCOLS, max_msg_size=0, compress=False)
+        # The client's close frame gets its reply only once the command has its input.
+        socket = web.WebSocketResponse(protocols=PROTOCOLS, max_msg_size=0, compress=False, autoclose=False)
         await socket.prepare(request)
         # An empty message on the first writable channel tells the client that it is connected.
         await send_on(socket, STDOUT if options.stdout else STDERR if STDERR in streams else ERROR, b"")
@@ -66,6 +69,9 @@ async def bridge_websocket(request: web.BaseRequest, url: str, options: StreamOp
         receiving = asyncio.create_task(_to_client(socket, runtime, streams))
         try:
             await asyncio.wait({sending, receiving}, return_when=asyncio.FIRST_COMPLETED)
+            if not (receiving.done() or options.tty or sending.exception()) and sending.result():
+                # Before v5, a client can end its input only by disconnecting. The runtime would drop what is unread.
+                await asyncio.wait({receiving}, timeout=INPUT_SECONDS)
         finally:
             for task in (sending, receiving):
                 task.cancel()
@@ -77,17 +83,22 @@ async def bridge_websocket(request: web.BaseRequest, url: str, options: StreamOp
         await runtime.close()
 
 
-async def _to_runtime(socket: web.WebSocketResponse, runtime: SpdyClient, streams: dict[int, int]) -> None:
-    """Forward client messages until the client disconnects. A half-close does not end the session."""
+async def _to_runtime(socket: web.WebSocketResponse, runtime: SpdyClient, streams: dict[int, int]) -> bool:
+    """Forward client messages until the client disconnects, which ends its input. Return whether there was any."""
+    unclosed, has_input = dict(streams), False
     async for message in socket:
         if message.type not in (aiohttp.WSMsgType.BINARY, aiohttp.WSMsgType.TEXT) or not message.data:
             continue
         channel, payload = received(socket, message.data)
         if channel == CLOSE and payload and socket.ws_protocol == HALF_CLOSE_PROTOCOL:
-            if payload[0] in streams:
-                await runtime.send(streams[payload[0]], b"", last=True)
-        elif channel in (STDIN, RESIZE) and channel in streams and payload:
+            if payload[0] in unclosed:
+                await runtime.send(unclosed.pop(payload[0]), b"", last=True)
+        elif channel in (STDIN, RESIZE) and channel in unclosed and payload:
+            has_input = has_input or channel == STDIN
             await runtime.send(streams[channel], payload)
+    if has_input and STDIN in unclosed:
+        await runtime.send(streams[STDIN], b"", last=True)
+    return has_input
 
 
 async def _to_client(socket: web.WebSocketResponse, runtime: SpdyClient, streams: dict[int, int]) -> None:
@@ -101,7 +112,8 @@ async def _to_client(socket: web.WebSocketResponse, runtime: SpdyClient, streams
             if frame.last:
                 break
         elif channel in (STDOUT, STDERR) and frame.payload:
-            await send_on(socket, channel, frame.payload)
+            with contextlib.suppress(ConnectionError):  # the command may still be reading the client's input
+                await send_on(socket, channel, frame.payload)
     verdict = verdict or b'{"metadata":{},"status":"Success"}'
     if not (socket.ws_protocol or "").startswith("v"):
         verdict = failure_text(verdict)

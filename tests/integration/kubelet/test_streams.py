@@ -7,6 +7,7 @@ import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlencode
 
 import aiohttp
 import pytest
@@ -77,6 +78,22 @@ async def test_terminal_resize_reaches_shell(node: NodeUnderTest) -> None:
         await shell.until("is-a-42")
         await shell.type("exit 0\n")
         assert await shell.end() == "Success"
+
+
+async def test_command_gets_all_input_of_a_client_that_disconnects(node: NodeUnderTest) -> None:
+    """Ansible's k8s_cp sends an archive to tar and disconnects without waiting for it."""
+    await node.create("copy", "containers: [{name: main, command: [sleep, '1000']}]")
+    await node.until("copy", is_running)
+
+    def shell(script: str) -> Any:
+        query = urlencode([("command", word) for word in ("sh", "-c", script)])
+        return terminal(node, f"exec/{node.namespace}/copy/main", f"{query}&input=1&output=1")
+
+    async with shell("echo reading; wc -c >/dev/shm/count; echo ended >>/dev/shm/count") as writer:
+        await writer.type("x" * 500_000)
+    async with shell("until grep -qs ended /dev/shm/count; do sleep 0.1; done; cat /dev/shm/count") as reader:
+        await reader.until("ended")
+    assert reader.shown == "500000\nended\n"
 
 
 async def test_attach_joins_the_first_process(node: NodeUnderTest) -> None:
