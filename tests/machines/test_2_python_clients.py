@@ -1,5 +1,7 @@
-"""Python clients exec into a running Pod, each with its own WebSocket implementation."""
+"""Python clients use a running Pod, each with its own WebSocket implementation and its own spelling of options."""
 
+import json
+import pathlib
 import uuid
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
@@ -12,11 +14,17 @@ from kubernetes import client, config
 from kubernetes.stream import stream
 from lightkube.resources.core_v1 import Pod
 
+from tests.long_runs import long_run
 from tests.machines.conftest import WEB, Operator
+from tests.packages import call, installed
 
 # kr8s warns of servers newer than those it was tested with.
 pytestmark = pytest.mark.filterwarnings("ignore:Kubernetes version .* is not supported:UserWarning")
 ECHO = ["sh", "-c", "read line; echo heard $line; echo aside >&2; exit 7"]
+CLIENTS = pathlib.Path(__file__).with_name("clients")
+USUAL_MAJOR = 35
+"""This version of the official client capitalizes the booleans in a query."""
+MAJORS = [major if major == USUAL_MAJOR else pytest.param(major, marks=long_run) for major in range(28, 38)]
 
 
 @pytest.fixture(scope="module")
@@ -50,6 +58,44 @@ def test_the_official_client_runs_programs(cluster: Operator, place: str) -> Non
 
         assert (session.read_stdout(), session.read_stderr()) == ("heard you\n", "aside\n")
         assert session.returncode == 7
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("major", MAJORS)
+def test_each_version_of_the_official_client(cluster: Operator, place: str, tmp_path: pathlib.Path, major: int) -> None:
+    python = installed(tmp_path / "environment", f"kubernetes=={major}.*") / "python"
+
+    output = call(python, "-I", CLIENTS / "official_client.py", cluster.kubeconfig, place, WEB, cwd=tmp_path)
+
+    assert json.loads(output) == {
+        "major": major,
+        "first event": "ADDED",
+        "lists": [[f"client-{major}"]] * 3,
+        "logs": ["started", "started"],
+        "execute": ["heard exec\n", "aside\n", 7],
+        "attach": "heard attach",
+        "forward": "200",
+        "patch": {"merged": "yes", "added": "yes"},
+        "apply": ["first", "conflict", "second", "ADDED", "Success"],
+    }
+
+
+@long_run
+@pytest.mark.timeout(1200)
+def test_ansibles_kubernetes_modules(cluster: Operator, place: str, tmp_path: pathlib.Path) -> None:
+    programs = installed(tmp_path / "environment", "ansible", f"kubernetes=={USUAL_MAJOR}.*")
+    variables = {
+        "ansible_python_interpreter": str(programs / "python"),
+        "kubeconfig": str(cluster.kubeconfig),
+        "space": place,
+        "image": WEB,
+        "folder": str(tmp_path),
+    }
+    playbook = CLIENTS / "kubernetes_core.yaml"
+
+    output = call(programs / "ansible-playbook", playbook, "-e", json.dumps(variables), cwd=tmp_path, timeout=900)
+
+    assert "All assertions passed" in output
 
 
 def test_lightkube_runs_programs(cluster: Operator, place: str) -> None:
