@@ -32,6 +32,8 @@ BURST = 25
 REFILL = 1 / 300
 """Refill rate of the burst allowance, in Events per second."""
 QUEUE_LENGTH = 1000
+EVENT_TTL = 3600.0
+"""Seconds after which the API server deletes an Event by default, so that its count starts again."""
 MAX_MESSAGE_LENGTH = 16 * KIB
 """In characters. It leaves room for the 10 KiB of output that the Event of a probe may have."""
 
@@ -84,9 +86,9 @@ class Correlator:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._buckets: Memo[tuple[str, ...], _TokenBucket] = Memo("event_buckets", 4 * MIB, expires=False)
-        self._similar: Memo[tuple[str, ...], _Similar] = Memo("similar_events", 4 * MIB, expires=False)
-        self._sent: Memo[tuple[str, ...], _Sent] = Memo("sent_events", 4 * MIB, expires=False)
+        self._buckets: Memo[tuple[str, ...], _TokenBucket] = Memo("event_buckets", 4 * MIB, period=BURST / REFILL)
+        self._similar: Memo[tuple[str, ...], _Similar] = Memo("similar_events", 4 * MIB, period=AGGREGATE_INTERVAL)
+        self._sent: Memo[tuple[str, ...], _Sent] = Memo("sent_events", 4 * MIB, period=EVENT_TTL)
 
     def correlate(self, event: Object) -> tuple[Object, _Sent] | None:
         """Return the Event to send and its send record, or None if the object is rate-limited."""

@@ -42,11 +42,19 @@ class Memo(Generic[_Key, _Result]):
     """Results by key, within `capacity` bytes. The oldest entries are evicted first. Threads may share it."""
 
     __slots__ = (
-        "__weakref__", "_lock", "_period_ends", "_results", "_sizes", "_state", "capacity", "entry_limit", "get",
-        "name", "size",
+        "__weakref__", "_lock", "_period", "_period_ends", "_results", "_sizes", "_state", "capacity", "entry_limit",
+        "get", "name", "size",
     )  # fmt: skip
 
-    def __init__(self, name: str, capacity: int, *, entry_limit: int | None = None, expires: bool = True) -> None:
+    def __init__(
+        self,
+        name: str,
+        capacity: int,
+        *,
+        entry_limit: int | None = None,
+        expires: bool = True,
+        period: float = EXPIRY_SECONDS,
+    ) -> None:
         """
         Create an empty memo.
 
@@ -54,6 +62,7 @@ class Memo(Generic[_Key, _Result]):
             name: Its row in docs/caches.md, and its label in the metrics.
             entry_limit: The size in bytes of the largest entry to keep. The default is a sixteenth of the capacity.
             expires: False if entries cannot be computed again, or if that is costly for all of them together.
+            period: The seconds for which an entry that expires is kept at least.
         """
         self.name = name
         self.capacity = capacity
@@ -63,6 +72,7 @@ class Memo(Generic[_Key, _Result]):
         self._results: dict[_Key, _Result] = {}
         self._sizes: dict[_Key, int] = {}
         """In the order of eviction. `_PERIOD_START` precedes the entries of the current period."""
+        self._period = period
         self._period_ends = 0.0 if expires else math.inf
         self._state: object = None
         self._lock = threading.Lock()
@@ -100,7 +110,7 @@ class Memo(Generic[_Key, _Result]):
         kept: Any = trimmed(key) if isinstance(key, bytes) else key
         with self._lock:
             if (now := time.monotonic()) >= self._period_ends:
-                self._period_ends = now + EXPIRY_SECONDS
+                self._period_ends = now + self._period
                 self._expire()
             if replaced := self._sizes.pop(kept, 0):
                 del self._results[kept]

@@ -31,17 +31,19 @@ def test_the_oldest_entries_are_evicted():
     assert [number for _, number in memo.entries()] == list(range(1000 - len(memo), 1000))
 
 
-@pytest.mark.parametrize(("expires", "kept"), [(True, ["used", 3, 4]), (False, [0, 1, 2, 3, "used", 4])])
-def test_old_entries_expire_while_new_ones_arrive(monkeypatch, expires, kept):
-    memo = Memo("test", 20 * KIB, expires=expires)
+@pytest.mark.parametrize(
+    ("options", "kept"), [({}, [3, 4]), ({"period": 2 * EXPIRY_SECONDS}, [2, 3, 4]), ({"expires": False}, range(5))]
+)
+def test_old_entries_expire_while_new_ones_arrive(monkeypatch, options, kept):
+    memo = Memo("test", 20 * KIB, **options)
     for period in range(5):
         monkeypatch.setattr(memo_module, "time", SimpleNamespace(monotonic=lambda now=period * EXPIRY_SECONDS: now))
         memo.put(period, 1)
         if period == 0:
             memo.put("used", 1)
         assert memo.use("used") == 1
-    assert {key for key, _ in memo.entries()} == set(kept)
-    for key in kept:
+    assert {key for key, _ in memo.entries()} == {"used", *kept}
+    for key in ("used", *kept):
         memo.pop(key)
     assert memo.size == 0
 
