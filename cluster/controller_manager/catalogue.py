@@ -13,6 +13,7 @@ from cluster.controller_manager.cloud.load_balancers import CloudLoadBalancerCon
 from cluster.controller_manager.cloud.node_lifecycle import CloudNodeLifecycleController
 from cluster.controller_manager.context import Context, ManagerSettings
 from cluster.controller_manager.devices.resource_claim import ResourceClaimController
+from cluster.controller_manager.devices.taint_eviction import DeviceTaintEvictionController
 from cluster.controller_manager.endpoints.endpoint_slice import EndpointSliceController
 from cluster.controller_manager.endpoints.endpoint_slice_mirroring import EndpointSliceMirroringController
 from cluster.controller_manager.endpoints.endpoints import EndpointsController
@@ -98,6 +99,7 @@ CONTROLLERS: Mapping[str, ControllerFactory] = {
     "persistentvolume-protection-controller": VolumeProtectionController,
     "volumeattributesclass-protection-controller": AttributesClassProtectionController,
     "resourceclaim-controller": ResourceClaimController,
+    "device-taint-eviction-controller": DeviceTaintEvictionController,
     "clusterrole-aggregation-controller": ClusterRoleAggregationController,
     "service-cidr-controller": ServiceCidrController,
     "service-lb-controller": LoadBalancerController,

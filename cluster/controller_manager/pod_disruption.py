@@ -4,12 +4,14 @@ Set the DisruptionTarget condition on a Pod before deleting it, so that a Job's 
 Source: kube-controller-manager, pkg/controller/{tainteviction,podgc}; pkg/api/v1/pod.
 """
 
+import contextlib
 import datetime
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.pods import is_terminal
 from cluster.machinery.objects import Object, key_of
+from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import format_time
 
 TARGET = "DisruptionTarget"
@@ -35,6 +37,15 @@ async def patch_pod_status(client: ApiClient, pod: Object, status: Object) -> Ob
     return await client.patch(
         resources.PODS, name, patch, namespace=namespace, patch_type="strategic", subresource="status"
     )
+
+
+async def delete_as_disrupted(client: ApiClient, pod: Object, reason: str, message: str) -> None:
+    """Set the DisruptionTarget condition and delete the Pod gracefully, unless it is gone. Raises ApiError."""
+    namespace, name = key_of(pod)
+    options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
+    with contextlib.suppress(NotFound, Conflict):
+        await patch_pod_status(client, pod, {"conditions": [pod_condition(pod, TARGET, "True", reason, message)]})
+        await client.delete(resources.PODS, name, namespace=namespace, options=options)
 
 
 async def force_delete(client: ApiClient, pod: Object, reason: str = "", message: str = "") -> None:

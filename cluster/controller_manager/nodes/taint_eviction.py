@@ -10,10 +10,9 @@ from collections.abc import Sequence
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context
-from cluster.controller_manager.pod_disruption import TARGET, patch_pod_status, pod_condition
+from cluster.controller_manager.pod_disruption import delete_as_disrupted
 from cluster.controller_manager.pods import LONGEST_SECONDS, condition
 from cluster.machinery.objects import Key, Object
-from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import parse_time
 from cluster.machinery.tolerations import tolerates
 
@@ -110,12 +109,6 @@ class TaintEvictionController:
             self._since[uid], self._until[uid] = since, until
             return Requeue((until - now).total_seconds())
         self._events.record(pod, "Normal", "TaintManagerEviction", f"Marking for deletion Pod {key}")
-        try:
-            why = "Taint manager: deleting due to NoExecute taint"
-            disruption = pod_condition(pod, TARGET, "True", "DeletionByTaintManager", why)
-            await patch_pod_status(self._client, pod, {"conditions": [disruption]})
-            options = {"preconditions": {"uid": uid}}
-            await self._client.delete(resources.PODS, key.name, namespace=key.namespace, options=options)
-        except (NotFound, Conflict):
-            return None
+        why = "Taint manager: deleting due to NoExecute taint"
+        await delete_as_disrupted(self._client, pod, "DeletionByTaintManager", why)
         return None
