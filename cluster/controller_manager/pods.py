@@ -13,6 +13,7 @@ from cluster.machinery.timestamps import parse_time
 
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 
+LONGEST_NAME = 253
 LONGEST_SECONDS = 2**31
 """A cap for the 64-bit durations in a Pod, which would overflow a datetime."""
 
@@ -107,18 +108,11 @@ def in_order_of_deletion(
     pods = list(pods)
     on_node = Counter(p["spec"].get("nodeName") or "" for p in (pods if neighbours is None else neighbours))
     moment = (now or datetime.datetime.now(datetime.UTC)).timestamp()
-    phases = {"Pending": 0, "Unknown": 1, "Running": 2}
 
     def rank(pod: Object) -> tuple[object, ...]:
-        node = pod["spec"].get("nodeName") or ""
         cost = (pod["metadata"].get("annotations") or {}).get(DELETION_COST, "0")
-        return (
-            bool(node),
-            phases.get(phase(pod), 2),
-            is_ready(pod),
-            int(cost) if cost.lstrip("-").isdigit() else 0,
-            -on_node[node],
-        )
+        cost_rank = int(cost) if cost.lstrip("-").isdigit() else 0
+        return (*_stage(pod), cost_rank, -on_node[pod["spec"].get("nodeName") or ""])
 
     def compare(one: _Ranked, other: _Ranked) -> int:
         if one.rank != other.rank:
@@ -133,6 +127,26 @@ def in_order_of_deletion(
 
     ranked = [_Ranked(pod, rank(pod), _ready_at(pod), _most_restarts(pod), _created(pod)) for pod in pods]
     return [entry.pod for entry in sorted(ranked, key=functools.cmp_to_key(compare))]
+
+
+def by_least_progress(pods: Iterable[Object]) -> list[Object]:
+    """
+    Sort Pods in the order in which a Job deletes them, so that the least work is lost.
+
+    Unlike `in_order_of_deletion`, this ignores the deletion cost and the Nodes, and compares times exactly.
+    """
+
+    def progress(pod: Object) -> tuple[object, ...]:
+        ready_for = -(_ready_at(pod) or math.inf)
+        restarts = [-count for count in _most_restarts(pod)]
+        return (*_stage(pod), ready_for, restarts, -_created(pod))
+
+    return sorted(pods, key=progress)
+
+
+def _stage(pod: Object) -> tuple[bool, int, bool]:
+    """Return whether the Pod is scheduled, how far its phase has advanced, and whether it is ready."""
+    return bool(pod["spec"].get("nodeName")), {"Pending": 0, "Unknown": 1}.get(phase(pod), 2), is_ready(pod)
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,7 +192,7 @@ def pod_from_template(template: Object, owner: Object, reference: Object, prefix
         "kind": "Pod",
         "metadata": {
             "namespace": owner["metadata"]["namespace"],
-            "generateName": prefix or f"{name}-",
+            "generateName": prefix or f"{name}-"[:LONGEST_NAME],
             "labels": dict(metadata.get("labels") or {}),
             "annotations": dict(metadata.get("annotations") or {}),
             "ownerReferences": [reference],

@@ -12,6 +12,7 @@ from cluster.api.resources import Resource
 from cluster.controller_manager.autoscaling import replicas
 from cluster.controller_manager.autoscaling.replicas import MetricError, Proposal, Startup, Tolerance
 from cluster.controller_manager.autoscaling.sources import MetricSources
+from cluster.controller_manager.selector_text import format_selector
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, canonical
@@ -150,7 +151,7 @@ async def _object(
         raise FailedMetric("FailedGetObjectMetric", str(error), text) from error
     shown = f"{described['kind']} metric {name}"
     if "averageValue" in current:
-        shown = f"external metric {name}({_format_selector(source['metric'].get('selector'))})"  # upstream's wording
+        shown = f"external metric {name}({format_selector(source['metric'].get('selector'))})"  # upstream's wording
     status = {"describedObject": described, "metric": source["metric"], "current": current}
     return MetricResult(found.replicas, shown, {"type": "Object", "object": status})
 
@@ -159,7 +160,7 @@ async def _external(
     metric: Object, target: Target, settings: Settings, sources: MetricSources, _: FindKind, __: dt.datetime
 ) -> MetricResult:
     source = metric["external"]
-    name, selector = source["metric"]["name"], _format_selector(source["metric"].get("selector"))
+    name, selector = source["metric"]["name"], format_selector(source["metric"].get("selector"))
     try:
         try:
             usage = await sources.external(source["metric"], target.namespace)
@@ -197,19 +198,3 @@ def _amount(milli: int, *, binary: bool = False) -> str:
         units = milli // 1000
         return canonical(f"{units // 1024}Ki") if units % 1024 == 0 else str(units)
     return canonical(f"{milli}m")
-
-
-def _format_selector(selector: Object | None) -> str:
-    """Format a LabelSelector as upstream's messages do."""
-    if selector is None:
-        return "nil"
-    labels = "".join(f"{key}: {value}," for key, value in sorted((selector.get("matchLabels") or {}).items()))
-    expressions = "".join(
-        f"LabelSelectorRequirement{{Key:{one['key']},Operator:{one['operator']},"
-        f"Values:[{' '.join(one.get('values') or ())}],}},"
-        for one in selector.get("matchExpressions") or ()
-    )
-    return (
-        f"&LabelSelector{{MatchLabels:map[string]string{{{labels}}},"
-        f"MatchExpressions:[]LabelSelectorRequirement{{{expressions}}},}}"
-    )

@@ -7,7 +7,7 @@ Source: kube-controller-manager, pkg/controller/endpointslice; k8s.io/endpointsl
 
 import datetime
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from types import MappingProxyType
 
 from cluster.api import resources
@@ -32,6 +32,7 @@ from cluster.controller_manager.endpoints.topology_hints import (
     is_automatic,
     shares_of,
 )
+from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import is_ready
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
@@ -267,11 +268,10 @@ class EndpointSliceController:
         if service is None:
             for family in ("IPv4", "IPv6"):
                 self._hint_messages.pop((key, family), None)
-        if service is None or service["metadata"].get("deletionTimestamp") or not is_managed(service):
-            if service is not None and not service["metadata"].get("deletionTimestamp"):
-                return None
             for obj in existing:
                 await self._delete(key, obj)
+            return None
+        if not is_managed(service):
             return None
         families = families_of(service)
         pods = selected_pods(service, self._pods.list(key.namespace))
@@ -282,7 +282,9 @@ class EndpointSliceController:
             own = [s for s in existing if s.get("addressType") == family]
             backends = backends_of(service, pods, family, zones)
             hints = self._zone_hints(service, backends, own, family, shares)
-            await self._apply(key, plan_slices(service, backends, own, family, hints))
+            plan = plan_slices(service, backends, own, family, hints)
+            # A Service serves until its finalizers are removed, but a foreground deletion must be able to finish.
+            await self._apply(key, replace(plan, create=()) if is_being_deleted(service) else plan)
         for obj in existing:
             if obj.get("addressType") not in families:
                 await self._delete(key, obj)

@@ -13,6 +13,7 @@ from cluster.client.controller import Controller, Requeue, is_being_emptied
 from cluster.client.written_versions import WrittenVersions
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.endpoints.endpoint_slice import MANAGED_BY, SERVICE_NAME, TRIGGER_TIME, service_of_slice
+from cluster.controller_manager.endpoints.service_endpoints import repacked
 from cluster.controller_manager.ownership import is_being_deleted, owner_reference
 from cluster.controller_manager.workloads.template_hash import without_empty
 from cluster.machinery.objects import Key, Object, copy_object, key_of
@@ -41,36 +42,6 @@ def _family(address: Object) -> str | None:
 def _endpoint(address: Object, *, ready: bool) -> Object:
     found: Object = {"addresses": [str(ipaddress.ip_address(address["ip"]))], "conditions": {"ready": ready}}
     return found | {name: address[name] for name in ("hostname", "nodeName", "targetRef") if address.get(name)}
-
-
-def repacked(subsets: Sequence[Object]) -> list[Object]:
-    """
-    Merge subsets so that all ports of an address are together; users often write one subset per port.
-
-    An address that is not ready in any subset counts as not ready.
-    """
-    places: dict[tuple[str, str], Object] = {}
-    by_port: dict[str, tuple[list[Object], dict[tuple[str, str], bool]]] = {}
-    for subset in subsets:
-        for port in subset.get("ports") or (None,):
-            offered = by_port.setdefault(repr(port), ([port] if port else [], {}))[1]
-            for field, is_ready in (("addresses", True), ("notReadyAddresses", False)):
-                for address in subset.get(field) or ():
-                    location = address.get("ip") or "", (address.get("targetRef") or {}).get("uid") or ""
-                    places.setdefault(location, address)
-                    offered[location] = offered.get(location, True) and is_ready
-    found: dict[frozenset[tuple[tuple[str, str], bool]], Object] = {}
-    for ports, offered in by_port.values():
-        subset = found.setdefault(
-            frozenset(offered.items()),
-            {
-                "addresses": [places[location] for location, is_ready in offered.items() if is_ready],
-                "notReadyAddresses": [places[location] for location, is_ready in offered.items() if not is_ready],
-                "ports": [],
-            },
-        )
-        subset["ports"] += ports
-    return list(found.values())
 
 
 def _ports(subset: Object) -> list[Object]:

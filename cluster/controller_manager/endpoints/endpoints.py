@@ -14,9 +14,11 @@ from cluster.controller_manager.endpoints.endpoint_slice import HEADLESS, TRIGGE
 from cluster.controller_manager.endpoints.service_endpoints import (
     Backend,
     backends_of,
+    by_ports,
     families_of,
     is_headless,
     is_managed,
+    repacked,
     selected_pods,
 )
 from cluster.controller_manager.workloads.template_hash import without_empty
@@ -43,29 +45,22 @@ def _address(backend: Backend) -> Object:
 def plan_subsets(backends: Sequence[Backend]) -> list[Object]:
     """Return canonical subsets: grouped by ports, sorted, and limited to 1000 addresses."""
     counted = [b for b in backends if b.ready or not b.terminating]
-    ports_of: dict[tuple[str, str], list[Object]] = {}
-    backend_of: dict[tuple[str, str], Backend] = {}
-    for backend in sorted(counted, key=lambda b: not b.ready)[:MAX_ADDRESSES]:
-        key = (backend.address, backend.uid)
-        backend_of[key] = backend
-        ports_of[key] = [port.as_object() for port in backend.ports]
-    groups: dict[str, tuple[list[Object], list[Backend]]] = {}
-    for key, ports in ports_of.items():
-        ordered = sorted(ports, key=lambda p: (p["name"], p["protocol"], p.get("port") or 0))
-        for port in ordered:
-            if not port["name"]:
-                del port["name"]
-        groups.setdefault(repr(ordered), (ordered, []))[1].append(backend_of[key])
-    subsets = []
-    for _, (ports, members) in sorted(groups.items()):
-        members.sort(key=lambda b: (b.address, b.uid))
-        subset: Object = {
-            "addresses": [_address(b) for b in members if b.ready],
-            "notReadyAddresses": [_address(b) for b in members if not b.ready],
-            "ports": ports,
-        }
-        subsets.append({name: value for name, value in subset.items() if value})
-    return subsets
+    kept = sorted(counted, key=lambda b: not b.ready)[:MAX_ADDRESSES]
+    subsets = repacked(
+        [
+            {
+                "addresses": [_address(b) for b in members if b.ready],
+                "notReadyAddresses": [_address(b) for b in members if not b.ready],
+                "ports": [_without_blanks(port.as_object()) for port in sorted(ports, key=lambda port: port.name)],
+            }
+            for ports, members in by_ports(sorted(kept, key=lambda b: (b.address, b.uid))).items()
+        ]
+    )
+    return [_without_blanks(subset) for subset in subsets]
+
+
+def _without_blanks(obj: Object) -> Object:
+    return {name: value for name, value in obj.items() if value}
 
 
 class EndpointsController:
@@ -85,7 +80,7 @@ class EndpointsController:
     async def reconcile(self, key: Key) -> None:
         service = self._services.get(key)
         current = self._endpoints.get(key)
-        if service is None or service["metadata"].get("deletionTimestamp"):
+        if service is None:
             if current is not None:
                 try:
                     await self._client.delete(resources.ENDPOINTS, key.name, namespace=key.namespace)
@@ -96,8 +91,10 @@ class EndpointsController:
             return
         pods = selected_pods(service, self._pods.list(key.namespace))
         backends = backends_of(service, pods, families_of(service)[0], {})
+        if service["spec"].get("ports"):  # a Pod that has none of the named ports serves nothing
+            backends = [backend for backend in backends if backend.ports]
         wanted = self._desired_endpoints(service, plan_subsets(backends), current)
-        if len(backends) > MAX_ADDRESSES:
+        if sum(backend.ready or not backend.terminating for backend in backends) > MAX_ADDRESSES:
             wanted["metadata"].setdefault("annotations", {})[OVER_CAPACITY] = "truncated"
         else:
             (wanted["metadata"].get("annotations") or {}).pop(OVER_CAPACITY, None)

@@ -12,8 +12,6 @@ from cluster.controller_manager.pods import is_ready, is_terminal
 from cluster.machinery.objects import Object, key_of
 from cluster.net.families import family_of
 
-TOLERATE_UNREADY = "service.alpha.kubernetes.io/tolerate-unready-endpoints"
-
 
 @dataclass(frozen=True, slots=True)
 class ResolvedPort:
@@ -78,11 +76,6 @@ def families_of(service: Object) -> list[str]:
     return [family_of(address).name]
 
 
-def publishes_unready(service: Object) -> bool:
-    annotations = service["metadata"].get("annotations") or {}
-    return bool(service["spec"].get("publishNotReadyAddresses")) or annotations.get(TOLERATE_UNREADY) == "true"
-
-
 def ports_at(service: Object, pod: Object) -> tuple[ResolvedPort, ...]:
     """Return the Service's ports resolved for a Pod, omitting named ports that the Pod lacks."""
     found, named = [], _named_ports(pod)
@@ -125,7 +118,7 @@ def addresses_of(pod: Object, family: str) -> list[str]:
 def backends_of(service: Object, pods: Iterable[Object], family: str, zones: dict[str, str]) -> list[Backend]:
     """Return the Service's Pods that have an address of this family, in a stable order."""
     found = []
-    unready = publishes_unready(service)
+    unready = bool(service["spec"].get("publishNotReadyAddresses"))
     for pod in pods:
         addresses = addresses_of(pod, family)
         if not addresses or is_terminal(pod):
@@ -159,3 +152,33 @@ def by_ports(backends: Sequence[Backend]) -> dict[tuple[ResolvedPort, ...], list
     for backend in backends:
         found.setdefault(backend.ports, []).append(backend)
     return found
+
+
+def repacked(subsets: Sequence[Object]) -> list[Object]:
+    """
+    Return one subset for each set of addresses, with all the ports that exactly those addresses offer.
+
+    An address that is not ready in any subset counts as not ready.
+    """
+    places: dict[tuple[str, str], Object] = {}
+    by_port: dict[str, tuple[list[Object], dict[tuple[str, str], bool]]] = {}
+    for subset in subsets:
+        for port in subset.get("ports") or (None,):
+            offered = by_port.setdefault(repr(port), ([port] if port else [], {}))[1]
+            for field, ready in (("addresses", True), ("notReadyAddresses", False)):
+                for address in subset.get(field) or ():
+                    location = address.get("ip") or "", (address.get("targetRef") or {}).get("uid") or ""
+                    places.setdefault(location, address)
+                    offered[location] = offered.get(location, True) and ready
+    found: dict[frozenset[tuple[tuple[str, str], bool]], Object] = {}
+    for ports, offered in by_port.values():
+        subset = found.setdefault(
+            frozenset(offered.items()),
+            {
+                "addresses": [places[location] for location, ready in offered.items() if ready],
+                "notReadyAddresses": [places[location] for location, ready in offered.items() if not ready],
+                "ports": [],
+            },
+        )
+        subset["ports"] += ports
+    return list(found.values())

@@ -120,7 +120,7 @@ class CronJobController:
 
     async def reconcile(self, key: Key) -> Requeue | None:
         cron_job = self._cron_jobs.get(key)
-        if cron_job is None or is_being_deleted(cron_job):
+        if cron_job is None:
             return None
         if not self._written.seen(cron_job["metadata"]["uid"]):
             return Requeue(CATCH_UP)
@@ -132,7 +132,7 @@ class CronJobController:
             await self._update_active_jobs(cron_job, status, jobs)
             for job in surplus_history(cron_job, jobs):
                 await self._delete(cron_job, job)
-            if not cron_job["spec"].get("suspend"):
+            if not cron_job["spec"].get("suspend") and not is_being_deleted(cron_job):
                 requeue = await self._run_schedule(cron_job, status, jobs, now)
         finally:
             if not status.get("active"):
@@ -248,6 +248,9 @@ class CronJobController:
             )
         except NotFound:
             return
+        except ApiError as error:
+            self._events.record(cron_job, "Warning", "FailedDelete", f"Deleted job: {error}")
+            raise
         self._written.wrote(cron_job["metadata"]["uid"], self._jobs, last)
         self._events.record(cron_job, "Normal", "SuccessfulDelete", f"Deleted job {name}")
 

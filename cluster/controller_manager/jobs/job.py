@@ -28,7 +28,7 @@ from cluster.controller_manager.ownership import (
     owner_reference,
 )
 from cluster.controller_manager.pod_batch import BURST, PodWriter, delete_all, slow_start
-from cluster.controller_manager.pods import in_order_of_deletion, is_ready, is_terminal, phase, pod_from_template
+from cluster.controller_manager.pods import by_least_progress, is_ready, is_terminal, phase, pod_from_template
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 
@@ -263,7 +263,7 @@ class JobController:
     def _surplus_pods(self, tally: Tally, wanted: int) -> list[Object]:
         if not tally.active:
             return []
-        ordered = in_order_of_deletion(tally.active)
+        ordered = by_least_progress(tally.active)
         surplus = job_indexes.surplus_indexed(tally.job, ordered) if job_indexes.is_indexed(tally.job) else []
         selected = {pod["metadata"]["uid"] for pod in surplus}
         rest = [pod for pod in ordered if pod["metadata"]["uid"] not in selected]

@@ -258,7 +258,7 @@ class NodeLifecycleController:
 
     def _record_event(self, name: str, kind: str, reason: str, message: str) -> None:
         node = self._nodes.get(Key("", name)) or {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}
-        self._events.record(node, kind, reason, message)
+        self._events.record(node, kind, reason, f"Node {name} event: {message}")
 
     async def _mark_pods_not_ready(self, node_name: str) -> None:
         """Mark the Node's Pods not ready, so that Services stop using them. Failures are retried next round."""

@@ -15,6 +15,7 @@ from cluster.controller_manager.controller_scales import ControllerScales
 from cluster.controller_manager.ownership import controller_of
 from cluster.controller_manager.pod_disruption import TARGET, patch_pod_status, pod_condition
 from cluster.controller_manager.pods import condition, is_ready, is_terminal
+from cluster.controller_manager.selector_text import format_selector
 from cluster.controller_manager.workloads.deployment_rollout import scaled_value
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Key, Object, copy_object, key_of
@@ -59,7 +60,11 @@ def budget_status(budget: Object, pods: Sequence[Object], expected: int, now: da
 def failed_status(budget: Object, why: str, now: datetime.datetime) -> Object:
     """Return a status that allows no disruptions, for when the expected Pod count is unknown."""
     status = {**(budget.get("status") or {}), "disruptionsAllowed": 0}
-    return status | {"conditions": _with_condition(budget, _condition(budget, 0, now, "SyncFailed", why))}
+    entry = _condition(budget, 0, now, "SyncFailed", why)
+    del entry["observedGeneration"]
+    if status.get("observedGeneration"):
+        entry["observedGeneration"] = status["observedGeneration"]
+    return status | {"conditions": _with_condition(budget, entry)}
 
 
 def _with_condition(budget: Object, entry: Object) -> list[Object]:
@@ -156,7 +161,15 @@ class DisruptionController:
             raise
         status = budget_status(budget, pods, expected, now)
         await self._write(budget, status)
-        return Requeue(DELETION_TIMEOUT) if status.get("disruptedPods") else None
+        disrupted = status.get("disruptedPods") or {}
+        expired = ((budget.get("status") or {}).get("disruptedPods") or {}).keys() - disrupted.keys()
+        for pod in pods:
+            if pod["metadata"]["name"] in expired and not pod["metadata"].get("deletionTimestamp"):
+                why = f"Pod was expected by PDB {key} to be deleted but it wasn't"
+                self._events.record(pod, "Warning", "NotDeleted", why)
+        if not disrupted:
+            return None
+        return Requeue(DELETION_TIMEOUT - (now - min(map(parse_time, disrupted.values()))).total_seconds())
 
     async def _write(self, budget: Object, status: Object) -> None:
         if status != (budget.get("status") or {}):
@@ -165,13 +178,13 @@ class DisruptionController:
     async def _expected_pods(self, budget: Object, pods: Sequence[Object]) -> int:
         """Return the expected number of Pods. Raises ApiError if a controller has no scale subresource."""
         if not needs_scale(budget):
-            return len(pods)
+            return 0 if budget["spec"].get("minAvailable") is None else len(pods)
         scales: dict[str, int] = {}
-        unmanaged = 0
+        unmanaged = False
         for pod in pods:
             reference = controller_of(pod)
             if reference is None:
-                unmanaged += 1
+                unmanaged = True
             elif reference["uid"] not in scales:
                 found = await self._scales.of(reference, key_of(pod))
                 if not found:
@@ -179,8 +192,10 @@ class DisruptionController:
                 scales |= found
         if unmanaged:
             why = (
-                f"{unmanaged} pods that this PodDisruptionBudget selects have no controller, so its status cannot be "
-                'calculated correctly. To account for them set ".spec.minAvailable" to an integer value.'
+                f"Pods selected by this PodDisruptionBudget (selector: {format_selector(budget['spec']['selector'])}) "
+                "were found to be unmanaged. As a result, the status of the PDB cannot be calculated correctly, which "
+                'may result in undefined behavior. To account for these pods please set ".spec.minAvailable" field of '
+                "the PDB to an integer value."
             )
             self._events.record(budget, "Warning", "UnmanagedPods", why)
         return sum(scales.values())

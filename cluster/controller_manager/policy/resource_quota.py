@@ -16,6 +16,7 @@ from cluster.api.quota_scopes import scopes_match
 from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
 from cluster.client.discovery import preferred_resources_of
+from cluster.client.informer import Informer
 from cluster.controller_manager.context import Context
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.quantity import Quantity
@@ -25,7 +26,7 @@ QUOTAS = resources.named("resourcequotas")
 CLAIMS = resources.named("persistentvolumeclaims")
 DEVICE_CLAIMS = "resourceclaims.resource.k8s.io"
 WATCHED = (resources.PODS, resources.SERVICES, CLAIMS)
-"""Changes to these resources trigger a recount. Other resources are recounted every RECOUNT seconds."""
+"""The usage of these resources depends on their spec. Others are watched for deletions while a quota counts them."""
 RECOUNT, RECOUNT_WATCHED = 30.0, 300.0  # seconds; the second is upstream's --resource-quota-sync-period
 _GROUP = re.compile(r"[a-z0-9][a-z0-9.-]*")
 _SETTLE = 0.2  # seconds, to batch related changes
@@ -82,6 +83,9 @@ class ResourceQuotaController:
     def __init__(self, context: Context) -> None:
         self._client = context.client
         self._quotas = context.informers.of(QUOTAS)
+        self._tasks = asyncio.TaskGroup()
+        self._deletion_watches: dict[Resource, asyncio.Task[None]] = {}
+        self._recently_counted: set[Resource] = set()
         self.controller = Controller("resourcequota", self.reconcile, workers=5)
         self._quotas.add_handler(self.controller.enqueue, self._on_update, lambda _: None)
         for resource in WATCHED:
@@ -90,7 +94,20 @@ class ResourceQuotaController:
             )
 
     async def run(self) -> None:
-        await self.controller.run()
+        async with self._tasks as tasks:
+            tasks.create_task(self.controller.run())
+            while True:
+                await asyncio.sleep(RECOUNT_WATCHED)
+                for resource in self._deletion_watches.keys() - self._recently_counted:
+                    self._deletion_watches.pop(resource).cancel()
+                self._recently_counted.clear()
+
+    def _watch_deletions(self, resource: Resource) -> None:
+        self._recently_counted.add(resource)
+        if resource not in self._deletion_watches and "watch" in resource.verbs:
+            informer = Informer(self._client, resource, metadata_only=True)
+            informer.add_handler(on_delete=self._recount(resource))
+            self._deletion_watches[resource] = self._tasks.create_task(informer.run())
 
     def _on_update(self, before: Object, after: Object) -> None:
         """Requeue a quota whose limits changed. Usage updates from admission need no recount."""
@@ -138,6 +155,9 @@ class ResourceQuotaController:
     async def _count(self, kinds: set[str], namespace: str) -> dict[str, Sequence[Object]]:
         """List objects from the API server rather than the cache, so that newly admitted objects are included."""
         wanted = [resource for resource in await self._resources(kinds) if resource.namespaced]
+        for resource in wanted:
+            if resource not in WATCHED:
+                self._watch_deletions(resource)
 
         async def one(resource: Resource) -> tuple[str, Sequence[Object]]:
             needs_spec = resource.qualified in {DEVICE_CLAIMS, *(watched.qualified for watched in WATCHED)}

@@ -53,6 +53,11 @@ def has_other_controller(claim: Object, stateful_set: Object, pod: Object) -> bo
     )
 
 
+def first_owners(stateful_set: Object) -> list[Object]:
+    """Return the owner references of a new claim, so that the policy applies even if its Pod cannot be created."""
+    return [owner_reference(stateful_set, STATEFUL_SETS)] if _policy(stateful_set)[0] else []
+
+
 def wanted_owners(claim: Object, stateful_set: Object, pod: Object, *, surplus: bool) -> Sequence[Object] | None:
     """
     Return the owner references that the policy requires, or None if no change is needed.
@@ -77,6 +82,13 @@ def wanted_owners(claim: Object, stateful_set: Object, pod: Object, *, surplus: 
         elif when_deleted:
             wanted = [*others, owner_reference(stateful_set, STATEFUL_SETS)]
     return None if _comparable_references(wanted) == _comparable_references(before) else wanted
+
+
+def is_urgent(claim: Object, owners: Sequence[Object]) -> bool:
+    """Return whether new owners keep the claim from being deleted. Other changes wait until it is the Pod's turn."""
+    before = claim["metadata"].get("ownerReferences") or ()
+    added = [reference for reference in owners if reference not in before]
+    return any(reference not in owners for reference in before) and all(r["kind"] != "Pod" for r in added)
 
 
 def _comparable_references(references: Sequence[Object]) -> list[tuple[str, bool]]:

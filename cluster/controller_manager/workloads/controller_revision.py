@@ -16,13 +16,14 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.client.written_versions import WrittenVersions
 from cluster.controller_manager.ownership import BY_CONTROLLER, Claimer, owner_reference
-from cluster.controller_manager.workloads.template_hash import canonical, fnv32a, safe_encode, without_empty
+from cluster.controller_manager.workloads.template_hash import canonical, fnv32a, is_equivalent, safe_encode
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, copy_object, key_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 
 REVISIONS = resources.named("controllerrevisions.apps")
 HASH_LABEL = "controller-revision-hash"
+_STATEFUL_HASH_LABEL = "controller.kubernetes.io/hash"
 _MAX_PREFIX = 223
 """Maximum length of the owner's name in a revision name, which is limited to 253 characters."""
 
@@ -32,10 +33,6 @@ def revision_data(owner: Object) -> Object:
     data = {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
     found: Object = orjson.loads(orjson.dumps(data, option=orjson.OPT_SORT_KEYS))
     return found
-
-
-def same_data(one: Object, other: Object) -> bool:
-    return bool(without_empty(one) == without_empty(other))
 
 
 def data_hash(data: Object, collisions: int) -> str:
@@ -50,11 +47,17 @@ def hash_of(revision: Object) -> str:
     return str((revision["metadata"].get("labels") or {}).get(HASH_LABEL) or "")
 
 
-def surplus(revisions: Sequence[Object], live: Collection[str], limit: int) -> list[Object]:
-    """Return the oldest unused revisions over the limit. `live` contains the names and hashes in use."""
+def surplus(revisions: Sequence[Object], live: Collection[str], limit: int, *, count_live: bool) -> list[Object]:
+    """
+    Return the oldest unused revisions over the limit. A negative limit keeps all.
+
+    Args:
+        live: The names and hashes in use.
+        count_live: Whether revisions in use count towards the limit, as they do for a DaemonSet.
+    """
     unused = [r for r in revisions if r["metadata"]["name"] not in live and hash_of(r) not in live]
     unused.sort(key=lambda r: int(r.get("revision") or 0))
-    return unused[: max(len(unused) - limit, 0)]
+    return unused[: max(len(revisions if count_live else unused) - limit, 0)] if limit >= 0 else []
 
 
 @dataclass(slots=True)
@@ -75,6 +78,7 @@ class RevisionKeeper:
         """Writes are recorded in `written` under the owner's UID."""
         self._client, self._owners, self._informer, self._written = client, owners, informer, written
         self._claimer = Claimer(client, owners, REVISIONS)
+        self._of_daemon_sets = owners.kind == resources.DAEMON_SETS.kind
 
     async def sync(self, owner: Object) -> History:
         """Find or create the revision of the current template, and give it the highest revision number."""
@@ -83,7 +87,7 @@ class RevisionKeeper:
         )
         every = await self._claimer.claim(owner, selector_of(owner["spec"].get("selector")), candidates)
         data = revision_data(owner)
-        equal = [r for r in every if same_data(r.get("data") or {}, data)]
+        equal = [r for r in every if is_equivalent(r.get("data") or {}, data)]
         highest = max((int(r.get("revision") or 0) for r in every), default=0)
         collisions = int((owner.get("status") or {}).get("collisionCount") or 0)
         if equal:
@@ -110,7 +114,7 @@ class RevisionKeeper:
                     "name": revision_name(name, digest),
                     "labels": {
                         **(owner["spec"]["template"].get("metadata") or {}).get("labels", {}),
-                        HASH_LABEL: digest,
+                        HASH_LABEL if self._of_daemon_sets else _STATEFUL_HASH_LABEL: digest,
                     },
                     "annotations": dict(owner["metadata"].get("annotations") or {}),
                     "ownerReferences": [owner_reference(owner, self._owners)],
@@ -124,13 +128,13 @@ class RevisionKeeper:
                 return created, collisions
             except AlreadyExists:
                 taken = await self._client.get(REVISIONS, revision_name(name, digest), namespace=namespace)
-                if same_data(taken.get("data") or {}, data):
+                if is_equivalent(taken.get("data") or {}, data):
                     return taken, collisions
                 collisions += 1
 
     async def clean_up(self, owner: Object, history: History, live: Collection[str]) -> None:
         limit = owner["spec"].get("revisionHistoryLimit")
-        for revision in surplus(history.old, live, 10 if limit is None else int(limit)):
+        for revision in surplus(history.old, live, 10 if limit is None else limit, count_live=self._of_daemon_sets):
             namespace, name = key_of(revision)
             try:
                 await self._client.delete(REVISIONS, name, namespace=namespace)

@@ -37,6 +37,8 @@ def tolerations_for(spec: Object) -> list[Object]:
     wanted = _ALWAYS_TOLERATED + ((_ON_HOST_NETWORK,) if spec.get("hostNetwork") else ())
     for key, effect in wanted:
         entry = {"key": key, "operator": "Exists", "effect": effect}
+        # This replaces the template's own toleration, whose tolerationSeconds would get the Pod evicted.
+        found = [entry if entry.items() <= toleration.items() else toleration for toleration in found]
         if entry not in found:
             found.append(entry)
     return found

@@ -58,7 +58,9 @@ class DaemonSetController:
         self._keeper = RevisionKeeper(context.client, resources.DAEMON_SETS, revisions, self._written)
         self.controller = Controller("daemonset-controller", self.reconcile, workers=2)
         enqueue_all(self.controller, self._sets)
+        self._sets.add_handler(on_delete=lambda obj: self._written.forget(obj["metadata"]["uid"]))
         OwnedPods(self._sets, self.controller.queue).follow(self._pods)
+        OwnedPods(self._sets, self.controller.queue).follow(revisions)
         self._nodes.add_handler(self._enqueue_all, self._node_updated, self._enqueue_all)
 
     async def run(self) -> None:

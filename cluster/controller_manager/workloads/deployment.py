@@ -22,7 +22,7 @@ from cluster.controller_manager.ownership import (
     is_being_deleted,
     owner_reference,
 )
-from cluster.controller_manager.pods import condition
+from cluster.controller_manager.pods import LONGEST_NAME, condition
 from cluster.controller_manager.workloads import deployment_rollout, deployment_status as progress
 from cluster.controller_manager.workloads.deployment_revisions import (
     DESIRED,
@@ -32,6 +32,7 @@ from cluster.controller_manager.workloads.deployment_revisions import (
     REVISION_HISTORY,
     append_history,
     find_revision,
+    number_in,
     revision_of,
     rolled_back,
     wanted_rollback,
@@ -48,14 +49,14 @@ from cluster.machinery.timestamps import format_time
 
 def scale_of(replica_set: Object) -> ReplicaSetScale:
     status = replica_set.get("status") or {}
-    maximum = (replica_set["metadata"].get("annotations") or {}).get(MAXIMUM, "")
     return ReplicaSetScale(
         name=replica_set["metadata"]["name"],
         replicas=desired_replicas(replica_set),
         available=int(status.get("availableReplicas") or 0),
         pods=int(status.get("replicas") or 0),
         created=replica_set["metadata"].get("creationTimestamp") or "",
-        max_replicas=int(maximum) if maximum.isdigit() else 0,
+        max_replicas=number_in(replica_set, MAXIMUM) or 0,
+        scaled_for=number_in(replica_set, DESIRED),
     )
 
 
@@ -77,6 +78,10 @@ class Rollout:
     @property
     def every(self) -> list[Object]:
         return [*self.old, *([self.new] if self.new is not None else [])]
+
+    @property
+    def next_revision(self) -> int:
+        return max((revision_of(s) for s in self.old), default=0) + 1
 
 
 class DeploymentController:
@@ -136,6 +141,8 @@ class DeploymentController:
             await self._write_status(state, advance=False)
             return None
         state.deployment = await self._note_pause(deployment)
+        if state.new is not None:
+            state.new = await self._sync_new(state, state.new)
         paused = bool(deployment["spec"].get("paused"))
         if not paused and (revision := wanted_rollback(deployment)) is not None:
             await self._roll_back(state, revision)
@@ -148,16 +155,10 @@ class DeploymentController:
 
     def _is_scaling(self, state: Rollout) -> bool:
         """Return whether `replicas` changed since the active ReplicaSets were last scaled."""
-        desired = str(desired_replicas(state.deployment))
-        return any(
-            (s["metadata"].get("annotations") or {}).get(DESIRED, desired) != desired
-            for s in state.every
-            if desired_replicas(s) > 0
-        )
+        desired = desired_replicas(state.deployment)
+        return any(number_in(s, DESIRED) not in (None, desired) for s in state.every if desired_replicas(s) > 0)
 
     async def _scale_only(self, state: Rollout, *, paused: bool) -> Requeue | None:
-        if state.new is not None:
-            state.new = await self._sync_new(state)
         desired = desired_replicas(state.deployment)
         scaling = deployment_rollout.plan_proportional(
             desired,
@@ -166,16 +167,17 @@ class DeploymentController:
             deployment_rollout.limits_of(state.deployment["spec"], desired),
             rolling=(state.deployment["spec"].get("strategy") or {}).get("type") != "Recreate",
         )
+        several_active = sum(desired_replicas(s) > 0 for s in state.every) > 1
         await self._scale(state, scaling)
-        if not scaling:
+        if several_active or self._is_scaling(state):
             await self._note_desired(state)
-        if paused:
+        if paused and wanted_rollback(state.deployment) is None:
             await self._clean_up(state)
         return await self._write_status(state, advance=False)
 
     async def _roll_back(self, state: Rollout, revision: int) -> None:
         """Restore a revision's template and remove the rollback annotation. The next sync rolls it out."""
-        state.new = await self._sync_new(state, create=True)
+        state.new = state.new or await self._create_new(state)
         deployment, found = state.deployment, find_revision(state.every, revision)
         kind, reason, changed = "Warning", "DeploymentRollbackRevisionNotFound", without_rollback(deployment)
         if found is None:
@@ -192,7 +194,7 @@ class DeploymentController:
         self._events.record(deployment, kind, reason, why)
 
     async def _roll(self, state: Rollout) -> Requeue | None:
-        state.new = await self._sync_new(state, create=True)
+        state.new = state.new or await self._create_new(state)
         desired = desired_replicas(state.deployment)
         limits = deployment_rollout.limits_of(state.deployment["spec"], desired)
         old = [scale_of(s) for s in state.old]
@@ -208,10 +210,10 @@ class DeploymentController:
             for s in state.old
             for pod in self._pods.by_index(BY_CONTROLLER, s["metadata"]["uid"])
         )
-        if shrinking or running:
+        if shrinking or running or any(share.pods for share in old):
             await self._scale(state, shrinking)
             return await self._finish(state)
-        state.new = await self._sync_new(state, create=True)
+        state.new = state.new or await self._create_new(state)
         await self._scale(
             state, deployment_rollout.plan_recreate(desired_replicas(state.deployment), scale_of(state.new), old)
         )
@@ -225,28 +227,21 @@ class DeploymentController:
 
     # --- the new ReplicaSet --------------------------------------------------------------------------------
 
-    async def _sync_new(self, state: Rollout, *, create: bool = False) -> Object:
+    async def _sync_new(self, state: Rollout, new: Object) -> Object:
         """
-        Return the current template's ReplicaSet, creating it if `create`, and record the revision on both objects.
+        Record the revision on the Deployment and on the current template's ReplicaSet, and return the latter.
 
         Raises Conflict if either was modified concurrently; the next sync retries.
         """
         deployment = state.deployment
-        revision = max((revision_of(s) for s in state.old), default=0) + 1
-        if state.new is None:
-            if not create:
-                raise ValueError("there is no new ReplicaSet to sync")
-            created = await self._create_new(state, revision)
-            await self._note_revision(state, revision)
-            return created
-        wanted = copy_object(state.new)
-        _annotate_new(wanted, deployment, max(revision, revision_of(state.new)))
+        wanted = copy_object(new)
+        _annotate_new(wanted, deployment, max(state.next_revision, revision_of(new)))
         minimum = int(deployment["spec"].get("minReadySeconds") or 0)
         if minimum:
             wanted["spec"]["minReadySeconds"] = minimum
         else:
             wanted["spec"].pop("minReadySeconds", None)
-        if wanted != state.new:
+        if wanted != new:
             wanted = await self._update_set(state, wanted)
         await self._note_revision(state, revision_of(wanted))
         if condition(deployment, "Progressing") is None and progress.progress_deadline(deployment) is not None:
@@ -254,7 +249,12 @@ class DeploymentController:
             await self._set_progressing(state, progress.FOUND_NEW, f'Found new replica set "{name}"')
         return wanted
 
-    async def _create_new(self, state: Rollout, revision: int) -> Object:
+    async def _create_new(self, state: Rollout) -> Object:
+        created = await self._create_replica_set(state, state.next_revision)
+        await self._note_revision(state, state.next_revision)
+        return created
+
+    async def _create_replica_set(self, state: Rollout, revision: int) -> Object:
         deployment = state.deployment
         collisions = int((deployment.get("status") or {}).get("collisionCount") or 0)
         digest = template_hash(deployment["spec"]["template"], collisions)
@@ -442,7 +442,7 @@ def _new_replica_set(deployment: Object, digest: str) -> Object:
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",
         "metadata": {
-            "name": f"{deployment['metadata']['name']}-{digest}",
+            "name": f"{deployment['metadata']['name'][: LONGEST_NAME - len(digest) - 1]}-{digest}",
             "namespace": key_of(deployment).namespace,
             "labels": dict(labels),
             "ownerReferences": [owner_reference(deployment, resources.DEPLOYMENTS)],

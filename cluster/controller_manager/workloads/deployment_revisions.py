@@ -23,9 +23,14 @@ HISTORY_LENGTH = 2000
 """Maximum length of the revision history annotation."""
 
 
+def number_in(obj: Object, annotation: str) -> int | None:
+    """Return an annotation's value, or None if it is absent or not a number."""
+    text = (obj["metadata"].get("annotations") or {}).get(annotation, "")
+    return int(text) if text.isascii() and text.isdigit() and len(text) < 20 else None
+
+
 def revision_of(obj: Object) -> int:
-    text = (obj["metadata"].get("annotations") or {}).get(REVISION, "0")
-    return int(text) if text.isdigit() else 0
+    return number_in(obj, REVISION) or 0
 
 
 def append_history(history: str, revision: str) -> str:

@@ -34,6 +34,8 @@ class ReplicaSetScale:
     created: str = ""
     max_replicas: int = 0
     """The max-replicas annotation: the Deployment's maximum when this was last scaled, or 0 if unset."""
+    scaled_for: int | None = None
+    """The desired-replicas annotation: the Deployment's replicas when this was last scaled."""
 
 
 Scaling = dict[str, int]
@@ -50,7 +52,7 @@ def scaled_value(value: Any, total: int, *, round_up: bool) -> int:
 
 def limits_of(spec: Object, desired: int) -> Limits:
     strategy = spec.get("strategy") or {}
-    if strategy.get("type") == "Recreate" or not desired:
+    if strategy.get("type") == "Recreate":
         return Limits(0, 0)
     rolling = strategy.get("rollingUpdate") or {}
     surge = scaled_value(rolling.get("maxSurge", "25%"), desired, round_up=True)
@@ -79,13 +81,14 @@ def plan_old(desired: int, new: ReplicaSetScale, old: Sequence[ReplicaSetScale],
     if spare <= 0 or not any(share.replicas for share in old):
         return {}
     left = {share.name: share.replicas for share in old}
-    by_age = sorted(old, key=lambda share: (share.created, share.name))
+    by_age = sorted(old, key=_age)
     for share in by_age:
         unhealthy = max(share.replicas - share.available, 0)
         drop = min(spare, unhealthy)
         left[share.name] -= drop
         spare -= drop
-    available = new.available + sum(share.available for share in old)
+    # The status of a ReplicaSet that was just scaled down still counts Pods that are about to be deleted.
+    available = sum(min(share.available, share.replicas) for share in (new, *old))
     spare = available - minimum
     for share in by_age:
         if spare <= 0:
@@ -110,33 +113,38 @@ def plan_proportional(
     """
     shares = [share for share in (*old, *([new] if new else [])) if share.replicas]
     if len(shares) <= 1:
-        only = shares[0] if shares else (new or max(old, key=lambda s: s.created, default=None))
+        only = shares[0] if shares else (new or max(old, key=_age, default=None))
         return {only.name: desired} if only is not None and only.replicas != desired else {}
-    if new is not None and new.replicas == desired and new.available == desired:
+    if new is not None and new.replicas == new.available == new.scaled_for == desired:
         return {share.name: 0 for share in old if share.replicas}
-    if not rolling:
-        return {}
     allowed = desired + limits.surge if desired else 0
     to_add = allowed - sum(share.replicas for share in shares)
-    if not to_add:
+    if not rolling or not to_add:
         return {}
-    growing = to_add > 0
-    shares.sort(key=lambda share: (share.replicas, share.created), reverse=True)
-    if not growing:
-        shares.sort(key=lambda share: share.created)
-        shares.sort(key=lambda share: share.replicas, reverse=True)
-    added = 0
+    shares.sort(key=_age, reverse=to_add > 0)
+    shares.sort(key=lambda share: share.replicas, reverse=True)
+    pods = sum(share.pods for share in (*old, *([new] if new else [])))
+    left = to_add
     target: Scaling = {}
     for share in shares:
-        before = share.max_replicas or sum(other.replicas for other in shares)
-        part = round(share.replicas * allowed / before) - share.replicas
-        rest = to_add - added
-        part = max(min(part, rest), 0) if growing else min(max(part, rest), 0)
+        part = _scaled_size(share, allowed, share.max_replicas or pods) - share.replicas if left else 0
+        part = min(part, left) if to_add > 0 else max(part, left)
         target[share.name] = share.replicas + part
-        added += part
+        left -= part
     first = shares[0].name  # receives the rounding remainder
-    target[first] = max(target[first] + to_add - added, 0)
+    target[first] = max(target[first] + left, 0)
     return {share.name: target[share.name] for share in shares if target[share.name] != share.replicas}
+
+
+def _age(share: ReplicaSetScale) -> tuple[str, str]:
+    return share.created, share.name
+
+
+def _scaled_size(share: ReplicaSetScale, total: int, total_before: int) -> int:
+    """Return the size that keeps a ReplicaSet's fraction of the total. A half is rounded up."""
+    if not total:
+        return 0
+    return math.floor(share.replicas * total / total_before + 0.5) if total_before else share.replicas
 
 
 def plan_recreate(desired: int, new: ReplicaSetScale | None, old: Sequence[ReplicaSetScale]) -> Scaling:

@@ -173,7 +173,7 @@ def full_status(
     Return the complete status.
 
     Args:
-        progress: False while paused or being deleted, which leaves the Progressing condition unchanged.
+        progress: False while paused, scaling or being deleted, which changes only the Available condition.
     """
     status = counts(deployment, new, every)
     progressing = (
@@ -184,8 +184,10 @@ def full_status(
     present = (deployment.get("status") or {}).get("conditions") or ()
     conditions = [c for c in present if c["type"] not in ("Available", "ReplicaFailure", "Progressing")]
     conditions.append(available_condition(deployment, status, now))
-    if failing is not None:
-        before = condition(deployment, "ReplicaFailure")
+    before = condition(deployment, "ReplicaFailure")
+    if not progress:
+        conditions += [before] if before is not None else []
+    elif failing is not None:
         conditions.append(make_condition(before, "ReplicaFailure", "True", failing["reason"], failing["message"], now))
     if progressing is not None:
         conditions.append(progressing)

@@ -81,6 +81,8 @@ class Step:
     """Pods that lost their identity labels."""
     pending: tuple[int, ...] = ()
     """Ordinals of pending Pods, which may be waiting for a missing claim."""
+    reached: frozenset[int] = field(default=frozenset(), compare=False)
+    """Ordinals of the Pods that do not wait for an earlier Pod."""
 
 
 @dataclass(slots=True)
@@ -94,6 +96,7 @@ class _Planner:
     delete: list[Object] = field(default_factory=list)
     repair: list[Object] = field(default_factory=list)
     pending: list[int] = field(default_factory=list)
+    reached: set[int] = field(default_factory=set)
 
     def available(self, pod: Object | None) -> bool:
         """Return whether the Pod is available. A terminating Pod is not, even if it is ready."""
@@ -118,6 +121,8 @@ class _Planner:
             else:
                 if phase(pod) == "Pending":
                     self.pending.append(ordinal)
+                if parallel or self.steady(pod) or phase(pod) == "Pending":
+                    self.reached.add(ordinal)
                 if (parallel or self.steady(pod)) and not has_identity(pod):
                     self.repair.append(pod)
                 if self.steady(pod):
@@ -130,6 +135,7 @@ class _Planner:
         """Delete excess Pods, highest ordinal first. An unhealthy Pod is deleted only if it is the first one."""
         wanted = ordinals(self.stateful_set)
         condemned = sorted((o for o in self.pods if o not in wanted), reverse=True)
+        self.reached.update(condemned)
         in_order = itertools.chain(wanted, reversed(condemned))
         first_unhealthy = next((o for o in in_order if not self.available(self.pods.get(o))), None)
         for ordinal in condemned:
@@ -190,7 +196,13 @@ def plan_step(
     planner = _Planner(stateful_set, pods, current, update, now)
     if planner.replicas() and planner.surplus() and _strategy(stateful_set) == "RollingUpdate":
         planner.outdated()
-    return Step(tuple(planner.create), tuple(planner.delete), tuple(planner.repair), tuple(planner.pending))
+    return Step(
+        tuple(planner.create),
+        tuple(planner.delete),
+        tuple(planner.repair),
+        tuple(planner.pending),
+        frozenset(planner.reached),
+    )
 
 
 def status_of(

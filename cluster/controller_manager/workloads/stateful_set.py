@@ -20,7 +20,8 @@ from cluster.controller_manager.ownership import (
     is_being_deleted,
     owner_reference,
 )
-from cluster.controller_manager.pods import pod_from_template, seconds_until_available
+from cluster.controller_manager.pod_batch import slow_start
+from cluster.controller_manager.pods import phase, pod_from_template, seconds_until_available
 from cluster.controller_manager.workloads import claim_retention
 from cluster.controller_manager.workloads.claim_retention import STATEFUL_SETS
 from cluster.controller_manager.workloads.controller_revision import HASH_LABEL, REVISIONS, RevisionKeeper
@@ -57,6 +58,7 @@ def claims_of(stateful_set: Object, ordinal: int) -> list[Object]:
             "namespace": key_of(stateful_set).namespace,
         }
         metadata["labels"] = {**(metadata.get("labels") or {}), **labels}
+        metadata["ownerReferences"] = metadata.get("ownerReferences") or claim_retention.first_owners(stateful_set)
         found.append({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim["spec"]})
     return found
 
@@ -71,7 +73,6 @@ def pod_for(stateful_set: Object, ordinal: int, revision: Object) -> Object:
     template.pop("$patch", None)
     pod = pod_from_template(template, stateful_set, owner_reference(stateful_set, STATEFUL_SETS))
     name = f"{stateful_set['metadata']['name']}-{ordinal}"
-    del pod["metadata"]["generateName"]
     pod["metadata"]["name"] = name
     pod["metadata"]["labels"] |= {**identity_labels(name, ordinal), HASH_LABEL: revision["metadata"]["name"]}
     spec = pod["spec"]
@@ -86,7 +87,7 @@ def pod_for(stateful_set: Object, ordinal: int, revision: Object) -> Object:
         for template in stateful_set["spec"].get("volumeClaimTemplates") or ()
     }
     if claimed:
-        spec["volumes"] = [v for v in spec.get("volumes") or () if v["name"] not in claimed] + list(claimed.values())
+        spec["volumes"] = [*claimed.values(), *(v for v in spec.get("volumes") or () if v["name"] not in claimed)]
     return pod
 
 
@@ -105,6 +106,7 @@ class StatefulSetController:
         self._keeper = RevisionKeeper(context.client, STATEFUL_SETS, revisions, self._written)
         self.controller = Controller("statefulset-controller", self.reconcile, workers=5)
         enqueue_all(self.controller, self._sets)
+        self._sets.add_handler(on_delete=lambda obj: self._written.forget(obj["metadata"]["uid"]))
         OwnedPods(self._sets, self.controller.queue).follow(self._pods)
         self._claims.add_handler(on_delete=self._claim_deleted)
 
@@ -144,9 +146,10 @@ class StatefulSetController:
         failure: ApiError | None = None
         if not is_being_deleted(stateful_set):
             by_ordinal = {o: p for p in pods if (o := ordinal_of(p, stateful_set)) is not None}
+            step = plan_step(stateful_set, by_ordinal, current, update, now)
             try:
-                await self._set_claim_owners(stateful_set, by_ordinal)
-                await self._apply(stateful_set, plan_step(stateful_set, by_ordinal, current, update, now), known)
+                await self._set_claim_owners(stateful_set, by_ordinal, step)
+                await self._apply(stateful_set, step, known)
             except ApiError as error:
                 failure = error  # still update the status
         status = status_of(stateful_set, pods, current, update, history.collisions, now)
@@ -167,8 +170,13 @@ class StatefulSetController:
             await self._create_claims(stateful_set, ordinal)
         for pod in step.repair:
             await self._repair(stateful_set, pod)
-        for planned in step.create:
-            await self._create(stateful_set, planned, revisions[planned.revision])
+
+        async def create(number: int) -> None:
+            await self._create(stateful_set, step.create[number], revisions[step.create[number].revision])
+
+        _, failure = await slow_start(len(step.create), create)
+        if failure is not None:
+            raise failure
         for pod in step.delete:
             await self._delete(stateful_set, pod)
 
@@ -235,18 +243,25 @@ class StatefulSetController:
                 created = await self._client.create(CLAIMS, claim)
             except AlreadyExists:
                 continue  # claims outlive their Pods by design
+            except ApiError as error:
+                if not is_being_emptied(error):
+                    what = f"Create Claim {claim['metadata']['name']} for Pod {name} in StatefulSet"
+                    why = f"{what} {stateful_set['metadata']['name']} failed error: {error}"
+                    self._events.record(stateful_set, "Warning", "FailedCreate", why)
+                message = f"failed to create PVC {claim['metadata']['name']}: {error}"
+                raise type(error)(message, details=error.details, code=error.http_code) from error.__cause__
             self._written.wrote(stateful_set["metadata"]["uid"], self._claims, created)
             what = f"Create Claim {claim['metadata']['name']} Pod {name} in StatefulSet"
             why = f"{what} {stateful_set['metadata']['name']} success"
             self._events.record(stateful_set, "Normal", "SuccessfulCreate", why)
 
-    async def _set_claim_owners(self, stateful_set: Object, pods: Mapping[int, Object]) -> None:
+    async def _set_claim_owners(self, stateful_set: Object, pods: Mapping[int, Object], step: Step) -> None:
         """Set the claims' owner references according to the retention policy, before any Pod is deleted."""
         wanted = ordinals(stateful_set)
         for ordinal, pod in pods.items():
             for claim in self._existing_claims(stateful_set, ordinal):
                 owners = claim_retention.wanted_owners(claim, stateful_set, pod, surplus=ordinal not in wanted)
-                if owners is None:
+                if owners is None or not (ordinal in step.reached or claim_retention.is_urgent(claim, owners)):
                     continue
                 if claim_retention.has_other_controller(claim, stateful_set, pod):
                     why = (
@@ -258,6 +273,8 @@ class StatefulSetController:
                 changed["metadata"]["ownerReferences"] = list(owners)
                 written = await self._client.update(CLAIMS, changed)
                 self._written.wrote(stateful_set["metadata"]["uid"], self._claims, written)
+                if ordinal in wanted and phase(pod) != "Pending":
+                    self._record_pod_event(stateful_set, "Update", pod["metadata"]["name"])
 
     def _existing_claims(self, stateful_set: Object, ordinal: int) -> Sequence[Object]:
         namespace = key_of(stateful_set).namespace

@@ -13,6 +13,7 @@ from cluster.machinery.objects import Object
 
 _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 HASH_LABEL = "pod-template-hash"
+_SELECTORS = ("labelSelector", "namespaceSelector")
 
 
 def without_empty(value: Any) -> Any:
@@ -23,6 +24,18 @@ def without_empty(value: Any) -> Any:
     if isinstance(value, list):
         return [without_empty(inner) for inner in value]
     return value
+
+
+def is_equivalent(one: Object, other: Object) -> bool:
+    """Compare two objects that contain Pod specs, ignoring empty fields that have no effect."""
+    return bool(without_empty(one) == without_empty(other) and _selectors(one) == _selectors(other))
+
+
+def _selectors(value: Any, path: tuple[str | int, ...] = ()) -> set[tuple[str | int, ...]]:
+    """Return the paths of the label selectors. An empty selector matches everything, and an absent one nothing."""
+    items = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
+    paths = {path} if path and path[-1] in _SELECTORS and value is not None else set()
+    return paths.union(*(_selectors(inner, (*path, key)) for key, inner in items))
 
 
 def canonical(template: Object, *ignored_labels: str) -> bytes:
@@ -36,7 +49,7 @@ def canonical(template: Object, *ignored_labels: str) -> bytes:
 
 
 def same_template(one: Object, other: Object) -> bool:
-    return canonical(one, HASH_LABEL) == canonical(other, HASH_LABEL)
+    return canonical(one, HASH_LABEL) == canonical(other, HASH_LABEL) and _selectors(one) == _selectors(other)
 
 
 def fnv32a(data: bytes) -> int:

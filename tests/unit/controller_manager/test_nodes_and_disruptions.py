@@ -220,3 +220,21 @@ def test_stale_disruption_condition_is_reset() -> None:
 
     assert reported is not None
     assert (reported["status"], reported.get("reason")) == ("False", None)
+
+
+def test_eviction_that_did_not_happen_expires_two_minutes_after_it_was_allowed() -> None:
+    async def play() -> None:
+        api, metadata = MemoryApi(), {"name": "web", "namespace": "default"}
+        await api.create(resources.PODS, {"metadata": metadata, "spec": {"containers": [{"name": "a", "image": "a"}]}})
+        await api.create(BUDGETS, {"metadata": metadata, "spec": {"minAvailable": 0, "selector": {}}})
+        status = {"status": {"disruptedPods": {"web": virtual_time.stamp()}}}
+        await api.patch(BUDGETS, "default", "web", status, subresource="status")
+        await asyncio.sleep(100)
+        async with managed(api, "disruption-controller"):
+            await asyncio.sleep(15)
+            assert "disruptedPods" in api.get(BUDGETS, "default", "web")["status"]
+            await asyncio.sleep(10)
+        assert "disruptedPods" not in api.get(BUDGETS, "default", "web")["status"]
+        assert [event["reason"] for event in api.list(resources.EVENTS)] == ["NotDeleted"]
+
+    virtual_time.run(play())

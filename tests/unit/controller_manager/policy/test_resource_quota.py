@@ -1,11 +1,16 @@
 """The resources that a quota counts, and its computed usage."""
 
+import asyncio
 import datetime
 from typing import Any
 
 import pytest
 
-from cluster.controller_manager.policy.resource_quota import counted_kinds, used_of
+from cluster.api.resources import CONFIG_MAPS
+from cluster.controller_manager.policy.resource_quota import QUOTAS, counted_kinds, used_of
+from tests.fakes import virtual_time
+from tests.fakes.controller_world import managed, settle
+from tests.fakes.memory_api import MemoryApi
 
 
 @pytest.mark.parametrize(
@@ -92,3 +97,22 @@ def test_pods_stuck_terminating_release_their_quota() -> None:
 def test_uncountable_resources_are_omitted_from_usage() -> None:
     quota = {"spec": {"hard": {"pods": "10", "count/widgets.example.com": "1"}}}
     assert used_of(quota, {"pods": []}) == {"pods": "0"}
+
+
+def test_a_resource_is_watched_for_deletions_only_while_a_quota_counts_it() -> None:
+    async def play() -> None:
+        api, metadata = MemoryApi(), {"name": "a", "namespace": "default"}
+        await api.create(CONFIG_MAPS, {"metadata": metadata})
+        async with managed(api, "resourcequota-controller"):
+            await settle(api)
+            watches = len(api.store.listeners)
+            await api.create(QUOTAS, {"metadata": metadata, "spec": {"hard": {"configmaps": "1"}}})
+            await asyncio.sleep(905)
+            await api.delete(CONFIG_MAPS, "default", "a")
+            await asyncio.sleep(1)
+            assert api.get(QUOTAS, "default", "a")["status"]["used"] == {"configmaps": "0"}
+            await api.delete(QUOTAS, "default", "a")
+            await settle(api)
+            assert len(api.store.listeners) == watches
+
+    virtual_time.run(play())

@@ -113,3 +113,17 @@ def test_history_keeps_the_newest_and_those_with_pods() -> None:
     ]
 
     assert plan_history(old, 2, {"r1": 1, "r2": 2, "r3": 3, "r4": 4}) == ["r1"]
+
+
+def test_pods_that_are_about_to_be_deleted_do_not_count_as_available() -> None:
+    """The oldest ReplicaSet was just scaled down, and its status does not show it yet."""
+    new = ReplicaSetScale("new", 0)
+    old = [ReplicaSetScale("a", 1, available=3, created="1"), ReplicaSetScale("b", 4, available=4, created="2")]
+
+    assert plan_rolling(4, new, old, Limits(surge=0, unavailable=0)) == {"a": 0}
+
+
+def test_proportional_scaling_rounds_a_half_up() -> None:
+    new, old = ReplicaSetScale("new", 1, max_replicas=4), ReplicaSetScale("old", 3, max_replicas=4)
+
+    assert plan_proportional(5, new, [old], Limits(surge=1, unavailable=0), rolling=True) == {"old": 5}

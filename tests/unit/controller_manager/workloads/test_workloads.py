@@ -412,3 +412,74 @@ def test_terminating_replicas_are_reported() -> None:
             return during, stored(api, resources.DEPLOYMENTS, "web")["status"]["terminatingReplicas"]
 
     assert virtual_time.run(play()) == (2, 0)
+
+
+# --- templates and names ---
+
+
+@pytest.mark.parametrize(
+    "resource", [resources.DEPLOYMENTS, STATEFUL_SETS, resources.DAEMON_SETS], ids=lambda r: r.kind
+)
+def test_adding_an_empty_selector_rolls_out(resource: Resource) -> None:
+    """An empty namespaceSelector selects all namespaces, and an absent one only the Pod's own."""
+
+    def affinity(**selectors: Object) -> Object:
+        terms = [{"topologyKey": "rack", "labelSelector": {"matchLabels": {"app": "other"}}, **selectors}]
+        spec = {"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}}
+        return {"spec": {"template": {"spec": spec}}}
+
+    async def play() -> list[Object]:
+        api = MemoryApi()
+        await HollowCluster(api, nodes=1).start()
+        await api.create(resource, workload("web"))
+        async with managed(
+            api, "deployment-controller,replicaset-controller,statefulset-controller,daemonset-controller"
+        ):
+            for change in (affinity(), affinity(namespaceSelector={})):
+                await api.patch(resource, "default", "web", change)
+                await settle(api)
+        return api.list(resources.PODS)
+
+    [pod] = virtual_time.run(play())
+    [term] = pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+    assert term["namespaceSelector"] == {}
+
+
+def test_deployment_with_the_longest_name_gets_a_replica_set() -> None:
+    async def play() -> list[Object]:
+        api = MemoryApi()
+        await api.create(resources.DEPLOYMENTS, workload("web") | {"metadata": {"name": "a" * 253, "namespace": "x"}})
+        async with managed(api, "deployment-controller,replicaset-controller"):
+            await asyncio.sleep(10)
+        return api.list(resources.PODS)
+
+    assert len(virtual_time.run(play())) == 1
+
+
+def test_negative_history_limit_keeps_all_revisions() -> None:
+    async def play() -> list[Object]:
+        api = MemoryApi()
+        await api.create(STATEFUL_SETS, workload("web", replicas=0, revisionHistoryLimit=-1))
+        async with managed(api, "statefulset-controller"):
+            for image in ("v2", "v3"):
+                await settle(api)
+                template = {"spec": {"containers": [{"name": "main", "image": image}]}}
+                await api.patch(STATEFUL_SETS, "default", "web", {"spec": {"template": template}})
+            await settle(api)
+        return api.list(REVISIONS)
+
+    assert len(virtual_time.run(play())) == 3
+
+
+def test_daemon_set_recreates_its_deleted_revision() -> None:
+    async def play() -> None:
+        api = MemoryApi()
+        await api.create(resources.DAEMON_SETS, workload("agent"))
+        async with managed(api, "daemonset-controller"):
+            await settle(api)
+            [name] = names(api.list(REVISIONS))
+            await api.delete(REVISIONS, "default", name)
+            await settle(api)
+        assert names(api.list(REVISIONS)) == [name]
+
+    virtual_time.run(play())
