@@ -18,10 +18,12 @@ import orjson
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.apiserver import rules
+from cluster.apiserver.admission.chain import build_admission
 from cluster.apiserver.custom_resources.strategy import DefinitionStrategy
 from cluster.apiserver.registry.generic import WriteContext, Writer
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.strategies import strategy_for
+from cluster.apiserver.subresources.binding_and_eviction import assign
 from cluster.client.caching.trimming import check_whole
 from cluster.client.rest import WatchEvent
 from cluster.machinery.field_selectors import FieldSelector
@@ -109,9 +111,11 @@ class _Store:
 class MemoryApi:
     """The server: all stored objects and the history of writes."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, admission: bool = False) -> None:
+        """`admission` enables the default admission plugins except ServiceAccount."""
         self.store = _Store()
-        self._writer = Writer(self.store)  # type: ignore[arg-type]
+        chain = build_admission((), ("ServiceAccount",), self, self) if admission else None
+        self._writer = Writer(self.store, chain)  # type: ignore[arg-type]
         self._kinds: dict[str, Kind] = {}
         self.disks = NodeDisks()
 
@@ -136,6 +140,15 @@ class MemoryApi:
     def get(self, resource: Resource, namespace: str, name: str) -> Object | None:
         entry = self.store.entries.get((resource.qualified, namespace, name))
         return None if entry is None else entry.decode()
+
+    async def get_current(self, resource: Resource, namespace: str, name: str) -> Object | None:
+        return self.get(resource, namespace, name)
+
+    def version(self, resource: Resource) -> int:
+        return self.store.revision
+
+    async def bind(self, namespace: str, name: str, binding: Object) -> None:
+        await assign(self._writer, self.kind(resources.PODS), namespace, name, copy_object(binding), _context())
 
     async def create(self, resource: Resource, obj: Object) -> Object:
         kind, made = self.kind(resource), copy_object(obj)
@@ -183,7 +196,7 @@ class MemoryApi:
 
 
 def _context() -> WriteContext:
-    return WriteContext(admit=False, track_fields=False)
+    return WriteContext(track_fields=False)
 
 
 @dataclass(slots=True)
@@ -263,14 +276,8 @@ class MemoryClient:
         check_whole(obj)
         self._authorize("create", resource, key_of(obj).namespace, name, subresource)
         if subresource == "binding":
-
-            async def bind(pod: Object) -> Object:
-                pod["spec"]["nodeName"] = obj["target"]["name"]
-                return pod
-
-            return await self._wrote(
-                "bind", resource, name, await self.api.change(resource, namespace, name, bind, "binding")
-            )
+            await self.api.bind(namespace, name, obj)
+            return await self._wrote("bind", resource, name, {"kind": "Status", "status": "Success"})
         if subresource == "eviction":
             return await self._wrote("evict", resource, name, await self.api.delete(resource, *key_of(obj)))
         made = await self.api.create(resource, obj)

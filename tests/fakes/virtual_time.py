@@ -55,8 +55,9 @@ class _VirtualDatetime(datetime.datetime):
         return cls.fromtimestamp(time.time(), tz)
 
 
-def run(main: Coroutine[Any, Any, T]) -> T:
-    started = time.time() // 60 * 60.0  # a full minute, so that schedules fire at the same offsets in every run
+def run(main: Coroutine[Any, Any, T], start: float | None = None) -> T:
+    """`start` is the Unix time at which the wall clock starts. The default is the current time."""
+    started = (start or time.time()) // 60 * 60.0  # a full minute, so that schedules fire at the same offsets
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
         clock = runner.get_loop().time
 
