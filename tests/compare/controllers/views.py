@@ -40,6 +40,7 @@ class Names:
         """By UID."""
         self._words: dict[str, str] = {}
         self._hashes: dict[str, str] = {}
+        self._descriptions: dict[tuple[str, str], str] = {}
 
     def learn(self, objects: Sequence[Object]) -> list[Object]:
         """Name new objects, and return the new Pods in the order of their numbers."""
@@ -61,6 +62,13 @@ class Names:
                 self._words[name] = f"{name[:-5]}#{number}"
         return pods
 
+    def describe(self, obj: Object) -> Object:
+        """Return a copy of the object with stable names."""
+        version = obj["metadata"]["uid"], obj["metadata"]["resourceVersion"]
+        if version not in self._descriptions:
+            self._descriptions[version] = self.text(json.dumps(_without_bookkeeping(obj)))
+        return json.loads(self._descriptions[version])
+
     def text(self, text: str) -> str:
         text = _WORD.sub(lambda word: self._words.get(word[0], word[0]), text)
         for digest, name in self._hashes.items():
@@ -74,7 +82,7 @@ def objects_view(objects: Iterable[Object], names: Names, *, pod_status: bool) -
     """Return the objects by kind and name. EndpointSlices that differ only in their endpoints are merged."""
     views: Object = {}
     for obj in objects:
-        view = json.loads(names.text(json.dumps(_without_bookkeeping(obj))))
+        view = names.describe(obj)
         name = view["metadata"].pop("name")
         if obj["kind"] == "Pod" and not pod_status:
             del view["status"]
