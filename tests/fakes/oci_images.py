@@ -42,14 +42,15 @@ def image_archive(
 
 def layer_archive(
     name: str,
-    layer: bytes,
-    *,
+    *layers: bytes,
     path: str = "/bin:/usr/bin:/sbin",
     entrypoint: Sequence[str] = (),
     command: Sequence[str] = (),
     user: str = "",
 ) -> bytes:
-    """Like `image_archive`, for a root file system that is already a tarball. The layer is not compressed."""
+    """Like `image_archive`, for layers that are already tarballs, lowest first. They are not compressed."""
+    descriptors = [_descriptor("application/vnd.oci.image.layer.v1.tar", layer) for layer in layers]
+    digests = [str(descriptor["digest"]) for descriptor in descriptors]
     config = _json(
         {
             "architecture": "amd64",
@@ -61,8 +62,8 @@ def layer_archive(
                 "WorkingDir": "/",
                 **({"User": user} if user else {}),
             },
-            "rootfs": {"type": "layers", "diff_ids": [_digest(layer)]},
-            "history": [{"created_by": "hanse"}],
+            "rootfs": {"type": "layers", "diff_ids": digests},
+            "history": [{"created_by": "hanse"}] * len(layers),
         }
     )
     manifest = _json(
@@ -70,7 +71,7 @@ def layer_archive(
             "schemaVersion": 2,
             "mediaType": "application/vnd.oci.image.manifest.v1+json",
             "config": _descriptor("application/vnd.oci.image.config.v1+json", config),
-            "layers": [_descriptor("application/vnd.oci.image.layer.v1.tar", layer)],
+            "layers": descriptors,
         }
     )
     index = {
@@ -82,7 +83,8 @@ def layer_archive(
             }
         ],
     }
-    blobs = {f"blobs/sha256/{_digest(b)[7:]}": b for b in (layer, config, manifest)}
+    contents = {**dict(zip(digests, layers, strict=True)), _digest(config): config, _digest(manifest): manifest}
+    blobs = {f"blobs/{digest.replace(':', '/')}": content for digest, content in contents.items()}
     return _tar({"oci-layout": _json({"imageLayoutVersion": "1.0.0"}), "index.json": _json(index), **blobs}, {})
 
 

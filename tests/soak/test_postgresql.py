@@ -8,14 +8,14 @@ import itertools
 import os
 import pathlib
 import subprocess
-import tempfile
 import threading
 from collections.abc import Iterable, Iterator
 
 import pytest
 
-from tests.fakes.oci_images import layer_archive
-from tests.machines.conftest import KEEP, NAME, Operator, operator as operator, shell_on
+from tests.machines.conftest import NAME, Operator, operator as operator
+from tests.package_layers import Debian
+from tests.soak.clusters import load_image, small_cluster
 from tests.waiting import eventually
 
 pytestmark = [
@@ -37,46 +37,15 @@ sed -i 's/^postgres:x:[0-9]*:[0-9]*/postgres:x:1001:1001/' "$1/etc/passwd"
 cd "$1/usr/lib" && rm -rf x86_64-linux-gnu/libLLVM* llvm* postgresql/*/lib/bitcode
 """
 """Charts run PostgreSQL as UID 1001, which `initdb` needs in /etc/passwd. JIT support is removed."""
-
-
-def debian_with_postgresql(cache: pathlib.Path) -> bytes:
-    """Return a Debian image with PostgreSQL, built once and cached."""
-    kept = cache / "tests" / "postgresql-15.tar"
-    if not kept.exists():
-        kept.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=kept.parent) as folder:
-            made = pathlib.Path(folder, "root.tar")
-            hook = pathlib.Path(folder, "hook")
-            hook.write_text(f"#!/bin/sh\nset -eu\n{SHRINK}")
-            hook.chmod(0o755)
-            subprocess.run(
-                [
-                    "mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", "--include=postgresql-15",
-                    "--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*",
-                    f"--customize-hook={hook}", "bookworm", str(made),
-                ],
-                check=True,
-            )  # fmt: skip
-            made.rename(kept)
-    return layer_archive(IMAGE, kept.read_bytes(), path=f"{PROGRAMS}:/usr/bin:/bin")
+LAYER = Debian("bookworm", ("postgresql-15",), SHRINK)
 
 
 @pytest.fixture(scope="module")
 def cluster(operator: Operator) -> Iterator[Operator]:
     """One master and two workers, all of which run database Pods."""
-    if not KEEP:
-        operator.provision("destroy", NAME, "--purge")
-    try:
-        done = operator.provision("cluster", NAME, "--nodes=3", "--masters=1", "--etcd=1", timeout=1800)
-        assert done.code == 0, f"provision cluster ended with {done.code}:\n{done.err}\n{done.out}"
-        image = debian_with_postgresql(operator.home / "cache")
-        for number in MACHINES:
-            import_image = "/opt/hanse/current/bin/ctr --namespace k8s.io images import -"
-            subprocess.run([*shell_on(operator, number), import_image], input=image, check=True, timeout=600)
+    with small_cluster(operator, len(MACHINES)):
+        load_image(operator, IMAGE, [LAYER], path=f"{PROGRAMS}:/usr/bin:/bin")
         yield operator
-    finally:
-        if not KEEP:
-            operator.provision("destroy", NAME, "--purge")
 
 
 @dataclasses.dataclass(frozen=True)
