@@ -178,4 +178,5 @@ class EventHandlers:
 
 def _fields_used_by_filters(node: Object) -> object:
     """Return the Node fields that filters use, which exclude heartbeats."""
-    return node.get("spec"), node["metadata"].get("labels"), (node.get("status") or {}).get("allocatable")
+    status = node.get("status") or {}
+    return node.get("spec"), node["metadata"].get("labels"), status.get("allocatable"), status.get("declaredFeatures")

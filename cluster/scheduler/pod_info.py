@@ -68,6 +68,8 @@ class PodShape:
     containers: int
     has_disks: bool = False
     """Whether the Pod has volumes that restrict its Nodes: claims or inline disks."""
+    features: frozenset[str] = frozenset()
+    """The features that a Node must declare."""
 
     @property
     def terms(self) -> tuple[PodTerm, ...]:
@@ -137,6 +139,8 @@ def _shape_of(pod: Object, spec: Object, metadata: Object) -> PodShape:
             if state.get("resources")
         ],
         resize_is_infeasible(status),
+        (status.get("resources"), status.get("allocatedResources")) if spec.get("resources") else None,
+        _required_features(spec),
         [volume["image"].get("reference") for volume in volumes if volume.get("image")],
         not all(map(_DISKS.isdisjoint, volumes)),
         [spec.get(name) for name in ("tolerations", "nodeSelector", "overhead", "resources")],
@@ -178,7 +182,16 @@ def _new_shape(pod: Object, spec: Object, metadata: Object) -> PodShape:
         images=tuple(_with_tag(image) for image in images if image),
         containers=len(containers),
         has_disks=not all(map(_DISKS.isdisjoint, spec.get("volumes") or ())),
+        features=frozenset(_required_features(spec)),
     )
+
+
+def _required_features(spec: Object) -> tuple[str, ...]:
+    for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
+        for rule in container.get("restartPolicyRules") or ():
+            if rule.get("action") == "RestartAllContainers":
+                return ("RestartAllContainersOnContainerExits",)
+    return ()
 
 
 def _with_tag(image: str) -> str:

@@ -63,6 +63,11 @@ def _requests(pod: Object, defaults: Mapping[str, int]) -> Requests:
         _raise_to(peak, needed)
     _raise_to(total, peak)
     base = amounts((spec.get("resources") or {}).get("requests"))
+    if base and status.get("resources"):  # a resize frees nothing until it is done
+        in_force = {} if resize_is_infeasible(status) else dict(base)
+        _raise_to(in_force, amounts(status["resources"].get("requests")))
+        _raise_to(in_force, amounts(status.get("allocatedResources")))
+        base = {name: in_force.get(name, 0) for name in base}
     total |= {name: value for name, value in base.items() if _is_pod_level_resource(name)}
     _add(total, amounts(spec.get("overhead")))
     return total

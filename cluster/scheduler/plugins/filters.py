@@ -29,6 +29,7 @@ NOT_ALLOWED = Rejection("NodeAffinity", ("node(s) didn't match scheduler-enforce
 NOT_NAMED = Rejection("NodeAffinity", ("node(s) didn't satisfy plugin(s) [NodeAffinity]",), True)
 """The rejection for Nodes that are skipped because the Pod's affinity names other Nodes."""
 PORT_TAKEN = Rejection("NodePorts", ("node(s) didn't have free ports for the requested pod ports",), False)
+MISSING_FEATURES = Rejection("NodeDeclaredFeatures", ("node(s) didn't match Pod's required features",), True)
 _TOO_MANY_PODS = "Too many pods"
 _NATIVE = frozenset({"cpu", "memory", "ephemeral-storage"})
 _DO_NOT_SCHEDULE = ("NoSchedule", "NoExecute")
@@ -64,7 +65,11 @@ def refusal(shape: PodShape, node: NodeInfo, profile: Profile = DEFAULT_PROFILE)
             return WRONG_LABELS
     if shape.ports and "NodePorts" in on and any(node.port_taken(port) for port in shape.ports):
         return PORT_TAKEN
-    return _fits_resources(shape, node, profile) if "NodeResourcesFit" in on else None
+    rejected = _fits_resources(shape, node, profile) if "NodeResourcesFit" in on else None
+    if shape.features and rejected is None and "NodeDeclaredFeatures" in on:
+        declared = ((node.node or {}).get("status") or {}).get("declaredFeatures") or ()
+        return None if shape.features.issubset(declared) else MISSING_FEATURES
+    return rejected
 
 
 def _fits_resources(shape: PodShape, node: NodeInfo, profile: Profile) -> Rejection | None:

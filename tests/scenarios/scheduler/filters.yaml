@@ -278,3 +278,28 @@
   nodes: [{name: a, cpu: "1"}, {name: b, cpu: "4"}]
   pod: {cpu: 100m, spec: {resources: {requests: {cpu: "2"}}}}
   expect: {nodes: [b]}
+- name: a rule that restarts all containers needs a node that declares the feature
+  nodes: [{name: old, cpu: "64"}, {name: new, cpu: "1", features: [RestartAllContainersOnContainerExits]}]
+  pod: &restarts_all
+    spec:
+      containers:
+        - {name: c, image: web, restartPolicy: Never, restartPolicyRules: [{action: RestartAllContainers}]}
+  expect: {nodes: [new]}
+- name: no node declares a required feature
+  nodes: [{name: old}]
+  pod: *restarts_all
+  expect: {message: "0/1 nodes are available: 1 node(s) didn't match Pod's required features."}
+- name: a pod-level resize frees nothing until it is done
+  nodes: [{name: a, cpu: "4"}]
+  running: [{node: a, spec: {resources: {requests: {cpu: "1"}}}, status: {resources: {requests: {cpu: "3"}}}}]
+  pod: {cpu: "2"}
+  expect: {message: "0/1 nodes are available: 1 Insufficient cpu."}
+- name: an infeasible pod-level resize takes nothing
+  nodes: [{name: a, cpu: "4"}]
+  running:
+    - node: a
+      spec: {resources: {requests: {cpu: "30"}}}
+      status: {resources: {requests: {cpu: "1"}}}
+      conditions: [{type: PodResizePending, status: "True", reason: Infeasible}]
+  pod: {cpu: "2"}
+  expect: {nodes: [a]}

@@ -39,6 +39,7 @@ def node_of(given: dict[str, Any]) -> dict[str, Any]:
         "spec": {"taints": given.get("taints", []), "unschedulable": given.get("unschedulable", False)},
         "status": {
             "allocatable": amounts | given.get("resources", {}),
+            "declaredFeatures": given.get("features", []),
             "images": [{"names": [name], "sizeBytes": size} for name, size in given.get("images", {}).items()],
         },
     }
@@ -71,7 +72,8 @@ def pod_of(given: dict[str, Any]) -> PodInfo:
                 **({"nodeName": given["node"]} if "node" in given else {}),
                 **given.get("spec", {}),
             },
-            "status": {"startTime": given.get("started"), "conditions": given.get("conditions", [])},
+            "status": {"startTime": given.get("started"), "conditions": given.get("conditions", [])}
+            | given.get("status", {}),
         }
     )
 
