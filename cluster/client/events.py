@@ -25,7 +25,7 @@ from cluster.machinery.timestamps import format_time
 log = logging.getLogger(__name__)
 
 AGGREGATE_AFTER = 10
-"""Number of distinct messages per object, reason and interval before Events are combined."""
+"""Events are combined from this many distinct messages per object, reason and interval."""
 AGGREGATE_INTERVAL = 600.0  # seconds
 BURST = 25
 """Number of Events of one type that a source may send about one object in a burst."""
@@ -101,7 +101,7 @@ class Correlator:
         if now - similar.last > AGGREGATE_INTERVAL:
             similar.messages.clear()
         similar.last = now
-        if len(similar.messages) < AGGREGATE_AFTER:
+        if len(similar.messages) < AGGREGATE_AFTER - 1:
             similar.messages.add(event["message"])
             key = (*similar_key, event["message"])
         elif event["message"] in similar.messages:

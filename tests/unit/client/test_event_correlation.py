@@ -29,7 +29,7 @@ def test_repeated_event_increments_count_of_first() -> None:
 
 def test_events_differing_only_in_message_are_combined() -> None:
     correlator = Correlator(lambda: 0.0)
-    for number in range(AGGREGATE_AFTER):
+    for number in range(AGGREGATE_AFTER - 1):
         correlator.correlate(event(f"try {number}"))
 
     combined = [correlator.correlate(event(f"try {number}")) for number in (100, 101)]
