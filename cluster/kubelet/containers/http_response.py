@@ -18,7 +18,8 @@ _SHOWN_BYTES = 1024
 _LINE_END = re.compile(rb"\n")
 _HEAD_END = re.compile(rb"\A\r?\n|\n\r?\n")
 _FOLD = re.compile(rb"\r?\n[ \t]+")
-_VALID_FIELDS = re.compile(rb"(?:[\w!#$%&'*+.^`|~ -]++:[^\x00-\x08\n-\x1f\x7f]*+\r?\n)*+")
+_INVALID_FIELD = re.compile(rb"^(?![\w!#$%&'*+.^`|~ -]+:[^\x00-\x08\n-\x1f\x7f]*\r?\n)([^\n]*?)\r?\n", re.MULTILINE)
+"""Matches a line that is not a header field, including the empty line at the end."""
 _USED_FIELD = re.compile(rb"^(content-length|transfer-encoding|location):([^\r\n]*)", re.IGNORECASE | re.MULTILINE)
 
 
@@ -67,8 +68,8 @@ def _used_fields(block: bytes) -> dict[bytes, list[bytes]]:
     if block.startswith((b" ", b"\t")):
         raise MalformedResponse(f"malformed MIME header initial line: {_text(block.splitlines()[0])}")
     block = _FOLD.sub(b" ", block)
-    valid = _VALID_FIELDS.match(block)
-    if invalid := block[valid.end() if valid else 0 :].partition(b"\n")[0].removesuffix(b"\r"):
+    first = _INVALID_FIELD.search(block)
+    if first is not None and (invalid := first[1]):
         if b":" not in invalid:
             raise MalformedResponse(f"malformed MIME header: missing colon: {_shown(invalid)}")
         raise MalformedResponse(f"malformed MIME header line: {_text(invalid)}")

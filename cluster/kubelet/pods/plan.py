@@ -250,12 +250,11 @@ class _Planner:
         if current is not None and current.state is ContainerState.RUNNING:
             self._is_resized_by_restart(container, current)
             return False
-        if current is not None and current.state is ContainerState.EXITED:
-            if current.exit_code == 0:
-                return True
-            if not restarts(self.pod, container, current.exit_code):
-                self.result.finished = True
-                return False
+        if current is not None and current.state is ContainerState.EXITED and current.exit_code == 0:
+            return True
+        if self._has_finished(container, current):
+            self.result.finished = True
+            return False
         self._start(container, current)
         return False
 
@@ -264,10 +263,16 @@ class _Planner:
         current, latest = self._current(container.name), self.observed.latest(container.name)
         if current is not None and current.state is ContainerState.RUNNING:
             return self._plan_running_app(container, current)
-        if latest and latest.state is ContainerState.EXITED and not restarts(self.pod, container, latest.exit_code):
+        if self._has_finished(container, latest):
             return False
         self._start(container, latest)
         return True
+
+    def _has_finished(self, container: PodContainer, last: Container | None) -> bool:
+        """Return whether the container will not restart. An instance in an unknown state counts as killed."""
+        if last is None or last.state not in (ContainerState.EXITED, ContainerState.UNKNOWN):
+            return False
+        return not restarts(self.pod, container, last.exit_code if last.state is ContainerState.EXITED else 137)
 
     def _plan_running_app(self, container: PodContainer, current: Container) -> bool:
         why = self._kill_reason(container, current)

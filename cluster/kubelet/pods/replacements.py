@@ -5,11 +5,26 @@ Upstream stops and starts them in one step with no update in between, so a Pod w
 endpoints do not flap. If the new instance takes longer than MAX_DELAY, the old one's exit is reported.
 """
 
-from cluster.kubelet.pods.plan import Observation
+from cluster.kubelet.pods.accessors import restarts
+from cluster.kubelet.pods.plan import Observation, PodPlan
 from cluster.kubelet.runtime.interface import Container, ContainerState
 from cluster.machinery.objects import Object
 
 MAX_DELAY = 2.0  # seconds
+
+
+def has_misleading_exit(pod: Object, plan: PodPlan, observed: Observation) -> bool:
+    """
+    Return whether the plan has killed a container that it starts again, and the restart policy makes that exit final.
+
+    No status may show this exit, because the API server would then reject every status with the new instance.
+    """
+    killed = {kill.container.id for kill in plan.kill}
+    return any(
+        run.id in killed and run.state is ContainerState.EXITED and not restarts(pod, start.container, run.exit_code)
+        for start in plan.start
+        if (run := observed.latest(start.container.name)) is not None
+    )
 
 
 class Replacements:

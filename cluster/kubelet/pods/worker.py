@@ -30,7 +30,7 @@ from cluster.kubelet.pods.accessors import (
 from cluster.kubelet.pods.observed_state import PodView
 from cluster.kubelet.pods.plan import Kill, Observation, PodPlan, Start, Waiting, plan_pod
 from cluster.kubelet.pods.predicates import Refusal
-from cluster.kubelet.pods.replacements import Replacements
+from cluster.kubelet.pods.replacements import Replacements, has_misleading_exit
 from cluster.kubelet.pods.reported_runs import nanoseconds
 from cluster.kubelet.pods.setup import PodSetup, SetupFailed
 from cluster.kubelet.pods.status import StatusInputs, build_status, format_time
@@ -79,6 +79,8 @@ class PodWorker:
         self._backoff = BackOff(longest=node.settings.max_restart_wait)
         self._waiting: dict[str, Waiting] = {}
         self._replacements = Replacements()
+        self._plan = PodPlan()
+        """The plan of the current or last sync."""
         self._failures = 0
         self._files_changed = False
         self._unusable_sandboxes: dict[str, str] = {}
@@ -291,7 +293,7 @@ class PodWorker:
         if await self._stop_unusable_sandbox():
             return 0.0
         results, actuated = self.probes.results(), self.resize.resources.actuated
-        plan = plan_pod(self.pod, self.observed, results, self._backoff, now, actuated)
+        self._plan = plan = plan_pod(self.pod, self.observed, results, self._backoff, now, actuated)
         if plan.finished:
             self._end()
             return 0.0
@@ -407,6 +409,8 @@ class PodWorker:
         return status
 
     def _report(self) -> None:
+        if has_misleading_exit(self.pod, self._plan, self.observed):
+            return
         if not self.is_ending and (seconds := self._replacements.status_delay(self.observed, self.node.clock())):
             asyncio.get_running_loop().call_later(seconds, self.wake)
             return

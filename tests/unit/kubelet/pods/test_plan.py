@@ -6,6 +6,7 @@ from typing import Any
 from cluster.kubelet.backoff import BackOff
 from cluster.kubelet.pods.accessors import container_hash, crash_key
 from cluster.kubelet.pods.plan import Observation, PodPlan, ProbeResults, observe, plan_pod
+from cluster.kubelet.pods.replacements import has_misleading_exit
 from cluster.kubelet.runtime.interface import HASH_ANNOTATION, Container, ContainerState, Sandbox
 from cluster.machinery.objects import Object
 
@@ -131,6 +132,15 @@ def test_container_in_unknown_state_is_killed_before_its_restart() -> None:
     result = plan(pod(), run("main", ContainerState.UNKNOWN))
     assert [kill.container.id for kill in result.kill] == ["main-id"]
     assert started(result) == [("main", 1)]
+    assert plan(pod(restartPolicy="Never"), run("main", ContainerState.UNKNOWN)).finished
+
+
+def test_exit_of_a_replaced_container_is_not_reported_if_it_would_be_final() -> None:
+    p = pod(restartPolicy="OnFailure")
+    result = plan(p, run("main"), probes=ProbeResults(failed={"main-id": "liveness"}))
+    assert started(result) == [("main", 1)]
+    runs = (run("main"), run("main", EXITED, 0), run("main", EXITED, 1))
+    assert [has_misleading_exit(p, result, observe([], [each])) for each in runs] == [False, True, False]
 
 
 def test_lost_instance_from_an_earlier_sandbox_does_not_skip_init_containers() -> None:
