@@ -14,7 +14,7 @@ from google.protobuf.message import DecodeError, Message
 from cluster.kubelet.generated import csi_pb2 as api
 from cluster.kubelet.volumes.volume import VolumeError, VolumeUsage
 from cluster.net.grpc.channel import Channel
-from cluster.net.grpc.errors import GrpcError
+from cluster.net.grpc.errors import GrpcError, rpc_error
 
 CALL_SECONDS = 120.0
 _SERVICE = "/csi.v1.Node/"
@@ -136,10 +136,5 @@ class CsiDriver:
         try:
             return await self._channel.unary(f"{_SERVICE}{method}", request, CALL_SECONDS)
         except GrpcError as error:
-            text = f"rpc error: code = {_camel(error.code)} desc = {error.details}"
+            text = rpc_error(error.code, error.details)
             raise CsiError(text, is_final=error.code not in _UNDECIDED, code=error.code) from error
-
-
-def _camel(code: str) -> str:
-    """Convert a gRPC code such as `DEADLINE_EXCEEDED` to upstream's form, `DeadlineExceeded`."""
-    return "".join(word.capitalize() for word in code.split("_"))

@@ -20,6 +20,7 @@ from cluster.kubelet.images.references import MAX_REFERENCE_LENGTH, name_error, 
 from cluster.kubelet.images.verification import MAX_MATCHED_SOURCES, VerificationPolicy, matching_source
 from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError, Image
 from cluster.machinery.objects import Object
+from cluster.net.grpc.errors import rpc_error
 
 log = logging.getLogger(__name__)
 
@@ -153,10 +154,11 @@ class ImagePuller:
                 turn_began = self._clock()
                 image = await self._pull_and_record(reference, credentials)
         except ContainerRuntimeError as error:
-            self._failed[key] = (self._clock(), error.message)
+            message = rpc_error(error.code, error.message) if error.code == "NOT_FOUND" else error.message
+            self._failed[key] = (self._clock(), message)
             delay = self._backoff.grow(key, self._clock())
-            record("Warning", "Failed", f'Failed to pull image "{reference}": {error.message}')
-            raise ImageError("ErrImagePull", error.message, delay) from error
+            record("Warning", "Failed", f'Failed to pull image "{reference}": {message}')
+            raise ImageError("ErrImagePull", message, delay) from error
         self._forget_failure(key)
         pulling, in_total = (_duration(self._clock() - since) for since in (turn_began, began))
         details = f"in {pulling} ({in_total} including waiting). Image size: {image.size} bytes."

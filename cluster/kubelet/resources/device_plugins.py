@@ -29,7 +29,7 @@ from cluster.kubelet.resources.requests_and_limits import is_extended
 from cluster.kubelet.runtime.interface import Device, Mount
 from cluster.machinery.objects import Object
 from cluster.net.grpc.channel import Channel
-from cluster.net.grpc.errors import GrpcError
+from cluster.net.grpc.errors import GrpcError, rpc_error
 from cluster.net.grpc.server import serving_unix
 
 log = logging.getLogger(__name__)
@@ -77,7 +77,7 @@ class DevicePlugin:
             found = await self._channel.unary(f"{_PLUGIN}{method}", request.SerializeToString(), CALL_SECONDS)
             return response.FromString(found)
         except GrpcError as error:
-            raise DevicesUnavailable(f"rpc error: code = {error.code} desc = {error.details}") from error
+            raise DevicesUnavailable(rpc_error(error.code, error.details)) from error
         except DecodeError as error:
             raise DevicesUnavailable(f"{method} of {self.resource}: {error}") from error
 

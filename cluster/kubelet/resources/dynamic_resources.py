@@ -31,7 +31,7 @@ from cluster.kubelet.resources.resource_claims import (
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.net.grpc.channel import Channel
-from cluster.net.grpc.errors import GrpcError
+from cluster.net.grpc.errors import GrpcError, rpc_error
 
 log = logging.getLogger(__name__)
 
@@ -58,7 +58,7 @@ class Driver:
         try:
             reported = response.FromString(await self._channel.unary(self._service + method, request, CALL_SECONDS))
         except GrpcError as error:
-            raise DevicesMissing(f"{method}: rpc error: code = {error.code} desc = {error.details}") from error
+            raise DevicesMissing(f"{method}: {rpc_error(error.code, error.details)}") from error
         except DecodeError as error:
             raise DevicesMissing(f"{method}: {error}") from error
         for uid, result in reported.claims.items():
