@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cluster.api import resources
+from cluster.client.controller import is_being_emptied
 from cluster.client.metrics import Counter
 from cluster.client.rest import ApiClient
 from cluster.machinery.memo import KIB, MIB, Memo, size_of
@@ -181,7 +182,11 @@ class EventRecorder:
                 await self._send(*correlated)
             except ApiError as error:
                 DROPPED.inc("not accepted")
-                log.warning("event %s about %s was not accepted: %s", event["reason"], event["involvedObject"], error)
+                # Every Pod of a deleted namespace causes Events that cannot be stored.
+                level = logging.DEBUG if is_being_emptied(error) else logging.WARNING
+                log.log(
+                    level, "event %s about %s was not accepted: %s", event["reason"], event["involvedObject"], error
+                )
 
     async def _send(self, event: Object, sent: _Sent) -> None:
         if sent.count > 1:
