@@ -1,4 +1,9 @@
-"""Seeded random histories of every workload kind, with the Services, budgets and quotas that depend on them."""
+"""
+Seeded random histories of every workload kind, with the Services, budgets and quotas that depend on them.
+
+Upstream's controllers race with each other, so a few histories vary between their runs (seen in daemonset-02 and
+mirroring-03). Run a history that differs again, with -k, before you change Hanse or the recording.
+"""
 
 import asyncio
 import contextlib
