@@ -5,7 +5,9 @@ Flag names and file fields match upstream.
 """
 
 import contextlib
+import logging
 import re
+from collections import UserDict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from pathlib import Path
@@ -21,6 +23,8 @@ from cluster.kubelet.resources.cpu_topology import parse_cpus
 from cluster.machinery.patches import merge_patch
 from cluster.machinery.quantity import Quantity
 from cluster.process.flag_values import HIGHEST_PORT
+
+log = logging.getLogger(__name__)
 
 MAX_CONFIGURATION_BYTES = 1024 * 1024
 SYSTEM_CRITICAL = 2_000_000_000
@@ -195,7 +199,7 @@ def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
     """
     Convert a KubeletConfiguration into KubeletSettings fields.
 
-    Unsupported fields are ignored, so that a file written for upstream works. Raises SettingsError for a wrong kind or
+    Unsupported fields are skipped, so that a file written for upstream works. Raises SettingsError for a wrong kind or
     type.
     """
     if document.get("kind") not in (None, "KubeletConfiguration"):
@@ -389,7 +393,25 @@ def load_configuration(path: str, directory: str = "") -> dict[str, Any]:
             if part.get("kind") != "KubeletConfiguration":
                 raise SettingsError(f"{file} in --config-dir must have kind: KubeletConfiguration")
             document = merge_patch.apply(document, part)
-    return from_configuration(document)
+    tracked = _TrackedDocument(document)
+    given = from_configuration(tracked)
+    # A readOnlyPort of 0 turns that port off, and this kubelet never opens it.
+    implied = {"apiVersion"} if document.get("readOnlyPort") else {"apiVersion", "readOnlyPort"}
+    if unused := document.keys() - tracked.read - implied:
+        log.warning("these fields of the KubeletConfiguration have no effect: %s", ", ".join(sorted(map(str, unused))))
+    return given
+
+
+class _TrackedDocument(UserDict[str, Any]):
+    """A configuration that records which of its fields are read."""
+
+    def __init__(self, document: Mapping[str, Any]) -> None:
+        super().__init__(document)
+        self.read: set[str] = set()
+
+    def __getitem__(self, name: str) -> Any:
+        self.read.add(name)
+        return super().__getitem__(name)
 
 
 def _read(path: str, flag: str) -> dict[str, Any]:

@@ -23,6 +23,8 @@ from cluster.kubelet.node.status import MachineFacts
 
 _Labels = Mapping[str, str]
 _NO_LABELS = dict.fromkeys(("container", "image", "name", "namespace", "pod"), "")
+_KINDS = {"container_memory_failcnt": "counter", "container_fs_inodes_total": "gauge"}
+"""The families whose type does not follow from their name."""
 _STALLS = {"some": "waiting", "full": "stalled"}
 
 
@@ -53,7 +55,11 @@ def render(measured: Measurements, machine: MachineFacts, sandbox_image: str, hi
     for pod in measured.pods:
         page.add_pod(pod, sandbox_image, measured.image_files)
     highest.keep(page.cgroups)
-    return prometheus_text.page(prometheus_text.counters_and_gauges(page.samples))
+    lines = []
+    for name, samples in page.samples.items():
+        kind = _KINDS.get(name, "counter" if name.endswith("_total") else "gauge")
+        lines += prometheus_text.family(name, kind, samples)
+    return prometheus_text.page(lines)
 
 
 class _Page:

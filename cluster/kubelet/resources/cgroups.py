@@ -74,7 +74,7 @@ def cgroup_settings(version: int, *, request: int, limit: int = 0, memory: int =
 
 def pod_settings(pod: Object, version: int) -> CgroupSettings:
     """Return the settings of the Pod's own cgroup."""
-    requests, limits = pod_requests(pod), pod_limits(pod)
+    requests, limits = {} if qos_class(pod) == "BestEffort" else pod_requests(pod), pod_limits(pod)
     return cgroup_settings(
         version, request=requests.get("cpu", 0), limit=limits.get("cpu", 0), memory=limits.get("memory", 0)
     )

@@ -23,7 +23,10 @@ class OutsideVolume(Exception):
 def bind_sub_path(volume: Path, sub_path: str, target: Path) -> Path:
     """Bind-mount a subPath at `target`, creating it as a directory if missing. Raises OutsideVolume or OSError."""
     base, parts = resolve_below(volume, sub_path)
-    descriptor = open_below(base, parts)
+    try:
+        descriptor = open_below(base, parts)
+    except OSError as error:
+        raise OSError(f'failed to prepare subPath "{sub_path}": {error.strerror}') from error
     try:
         _bind(descriptor, target)
     finally:

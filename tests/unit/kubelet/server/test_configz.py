@@ -3,7 +3,7 @@
 import orjson
 import pytest
 
-from cluster.kubelet.configuration import KubeletSettings, from_configuration
+from cluster.kubelet.configuration import KubeletSettings, from_configuration, load_configuration
 from cluster.kubelet.server.configz import configz
 
 UNUSUAL = {
@@ -33,3 +33,10 @@ def test_configz_round_trips(document) -> None:
     reported = orjson.loads(orjson.dumps(configz(settings)))["kubeletconfig"]
     assert KubeletSettings(node_name="one", **from_configuration(reported)) == settings
     assert reported["containerLogMaxSize"] == document.get("containerLogMaxSize", "10Mi")
+
+
+def test_fields_without_effect_are_named_in_a_warning(tmp_path, caplog) -> None:
+    file = tmp_path / "config.yaml"
+    file.write_bytes(orjson.dumps({**UNUSUAL, "readOnlyPort": 0, "cpuCFSQuota": False, "tracing": {}}))
+    assert load_configuration(str(file))["max_pods"] == 7
+    assert caplog.messages == ["these fields of the KubeletConfiguration have no effect: cpuCFSQuota, tracing"]
