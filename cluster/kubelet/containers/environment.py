@@ -71,8 +71,8 @@ def expand(text: str, variables: Mapping[str, str], budget: SizeBudget | None = 
             return "$"
         if body == "$":
             return "$"
-        if not body.endswith(")"):
-            return match.group(0)
+        if not body.endswith(")"):  # the rest of the text, which has no references
+            return match.group(0).replace("$$", "$")
         value = variables.get(body[1:-1], match.group(0))
         inserted.spend(len(value))
         return value
