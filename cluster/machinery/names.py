@@ -127,7 +127,8 @@ def as_prefix(check: NameCheck) -> NameCheck:
     """Adapt a name check for generateName, which may end in a dash because a suffix follows."""
 
     def check_prefix(prefix: str) -> list[str]:
-        return check(prefix[:-1] + "a" if len(prefix) > 1 and prefix.endswith("-") else prefix)
+        # As upstream, the letter also replaces the character before the dash, so the longest name can be a prefix.
+        return check(prefix[:-2] + "a" if len(prefix) > 1 and prefix.endswith("-") else prefix)
 
     return check_prefix
 

@@ -35,6 +35,7 @@ def test_1035_label_has_two_examples_spaced_as_upstream_spaces_them() -> None:
 
 def test_generate_name_may_end_in_a_dash() -> None:
     assert names.as_prefix(names.dns_label)("web-") == []
+    assert names.as_prefix(names.dns_label)("a" * 63 + "-") == []
     assert names.as_prefix(names.dns_label)("-") != []
 
 
