@@ -292,8 +292,8 @@ def validate_controller_revision(revision: Object) -> Errors:
 
 
 def validate_controller_revision_update(new: Object, old: Object) -> Errors:
-    """Require unchanged data."""
+    """Require unchanged data. Its type differs if only one side was submitted with whitespace."""
     errors, data, before = not_negative("revision", new.get("revision")), new.get("data"), old.get("data")
-    if not json_equal(data, before):
+    if type(data) is not type(before) or not json_equal(data, before):
         errors.append(field_errors.invalid("data", data, IMMUTABLE))
     return errors
