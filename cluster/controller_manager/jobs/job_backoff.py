@@ -22,7 +22,7 @@ def finished_at(pod: Object) -> datetime.datetime:
     sidecars = {c["name"] for c in pod["spec"].get("initContainers") or () if is_sidecar(c)}
     containers = [*(status.get("containerStatuses") or ())]
     containers += [s for s in status.get("initContainerStatuses") or () if s["name"] in sidecars]
-    ends = [((c.get("state") or {}).get("terminated") or {}).get("finishedAt") for c in containers]
+    ends = [((c.get("state") or {}).get("terminated") or {}).get("finishedAt") or "" for c in containers]
     if ends and all(ends):
         return max(parse_time(end) for end in ends)
     ready = condition(pod, "Ready")
