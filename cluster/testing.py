@@ -7,7 +7,7 @@ A pytest plugin that provides a control plane for your tests. It is enabled when
 `hanse_control_plane` is shared by the test session; `fresh_hanse_control_plane` is an empty one for a single test. Both
 run `python -m cluster` with an in-memory store in a child process that exits with the tests. Set `hanse_nodes = 2` in
 pytest's ini file, or pass `--hanse-nodes=2`, to add simulated Nodes on which Pods are scheduled and reported as
-Running. Without pytest, use `with control_plane() as plane:`. docs/pytest-plugin.md lists the other settings.
+Running. Without pytest, use `with control_plane() as plane:`. docs/testing/pytest-plugin.md lists the other settings.
 """
 
 import base64

@@ -1,4 +1,4 @@
-# Helm values for kube-prometheus-stack on Hanse. See ../monitoring.md.
+# Helm values for kube-prometheus-stack on Hanse. See ../operate/monitoring.md.
 # These components are not Pods, so scrape jobs replace their ServiceMonitors. Their alerts and dashboards stay enabled.
 kubeScheduler: {service: {enabled: false}, serviceMonitor: {enabled: false}}
 kubeControllerManager: {service: {enabled: false}, serviceMonitor: {enabled: false}}

@@ -1,5 +1,6 @@
 """
-Benchmark the apiserver's limits (docs/limits.md): each large input at its usual size and at ten times that size.
+Benchmark the apiserver's limits (docs/reference/apiserver-limits.md): each large input at its usual size and at ten
+times that size.
 
 The apiserver has 3 GB of address space, and the user administers one namespace. Times are the CPU seconds of all of the
 server's threads. The wait is the most that the server spent while one small GET of another user was in flight.

@@ -24,7 +24,9 @@ def shell_blocks(text: str) -> dict[str, list[str]]:
 
 
 def guide(name: str) -> dict[str, list[str]]:
-    return shell_blocks((ROOT / "docs" / f"{name}.md").read_text())
+    """Return the `sh` blocks of the page with this name, in any folder of the manual."""
+    (page,) = ROOT.glob(f"docs/*/{name}.md")
+    return shell_blocks(page.read_text())
 
 
 @dataclass

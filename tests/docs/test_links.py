@@ -1,4 +1,4 @@
-"""Every relative link, path and symbol in the documentation exists, and the README links to every page."""
+"""Every relative link, path and symbol in the documentation exists, and the index links to every page."""
 
 import ast
 import pathlib
@@ -71,7 +71,8 @@ def test_paths_and_symbols_exist(page: pathlib.Path) -> None:
     assert [f"{path}::{symbol}" for path, symbol in found if symbol and symbol not in symbols(ROOT / path)] == []
 
 
-def test_the_readme_links_to_every_page() -> None:
-    linked = {file for file, _ in links(ROOT / "README.md")}
+def test_the_index_links_to_every_page() -> None:
+    index = ROOT / "docs" / "README.md"
+    linked = {file for file, _ in links(index)}
 
-    assert [page.name for page in MANUAL if page.resolve() not in linked] == []
+    assert [page.name for page in MANUAL if page != index and page.resolve() not in linked] == []

@@ -1,4 +1,4 @@
-"""The example of the pytest plugin in docs/pytest-plugin.md works as it is printed."""
+"""The example of the pytest plugin in docs/testing/pytest-plugin.md works as it is printed."""
 
 import os
 import pathlib
@@ -14,7 +14,7 @@ POINTS = "[pytest11]\nhanse = cluster.testing\n"
 
 @pytest.mark.timeout(120)
 def test_the_example_passes_in_a_suite_of_its_own(tmp_path: pathlib.Path) -> None:
-    (example,) = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "pytest-plugin.md").read_text(), re.S)
+    (example,) = re.findall(r"```python\n(.*?)```", (ROOT / "docs/testing/pytest-plugin.md").read_text(), re.S)
     info = tmp_path / "site" / "example-1.dist-info"  # as an installation would have it
     info.mkdir(parents=True)
     (info / "METADATA").write_text("Metadata-Version: 2.1\nName: example\nVersion: 1\n")

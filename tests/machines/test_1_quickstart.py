@@ -1,5 +1,5 @@
 """
-Run the commands of docs/quickstart.md and docs/create-cluster.md on the shared cluster.
+Run the commands of docs/start/quickstart.md and docs/create/create-cluster.md on the shared cluster.
 
 The `cluster` fixture, test_1_first_cluster.py and test_9_destroy.py run the other commands of these pages.
 """

@@ -161,7 +161,7 @@ def test_cis_report_fails_only_for_documented_exceptions_and_notices_a_change(si
 
     exceptions = {"1.1.19", "1.2.11", "4.2.7"}
     assert failures() == exceptions
-    page = (ROOT / "docs" / "hardening.md").read_text()
+    page = (ROOT / "docs/configure/hardening.md").read_text()
     assert all(f"| {number} |" in page for number in exceptions)
 
     site.sh("chmod 644 /etc/kubernetes/kubelet.conf")

@@ -1,5 +1,5 @@
 """
-The scale test: `python -m tests.scale --nodes 1000 --pods 30000`. See docs/sizing.md.
+The scale test: `python -m tests.scale --nodes 1000 --pods 30000`. See docs/start/sizing.md.
 
 Prints progress to standard error and a JSON report to standard output. Exits with 1 if a leader lost its Lease, a node
 was marked NotReady or a Pod is not Ready.

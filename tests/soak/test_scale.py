@@ -1,4 +1,4 @@
-"""1,000 simulated nodes with 30,000 Pods, and a restart of the API server. See docs/sizing.md."""
+"""1,000 simulated nodes with 30,000 Pods, and a restart of the API server. See docs/start/sizing.md."""
 
 import json
 import os

@@ -1,1 +1,1 @@
-"""Limits that keep one client from delaying or exhausting the apiserver. See docs/limits.md."""
+"""Limits that keep one client from delaying or exhausting the apiserver. See docs/reference/apiserver-limits.md."""

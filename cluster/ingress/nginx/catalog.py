@@ -1,8 +1,8 @@
 """
 The ingress-nginx annotations that have no parser of their own, and what happens to them.
 
-An annotation that is neither parsed nor listed here is reported as unsupported. docs/ingress-annotations.md has the
-complete table.
+An annotation that is neither parsed nor listed here is reported as unsupported.
+docs/applications/ingress-annotations.md has the complete table.
 """
 
 from collections.abc import Mapping

@@ -316,7 +316,7 @@ class AwsDriver:
             raise DeniedError(
                 "the AWS credentials lack permissions",
                 why=f"they are not allowed {', '.join(denied)}",
-                next_step="Grant them the policy in docs/aws.md"
+                next_step="Grant them the policy in docs/create/aws.md"
                 + (", or use --control-role none." if for_role else ", then run again."),
             )
         for image in sorted({one.settings["image"] for one in cloud_resources if one.kind == "machine"}):

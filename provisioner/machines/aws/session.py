@@ -224,7 +224,7 @@ def _suggested_fix(code: str, call: str, message: str) -> str:
                 "permissions in policy.json, which copies from earlier releases lack, or run the same command with "
                 "--control-role none."
             )
-        return "Grant these credentials the permissions listed in docs/aws.md, then run again."
+        return "Grant these credentials the permissions listed in docs/create/aws.md, then run again."
     return _FIXES.get(code, "Correct the cause, then run the same command to resume.")
 
 

@@ -1,4 +1,7 @@
-"""Large and hostile requests are rejected or served without holding up other clients. See docs/limits.md."""
+"""
+Large and hostile requests are rejected or served without holding up other clients. See
+docs/reference/apiserver-limits.md.
+"""
 
 import asyncio
 import ssl

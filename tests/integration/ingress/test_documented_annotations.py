@@ -338,5 +338,5 @@ def test_tables_and_manual_list_the_same_annotations() -> None:
     tested = {name for case in CASES for name in (*case.annotations, *(case.other or ("", {}))[1])}
     tested |= {*OPTIONS, *dict(pairs(REPORTED)), *dict(pairs(DENIED)), *catalog.BUFFER_TUNING}
     assert tested >= {*PARSERS, *catalog.MAIN_OF, *catalog.BUILT_IN}
-    manual = (Path(__file__).parents[3] / "docs/ingress-annotations.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/applications/ingress-annotations.md").read_text()
     assert [name for name in sorted(tested) if f"`{name}`" not in manual] == []

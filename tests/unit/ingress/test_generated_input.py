@@ -121,7 +121,7 @@ def test_scanning_takes_linear_time(unit: str) -> None:
 
 
 def test_documentation_lists_every_known_annotation() -> None:
-    page = (Path(__file__).parents[3] / "docs/ingress-annotations.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/applications/ingress-annotations.md").read_text()
     known = {*ANNOTATIONS, *catalog.BUILT_IN, *catalog.BUFFER_TUNING, *catalog.SNIPPETS, *catalog.ACCESS_CONTROLS}
     assert sorted(name for name in known if f"`{name}`" not in page) == []
 
