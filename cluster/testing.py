@@ -27,6 +27,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from cluster.clock import monotonic
+
 if TYPE_CHECKING:
     from cluster.single_process.users import User
 
@@ -140,10 +142,10 @@ def control_plane(
 
 def _wait_ready(process: "subprocess.Popen[bytes]", kubeconfig: Path, log: Path) -> None:
     """Wait for the kubeconfig, which is written atomically once all components are ready."""
-    deadline = time.monotonic() + START_SECONDS
+    deadline = monotonic() + START_SECONDS
     while not kubeconfig.exists():
         ended = process.poll() is not None
-        if ended or time.monotonic() > deadline:
+        if ended or monotonic() > deadline:
             what = f"exited with code {process.returncode}" if ended else f"was not ready within {START_SECONDS:.0f} s"
             raise StartError(f"the control plane {what}: {_log_tail(log)}")
         time.sleep(0.01)

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from cluster.clock import monotonic
 from cluster.shell_quoting import export_command
 
 NODE_PORT = 30080
@@ -219,12 +220,12 @@ class Trial:
 
     def wait(self, what: str, holds: Callable[[], bool], seconds: float = WAIT_TIMEOUT) -> float:
         """Wait for a condition and return the elapsed seconds. Raises TrialError on a timeout."""
-        began = time.monotonic()
+        began = monotonic()
         while not holds():
-            if time.monotonic() - began > seconds:
+            if monotonic() - began > seconds:
                 raise TrialError(f"{what}: timed out after {seconds:g} s; see `federate status {self.name}`")
             time.sleep(0.3)
-        return time.monotonic() - began
+        return monotonic() - began
 
     # Running commands.
 
@@ -256,11 +257,11 @@ def main(argv: Iterable[str] | None = None) -> int:
     parser.add_argument("name", nargs="?", default="demo")
     parser.add_argument("--hosts", type=int, default=0, help="control plane machines: 1 or 3, or 0 for this machine")
     given = parser.parse_args(None if argv is None else list(argv))
-    began = time.monotonic()
+    began = monotonic()
     trial = Trial(
         name=given.name,
         hosts=given.hosts,
-        tell=lambda line: print(f"{time.monotonic() - began:6.1f} s  {line}", flush=True),  # noqa: T201
+        tell=lambda line: print(f"{monotonic() - began:6.1f} s  {line}", flush=True),  # noqa: T201
     )
     try:
         trial.up()

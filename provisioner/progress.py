@@ -7,7 +7,6 @@ Every phase reports through one `Progress`.
 import contextlib
 import json
 import sys
-import time
 from collections.abc import Iterator
 from typing import Any, Protocol, TextIO
 
@@ -15,6 +14,7 @@ from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
+from cluster.clock import monotonic
 from provisioner.phase_titles import display_title
 
 
@@ -36,21 +36,21 @@ class PlainProgress:
 
     def __init__(self, out: TextIO | None = None) -> None:
         self._out = out or sys.stdout
-        self._start = time.monotonic()
+        self._start = monotonic()
 
     def line(self, text: str, host: str = "") -> None:
         where = f"{host}: " if host else ""
-        self._write(f"{time.monotonic() - self._start:6.1f} s  {where}{text}")
+        self._write(f"{monotonic() - self._start:6.1f} s  {where}{text}")
 
     @contextlib.contextmanager
     def phase(self, title: str) -> Iterator[None]:
-        began = time.monotonic()
+        began = monotonic()
         try:
             yield
         except BaseException as error:
             self.line(f"{display_title(title)}: {'stopped' if not isinstance(error, Exception) else 'failed'}")
             raise
-        self.line(f"{display_title(title)} ({time.monotonic() - began:.1f} s)")
+        self.line(f"{display_title(title)} ({monotonic() - began:.1f} s)")
 
     def end(self) -> None:
         """Do nothing; output is not buffered."""
@@ -67,27 +67,27 @@ class JsonProgress:
 
     def __init__(self, out: TextIO | None = None) -> None:
         self._out = out or sys.stdout
-        self._start = time.monotonic()
+        self._start = monotonic()
 
     def line(self, text: str, host: str = "") -> None:
         self.event("line", text=text, **({"host": host} if host else {}))
 
     @contextlib.contextmanager
     def phase(self, title: str) -> Iterator[None]:
-        began = time.monotonic()
+        began = monotonic()
         self.event("phase-started", phase=title)
         try:
             yield
         except BaseException as error:
             self.event("phase-failed", phase=title, error=type(error).__name__)
             raise
-        self.event("phase-ended", phase=title, seconds=round(time.monotonic() - began, 3))
+        self.event("phase-ended", phase=title, seconds=round(monotonic() - began, 3))
 
     def end(self) -> None:
         """Do nothing; output is not buffered."""
 
     def event(self, event: str, **values: Any) -> None:
-        at = round(time.monotonic() - self._start, 3)
+        at = round(monotonic() - self._start, 3)
         self._out.write(json.dumps({"event": event, "at": at, **values}) + "\n")
         self._out.flush()
 
@@ -120,15 +120,15 @@ class LiveProgress:
 
     @contextlib.contextmanager
     def phase(self, title: str) -> Iterator[None]:
-        began = time.monotonic()
+        began = monotonic()
         self._phases[title] = ("running", began, 0.0)
         self._live.start()  # start with the first phase, because an empty list would print an empty line
         try:
             yield
         except BaseException:
-            self._phases[title] = ("failed", began, time.monotonic())
+            self._phases[title] = ("failed", began, monotonic())
             raise
-        self._phases[title] = ("done", began, time.monotonic())
+        self._phases[title] = ("done", began, monotonic())
         self._last = ""
 
     def _render(self) -> Text:
@@ -136,7 +136,7 @@ class LiveProgress:
         lines = []
         for title, (state, began, ended) in list(self._phases.items()):
             mark, style = {"done": ("✓", "green"), "failed": ("✗", "red"), "running": ("…", "cyan")}[state]
-            seconds = (ended or time.monotonic()) - began
+            seconds = (ended or monotonic()) - began
             lines.append(Text.assemble((f" {mark} ", style), f"{display_title(title):<28}{seconds:6.1f} s"))
         if self._last:
             last = Text(f"   {self._last}", style="dim")

@@ -1,9 +1,9 @@
 """The standard workqueue metrics for controllers that run inside the apiserver."""
 
-import time
 from bisect import bisect_left
 
 from cluster import prometheus_text
+from cluster.clock import monotonic
 
 _BUCKETS = (0.001, 0.01, 0.1, 1.0, 10.0)
 
@@ -21,12 +21,12 @@ class QueueMetrics:
 
     def add(self) -> None:
         if not self._since:
-            self._since = time.monotonic()
+            self._since = monotonic()
             self._adds += 1
 
     def take(self) -> None:
         if self._since:
-            waited, self._since = time.monotonic() - self._since, 0.0
+            waited, self._since = monotonic() - self._since, 0.0
             self._waits[bisect_left(_BUCKETS, waited)] += 1
             self._waited += waited
 

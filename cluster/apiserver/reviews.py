@@ -14,6 +14,7 @@ from cluster.apiserver.authentication.authenticator import Authenticator
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected
 from cluster.apiserver.authorization.authorizer import UnionAuthorizer
 from cluster.apiserver.requests import Attributes, UserInfo, user_info as user_info
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest, NotFound, invalid
 from cluster.machinery.timestamps import format_time
@@ -31,17 +32,13 @@ REVIEWS = frozenset(
 """(group, plural) of the resources that `Reviews.handle_review` serves."""
 
 
-def _now() -> dt.datetime:
-    return dt.datetime.now(dt.UTC)
-
-
 class Reviews:
     def __init__(
         self,
         authenticator: Authenticator,
         authorizer: UnionAuthorizer,
         *,
-        clock: Callable[[], dt.datetime] = _now,
+        clock: Callable[[], dt.datetime] = utc_now,
     ) -> None:
         self._authenticator = authenticator
         self._authorizer = authorizer

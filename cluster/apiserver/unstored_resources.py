@@ -1,7 +1,5 @@
 """Virtual resources that are served but never stored: reviews, component statuses and Prometheus-backed metrics."""
 
-from datetime import UTC, datetime
-
 from aiohttp import web
 
 from cluster.api import printers, resources
@@ -14,6 +12,7 @@ from cluster.apiserver.registry.generic import now_text
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.reviews import REVIEWS, Reviews
 from cluster.apiserver.router import Route
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import method_not_allowed, not_found
 from cluster.store.backend import Backend, StoreError
@@ -68,7 +67,7 @@ class ReviewServer:
         if view.shape == TABLE:
             version = f"meta.k8s.io/{view.version}"
             shown = {"kind": "PartialObjectMetadata", "apiVersion": version, "metadata": item["metadata"]}
-            rows = [{"cells": printers.cells(resource, item, datetime.now(UTC)), "object": shown}]
+            rows = [{"cells": printers.cells(resource, item, utc_now()), "object": shown}]
             head = {"kind": "Table", "apiVersion": version, "metadata": {}}
             answer = {**head, "columnDefinitions": printers.columns(resource), "rows": rows}
         elif not found.name:

@@ -11,7 +11,6 @@ subjectaccessreviews: the ClusterRole system:auth-delegator or system:node.
 
 import hashlib
 import logging
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
@@ -20,6 +19,7 @@ from aiohttp import web
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.machinery.memo import KIB, MIB, Memo, memoized
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
@@ -61,7 +61,7 @@ class Access:
 
 
 class DelegatedAuth:
-    def __init__(self, client: ApiClient, *, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, client: ApiClient, *, clock: Callable[[], float] = monotonic) -> None:
         """`client` has the service's own credentials. `clock` returns monotonic seconds."""
         self._client = client
         self._callers: _TtlCache[bytes, Caller | None] = _TtlCache(clock)

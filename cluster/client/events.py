@@ -7,7 +7,6 @@ Limits and rules follow client-go, tools/record/events_cache.go.
 """
 
 import asyncio
-import datetime
 import logging
 import time
 from collections.abc import Callable
@@ -18,6 +17,7 @@ from cluster.api import resources
 from cluster.client.controller import is_being_emptied
 from cluster.client.metrics import Counter
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.memo import KIB, MIB, Memo, size_of
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
@@ -85,7 +85,7 @@ def reference_to(obj: Object, kind: str = "", api_version: str = "") -> Object:
 class Correlator:
     """Decides, without I/O, whether an Event is created, increments an existing count, or is dropped."""
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, clock: Callable[[], float] = monotonic) -> None:
         self._clock = clock
         self._buckets: Memo[tuple[str, ...], _TokenBucket] = Memo("event_buckets", 4 * MIB, period=BURST / REFILL)
         self._similar: Memo[tuple[str, ...], _Similar] = Memo("similar_events", 4 * MIB, period=AGGREGATE_INTERVAL)
@@ -144,7 +144,7 @@ class EventRecorder:
         about = reference_to(obj)
         if field_path:
             about["fieldPath"] = field_path
-        now = format_time(datetime.datetime.now(datetime.UTC))
+        now = format_time(utc_now())
         self._last_suffix = max(self._last_suffix + 1, time.time_ns())
         event: Object = {
             "apiVersion": "v1",

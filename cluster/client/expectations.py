@@ -7,9 +7,10 @@ double a ReplicaSet. If the responses to the writes are available, `written_vers
 kube-controller-manager, pkg/controller/controller_utils.go.
 """
 
-import time
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
+
+from cluster.clock import monotonic
 
 TIMEOUT = 300.0  # seconds; after that, assume that the event was lost and trust the cache
 
@@ -22,7 +23,7 @@ class _Expected:
 
 
 class Expectations:
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, clock: Callable[[], float] = monotonic) -> None:
         self._clock = clock
         self._by_key: dict[Hashable, _Expected] = {}
 

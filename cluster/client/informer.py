@@ -12,7 +12,6 @@ import asyncio
 import contextlib
 import logging
 import random
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
@@ -20,6 +19,7 @@ from cluster.api.resources import Resource
 from cluster.client.caching import mutation_detector
 from cluster.client.caching.sharing import SHAREABLE, Sharer
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, Gone, TooManyRequests
 
@@ -199,12 +199,12 @@ class Informer:
     async def _keep_current(self) -> None:
         failures = 0
         while True:
-            started = time.monotonic()
+            started = monotonic()
             self._opened = 0.0
             try:
                 if not self.last_version:
                     await self._relist()
-                if await self._watch() or time.monotonic() - started >= SHORT_WATCH:
+                if await self._watch() or monotonic() - started >= SHORT_WATCH:
                     failures = 0
                     continue
                 failures += 1
@@ -215,7 +215,7 @@ class Informer:
                 if failures == 1:
                     continue
             except ApiError as error:
-                failures = 1 if self._watch_was_stable() or time.monotonic() - started > LAST_BACKOFF else failures + 1
+                failures = 1 if self._watch_was_stable() or monotonic() - started > LAST_BACKOFF else failures + 1
                 level = logging.DEBUG if isinstance(error, TooManyRequests) else logging.WARNING
                 log.log(level, "%s: list or watch failed, retrying: %s", self.resource.qualified, error)
                 if error.http_code not in (429, 503, 504):
@@ -230,10 +230,10 @@ class Informer:
 
     def _watch_was_stable(self) -> bool:
         """Return whether the last watch stayed open long enough to reset the backoff."""
-        return self._opened > 0.0 and time.monotonic() - self._opened >= SHORT_WATCH
+        return self._opened > 0.0 and monotonic() - self._opened >= SHORT_WATCH
 
     def _mark_watch_open(self) -> None:
-        self._opened = time.monotonic()
+        self._opened = monotonic()
 
     async def _relist(self) -> None:
         """List all pages at one resourceVersion, then replace the cache atomically."""

@@ -7,15 +7,14 @@ Source of durations and fields: client-go, tools/leaderelection.
 """
 
 import asyncio
-import datetime
 import logging
 import random
-import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_micro_time
@@ -101,10 +100,10 @@ class LeaderElector:
         return self._settings.retry_period * (1 + (JITTER - 1) * random.random())  # noqa: S311  (spreads load)
 
     async def _renew(self) -> None:
-        renewed, pause = time.monotonic(), self._settings.retry_period
+        renewed, pause = monotonic(), self._settings.retry_period
         while True:
             await asyncio.sleep(pause)
-            started = time.monotonic()
+            started = monotonic()
             remaining = renewed + self._settings.renew_deadline - started
             try:
                 async with asyncio.timeout(max(remaining, 0.1)):
@@ -114,7 +113,7 @@ class LeaderElector:
                         continue
             except TimeoutError:
                 log.warning("the Lease %s/%s could not be renewed in time", self._namespace, self._name)
-            if time.monotonic() - renewed >= self._settings.renew_deadline or self._held_by_another():
+            if monotonic() - renewed >= self._settings.renew_deadline or self._held_by_another():
                 raise LeadershipLost(
                     f"the Lease {self._namespace}/{self._name} was not renewed for {self._settings.renew_deadline:g} s "
                     f"or was taken over (holder: {self._holder() or 'none'}). Exiting to restart as a follower."
@@ -138,7 +137,7 @@ class LeaderElector:
                 return True
             self._observe(lease)
             duration = float((lease.get("spec") or {}).get("leaseDurationSeconds") or self._settings.lease_duration)
-            if self._held_by_another() and time.monotonic() - self._seen_at < duration:
+            if self._held_by_another() and monotonic() - self._seen_at < duration:
                 return False
             self._observe(await self._client.update(resources.LEASES, self._lease_to_renew(lease)))
         except (Conflict, AlreadyExists):
@@ -151,11 +150,11 @@ class LeaderElector:
     def _observe(self, lease: Object) -> None:
         """Record the Lease. Freshness is measured on the local clock, from the last observed change."""
         if lease.get("spec") != self._seen.get("spec"):
-            self._seen_at = time.monotonic()
+            self._seen_at = monotonic()
         self._seen = lease
 
     def _now(self) -> str:
-        return format_micro_time(datetime.datetime.now(datetime.UTC))
+        return format_micro_time(utc_now())
 
     def _lease_to_create(self) -> Object:
         return {

@@ -14,6 +14,7 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import ApiError, MethodNotAllowed, NotFound
 from cluster.machinery.timestamps import format_time
@@ -161,7 +162,7 @@ class EmptyNamespaces:
     async def _write_conditions(self, namespace: Object, remains: Remains) -> Object:
         """Report the remaining content in the Namespace's conditions and return the updated Namespace."""
         before = (namespace.get("status") or {}).get("conditions") or ()
-        conditions = conditions_for(remains, before, datetime.datetime.now(datetime.UTC))
+        conditions = conditions_for(remains, before, utc_now())
         own_types = {c["type"] for c in conditions}
         merged = [c for c in before if c["type"] not in own_types] + conditions
         if remains.empty or merged == list(before):

@@ -6,10 +6,11 @@ Source of the contract: client-go, util/workqueue.
 """
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import Hashable
 from typing import Generic, TypeVar
+
+from cluster.clock import monotonic
 
 K = TypeVar("K", bound=Hashable)
 
@@ -105,7 +106,7 @@ class WorkQueue(Generic[K]):
             return None
         key = self._waiting.popleft()
         self._dirty.discard(key)
-        self._waits[key] = time.monotonic() - self._since.pop(key)
+        self._waits[key] = monotonic() - self._since.pop(key)
         return key
 
     def done(self, key: K) -> None:
@@ -128,7 +129,7 @@ class WorkQueue(Generic[K]):
 
     def _enqueue(self, key: K) -> None:
         self._waiting.append(key)
-        self._since[key] = time.monotonic()
+        self._since[key] = monotonic()
         self._wake()
 
     def _wake(self) -> None:

@@ -7,17 +7,17 @@ each of them through an event, a bookmark or a relist, so the wait always ends. 
 pkg/controller/util/consistency.
 """
 
-import time
 from collections.abc import Callable, Hashable
 
 from cluster.client.informer import Informer
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 
 TIMEOUT = 300.0  # seconds; after that, assume that the server's versions went backwards and trust the cache
 
 
 class WrittenVersions:
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, clock: Callable[[], float] = monotonic) -> None:
         self._clock = clock
         self._newest: dict[Hashable, dict[Informer, int]] = {}
         self._since: dict[Hashable, float] = {}

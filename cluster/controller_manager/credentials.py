@@ -16,6 +16,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError
 
@@ -131,7 +132,7 @@ class ControllerCredentials:
             )
         self._tokens[account] = response["status"]["token"]
         expires = dt.datetime.fromisoformat(response["status"]["expirationTimestamp"])
-        self._granted = min(self._granted, (expires - dt.datetime.now(dt.UTC)).total_seconds())
+        self._granted = min(self._granted, (expires - utc_now()).total_seconds())
 
     def add(self, account: str) -> ApiClient:
         """Create a client without the manager's certificate, which would take precedence over the token."""

@@ -5,10 +5,10 @@ Source: kube-controller-manager, pkg/controller/{tainteviction,podgc}; pkg/api/v
 """
 
 import contextlib
-import datetime
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.controller_manager.pods import is_terminal
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import Conflict, NotFound
@@ -23,7 +23,7 @@ def pod_condition(pod: Object, kind: str, holds: str, reason: str = "", message:
     return {
         "type": kind,
         "status": holds,
-        "lastTransitionTime": format_time(datetime.datetime.now(datetime.UTC)),
+        "lastTransitionTime": format_time(utc_now()),
         **({"reason": reason} if reason else {}),
         **({"message": message} if message else {}),
         **({"observedGeneration": generation} if generation else {}),

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.timestamps import parse_time
 
@@ -107,7 +108,7 @@ def in_order_of_deletion(
     """
     pods = list(pods)
     on_node = Counter(p["spec"].get("nodeName") or "" for p in (pods if neighbours is None else neighbours))
-    moment = (now or datetime.datetime.now(datetime.UTC)).timestamp()
+    moment = (now or utc_now()).timestamp()
 
     def rank(pod: Object) -> tuple[object, ...]:
         cost = (pod["metadata"].get("annotations") or {}).get(DELETION_COST, "0")

@@ -5,10 +5,10 @@ An open resolver can be abused for amplification attacks and exposes internal re
 """
 
 import socket
-import time
 from collections.abc import Iterable
 from ipaddress import ip_address, ip_network
 
+from cluster.clock import monotonic
 from cluster.machinery.memo import MIB, Memo
 
 # Local addresses rarely change, and querying the kernel takes 10 us.
@@ -24,7 +24,7 @@ class Access:
 
     def may_recurse(self, source: str) -> bool:
         known = self._known.get(source)
-        now = time.monotonic()
+        now = monotonic()
         if known is not None and now - known[0] < CACHE_TTL:
             return known[1]
         allowed = self._is_trusted(source)

@@ -10,12 +10,12 @@ import logging
 import secrets
 import socket
 import struct
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.client.metrics import Counter
+from cluster.clock import monotonic
 from cluster.dns.names import name_end
 from cluster.dns.wire import HEADER, MAX_UDP_EDNS, Query, Rcode, Type, build_query
 from cluster.machinery.memo import MIB, Memo
@@ -142,7 +142,7 @@ class Forwarder:
         held = self._cache.get(key)
         if held is None:
             return None
-        age = time.monotonic() - held[0]
+        age = monotonic() - held[0]
         if age >= held[1].ttl:
             self._cache.pop(key)
             return None
@@ -191,7 +191,7 @@ class Forwarder:
     def _store(self, key: bytes, reply: Reply) -> None:
         if reply.ttl < MIN_TTL:
             return
-        self._cache.put(key, (time.monotonic(), reply))
+        self._cache.put(key, (monotonic(), reply))
 
 
 async def _exchange(resolver: tuple[str, int], key: bytes) -> Reply:

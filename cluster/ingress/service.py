@@ -17,6 +17,7 @@ from cluster.client.events import EventRecorder
 from cluster.client.health_server import HealthServer, serving
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.ingress.certificates import certificate_in
 from cluster.ingress.controller import IngressController
 from cluster.ingress.endpoints import external_endpoints
@@ -81,7 +82,7 @@ def fallback_certificate(now: dt.datetime) -> str:
 class IngressService:
     def __init__(self, settings: IngressSettings, client: ApiClient) -> None:
         self._settings, self._client = settings, client
-        self._self_made = Certificate("self-made", fallback_certificate(dt.datetime.now(dt.UTC)))
+        self._self_made = Certificate("self-made", fallback_certificate(utc_now()))
         self._notes: list[Note] | None = None
         self._refusals: list[Note] = []
         self.manager = HaproxyManager(settings.haproxy_settings, settings.folder, settings.pid_file, settings.haproxy)

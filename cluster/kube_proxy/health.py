@@ -13,12 +13,12 @@ import asyncio
 import contextlib
 import datetime
 import logging
-import time
 from collections.abc import Callable, Mapping, Sequence
 
 import orjson
 from aiohttp import web
 
+from cluster.clock import unix_time
 from cluster.kube_proxy.proxy import ServiceProxy
 from cluster.kube_proxy.services import ProxiedService
 from cluster.machinery.objects import Key
@@ -47,7 +47,7 @@ class ProxyHealth:
 
     @property
     def is_live(self) -> bool:
-        now = time.time()
+        now = unix_time()
         return all(
             proxy.last_success and not (proxy.failing_since and now - proxy.failing_since > UNHEALTHY_AFTER)
             for proxy in self._proxies
@@ -63,7 +63,7 @@ class ProxyHealth:
             return web.Response(status=404, text="404 page not found\n")
         body = {
             "lastUpdated": _when(min(proxy.last_success for proxy in self._proxies)),
-            "currentTime": _when(time.time()),
+            "currentTime": _when(unix_time()),
             "nodeEligible": self._node_eligible(),
         }
         return web.Response(status=200 if good else 503, body=orjson.dumps(body), content_type="application/json")

@@ -7,11 +7,11 @@ entire table is replaced.
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from cluster.client.metrics import Counter, Gauge, Histogram
+from cluster.clock import monotonic, unix_time
 from cluster.kube_proxy.conntrack_cleanup import Stale, delete_stale_flows
 from cluster.kube_proxy.nftables import Nftables, NftablesError, table_exists
 from cluster.kube_proxy.rules import TABLE, ProxySettings, compile_host_ports, compile_service, proxy_table
@@ -80,8 +80,8 @@ class ServiceProxy:
         """Records a Warning Event for a Service."""
         self.has_synced = asyncio.Event()
         self.last_success = 0.0
-        """time.time() of the last good synchronisation; 0 before the first."""
-        self.failing_since = 0.0  # time.time() of the first consecutive sync failure; 0 if syncs succeed
+        """unix_time() of the last good synchronisation; 0 before the first."""
+        self.failing_since = 0.0  # unix_time() of the first consecutive sync failure; 0 if syncs succeed
         self.is_refused = False
         """Whether the kernel also rejected a replacement of the entire table."""
 
@@ -121,7 +121,7 @@ class ServiceProxy:
                 SYNC_FAILURES.inc()
                 if self.failing_since:  # a single failure may be caused by an external change
                     self._report_failure(str(error))
-                self.failing_since = self.failing_since or time.time()
+                self.failing_since = self.failing_since or unix_time()
                 log.error("%s. Replacing the entire table in %.0f s.", error, pause)
                 self._table.invalidate()
                 timeout, pause = pause, min(pause * 2, MAX_RETRY)
@@ -146,7 +146,7 @@ class ServiceProxy:
 
     async def sync(self) -> None:
         """Apply the pending changes. Raises NftablesError, in which case they remain pending."""
-        started = time.monotonic()
+        started = monotonic()
         keys, self._changed = self._changed, set()
         stale = await self._recompile_all(keys)
         text = self._table.transaction()
@@ -157,7 +157,7 @@ class ServiceProxy:
                 if stale:
                     await asyncio.to_thread(_delete_stale, stale, self._family)
         self._table.applied()
-        now = time.time()
+        now = unix_time()
         if self.last_success:  # do not count changes from before this process started
             for changed in self._triggers(keys):
                 if changed > self.last_success:
@@ -166,7 +166,7 @@ class ServiceProxy:
         self.has_synced.set()
         LAST_SYNC.set(self.last_success)
         if keys:
-            SYNC_SECONDS.observe(time.monotonic() - started)
+            SYNC_SECONDS.observe(monotonic() - started)
             self.on_health_ports()
 
     def _triggers(self, keys: Iterable[Key]) -> Iterable[float]:
@@ -182,7 +182,7 @@ class ServiceProxy:
     async def _recompile_all(self, keys: Iterable[Key]) -> list[Stale]:
         """Compile the changed Services, yielding to the event loop. An error affects only its Service."""
         stale: list[Stale] = []
-        turn_ends = time.monotonic() + TURN
+        turn_ends = monotonic() + TURN
         for key in keys:
             try:
                 stale += self._recompile(key)
@@ -190,9 +190,9 @@ class ServiceProxy:
                 log.exception("cannot compile the rules of %s; keeping its previous rules", key)
                 if (service := self._service_of(key)) is not None:
                     self.warn(service, "FailedSync", f"kube-proxy cannot compile the Service's rules: {error}")
-            if time.monotonic() >= turn_ends:
+            if monotonic() >= turn_ends:
                 await asyncio.sleep(0)
-                turn_ends = time.monotonic() + TURN
+                turn_ends = monotonic() + TURN
         return stale
 
     def _recompile(self, key: Key) -> list[Stale]:

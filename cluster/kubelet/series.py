@@ -7,6 +7,7 @@ from collections import Counter as Counted
 from collections.abc import Iterable, Iterator
 
 from cluster.client.metrics import Counter, Gauge, Histogram
+from cluster.clock import monotonic, unix_time
 from cluster.kubelet.runtime.interface import Container
 
 _SLOW = (0.5, 1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 20.0, 30.0, 45.0, 60.0, 120.0, 180.0, 240.0, 300.0, 600.0)
@@ -120,10 +121,10 @@ def count_volumes(wanted: Iterable[str], made: Iterable[str]) -> None:
 def relist() -> Iterator[None]:
     """Measure a relist of the runtime."""
     global _last_relist
-    now = time.monotonic()
+    now = monotonic()
     if _last_relist:
         RELIST_INTERVAL.observe(now - _last_relist)
     _last_relist = now
-    LAST_RELIST.set(int(time.time()))
+    LAST_RELIST.set(int(unix_time()))
     with timed(RELIST):
         yield

@@ -4,7 +4,6 @@ The log shipper's API client, which lists this node's Pods and creates Events. B
 It uses the standard library, because the usual client needs more memory than the rest of this process.
 """
 
-import datetime as dt
 import http.client
 import logging
 import os
@@ -16,6 +15,7 @@ from urllib.parse import quote, urlsplit
 
 import orjson
 
+from cluster.clock import monotonic, utc_now
 from cluster.log_shipper.record import LABELS, Source
 from cluster.machinery.kubeconfig.client_config import ClientConfig, load_kubeconfig
 from cluster.machinery.kubeconfig.documents import KubeconfigError
@@ -97,10 +97,10 @@ class NodeApi:
 
     def record_event(self, reason: str, message: str) -> None:
         """Record a Warning Event on this Node, at most once per minute and reason."""
-        if time.monotonic() < self._next_report.get(reason, 0.0):
+        if monotonic() < self._next_report.get(reason, 0.0):
             return
-        self._next_report[reason] = time.monotonic() + REPORT_INTERVAL
-        now = dt.datetime.now(dt.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        self._next_report[reason] = monotonic() + REPORT_INTERVAL
+        now = utc_now().strftime("%Y-%m-%dT%H:%M:%SZ")
         event = {
             "apiVersion": "v1",
             "kind": "Event",
@@ -138,8 +138,8 @@ class NodeApi:
                     return reported
                 why = f"{server}: {status} {response[:300].decode(errors='replace')}"
             self._server += 1
-        if time.monotonic() >= self._next_report.get("", 0.0):
-            self._next_report[""] = time.monotonic() + REPORT_INTERVAL
+        if monotonic() >= self._next_report.get("", 0.0):
+            self._next_report[""] = monotonic() + REPORT_INTERVAL
             log.warning("API request %s %s failed: %s", method, path.partition("?")[0], why)
         return None
 

@@ -1,14 +1,13 @@
 """Send batches from a separate thread, retrying each until it is delivered, so that none is reordered or skipped."""
 
-import datetime as dt
 import logging
 import queue
 import threading
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from cluster.clock import monotonic, utc_now
 from cluster.log_shipper import series
 from cluster.log_shipper.outputs.base import Output, RefusedError, RetryableError
 from cluster.log_shipper.record import Record, Source
@@ -51,7 +50,7 @@ class Sender:
         self._waiting.put_nowait(batch)
 
     def failing_seconds(self) -> float:
-        return time.monotonic() - since if (since := self.failing_since) else 0.0
+        return monotonic() - since if (since := self.failing_since) else 0.0
 
     def arrived(self) -> list[Batch]:
         found = []
@@ -128,14 +127,14 @@ class Sender:
                         pause = FIRST_PAUSE
                     records = list(error.left)
                 if not self.failing_since:
-                    self.failing_since = time.monotonic()
+                    self.failing_since = monotonic()
                     log.warning("cannot send to the log receiver, retrying: %s", error)
                 if self._stopped.wait(pause):
                     return False
                 pause = min(2 * pause, LONGEST_PAUSE)
                 continue
             if self.failing_since:
-                log.info("the log receiver recovered after %d s", time.monotonic() - self.failing_since)
+                log.info("the log receiver recovered after %d s", monotonic() - self.failing_since)
                 self.failing_since = 0.0
             return True
         return True
@@ -145,7 +144,7 @@ def _probe(rejected: Record) -> Record:
     """Return a short, current line from the log shipper itself, which a working receiver accepts."""
     source = Source(cluster=rejected.source.cluster, node=rejected.source.node, unit="log-shipper")
     text = f"the log receiver rejected a line of {rejected.source.key}"
-    return Record(source, dt.datetime.now(dt.UTC).isoformat(), "stderr", text, f"{rejected.id}.rejected")
+    return Record(source, utc_now().isoformat(), "stderr", text, f"{rejected.id}.rejected")
 
 
 def _halves(record: Record) -> list[Record]:

@@ -8,12 +8,12 @@ fails, two batches are in memory and everything else stays on disk.
 import datetime as dt
 import logging
 import threading
-import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Protocol
 
+from cluster.clock import monotonic
 from cluster.log_shipper import series
 from cluster.log_shipper.journal import Journal, JournalEntry
 from cluster.log_shipper.lines import Joiner, Message, Pattern, Point
@@ -59,7 +59,7 @@ class Shipper:
         due, watchdog = 0.0, Watchdog()
         while not stop.is_set():
             watchdog.keep_alive()
-            now = time.monotonic()
+            now = monotonic()
             if self._take_arrived():
                 self._save()
             if now >= due:
@@ -71,7 +71,7 @@ class Shipper:
             if self._sender.is_ready() and (batch := self._collect(now)):
                 self._sender.put(batch)
                 continue
-            wake.wait(max(due - time.monotonic(), 0.0))
+            wake.wait(max(due - monotonic(), 0.0))
             wake.clear()
         self._sender.close(5.0)
         self._take_arrived()

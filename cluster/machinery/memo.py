@@ -8,7 +8,6 @@ import functools
 import gc
 import math
 import threading
-import time
 import weakref
 from collections import Counter
 from collections.abc import Callable, Hashable
@@ -21,6 +20,7 @@ from typing import Any, Generic, ParamSpec, TypeVar
 import orjson
 
 from cluster import prometheus_text
+from cluster.clock import monotonic
 
 KIB, MIB = 1 << 10, 1 << 20
 ENTRY_OVERHEAD = 200
@@ -109,7 +109,7 @@ class Memo(Generic[_Key, _Result]):
             return result
         kept: Any = trimmed(key) if isinstance(key, bytes) else key
         with self._lock:
-            if (now := time.monotonic()) >= self._period_ends:
+            if (now := monotonic()) >= self._period_ends:
                 self._period_ends = now + self._period
                 self._expire()
             if replaced := self._sizes.pop(kept, 0):

@@ -13,6 +13,7 @@ import sys
 from pathlib import Path
 
 from cluster import settings
+from cluster.clock import utc_now
 from cluster.pki import catalogue
 from cluster.pki.authority import Authority, PkiError, load_authority
 from cluster.pki.catalogue import Renewal
@@ -66,7 +67,7 @@ def main() -> int:
     options = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(message)s")
     try:
-        renewed, errors = renew_due(options.pki_dir, dt.datetime.now(dt.UTC))
+        renewed, errors = renew_due(options.pki_dir, utc_now())
     except (PkiError, OSError) as error:
         log.error("cannot load the cluster CA, so no certificate was renewed: %s", error)
         return 1

@@ -9,6 +9,7 @@ import datetime as dt
 from collections.abc import Sequence
 from pathlib import Path
 
+from cluster.clock import utc_now
 from cluster.pki.authority import make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from cluster.process.atomic_file import write_atomically
@@ -20,7 +21,7 @@ _LONGEST = 64
 
 def make_self_signed(certificate: Path, key: Path, names: Sequence[str], addresses: Sequence[str]) -> None:
     """Write a pair for these names and addresses. The first name is the common name. Raises OSError or PkiError."""
-    now = dt.datetime.now(dt.UTC)
+    now = utc_now()
     authority = make_authority(f"{names[0][: _LONGEST - 3]}-ca", now=now, lifetime=LIFETIME)
     content = CertificateContent(names[0][:_LONGEST], (), tuple(names), tuple(addresses), (Usage.SERVER,))
     pair = issue_key_pair(authority, content, now=now, lifetime=LIFETIME)

@@ -7,10 +7,11 @@ Used by the health server, the kubelet and the API server.
 import logging
 import os
 import ssl
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Self
+
+from cluster.clock import monotonic
 
 log = logging.getLogger(__name__)
 
@@ -44,7 +45,7 @@ class RenewedContext(ssl.SSLContext):
         context._make, context._files = make, tuple(files)
         context._seen = context._file_versions()
         context.renew()
-        context._checked = time.monotonic()
+        context._checked = monotonic()
         return context
 
     def wrap_bio(
@@ -63,7 +64,7 @@ class RenewedContext(ssl.SSLContext):
         self._current = self._make()
 
     def _reload_if_changed(self) -> None:
-        now = time.monotonic()
+        now = monotonic()
         if not self._files or now - self._checked < CHECK_INTERVAL:
             return
         self._checked = now

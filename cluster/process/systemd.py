@@ -8,7 +8,8 @@ import asyncio
 import logging
 import os
 import socket
-import time
+
+from cluster.clock import monotonic
 
 log = logging.getLogger(__name__)
 
@@ -56,8 +57,8 @@ class Watchdog:
 
     def keep_alive(self) -> None:
         """Send a keep-alive if one is due."""
-        if time.monotonic() >= self._due and (interval := watchdog_interval()):
-            self._due = time.monotonic() + interval
+        if monotonic() >= self._due and (interval := watchdog_interval()):
+            self._due = monotonic() + interval
             _send_keep_alive()
 
     def attach_to_running_loop(self) -> None:

@@ -1,7 +1,6 @@
 """Build patches for the scheduling fields of a Pod's status. Pure."""
 
-import datetime
-
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 
@@ -60,7 +59,7 @@ def _new(pod: Object, type_: str, status: str, reason: str, message: str, since:
         "reason": reason,
         "message": message,
         "lastProbeTime": None,
-        "lastTransitionTime": since or format_time(datetime.datetime.now(datetime.UTC)),
+        "lastTransitionTime": since or format_time(utc_now()),
     }
     generation = pod["metadata"].get("generation")
     if generation:

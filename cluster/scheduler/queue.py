@@ -10,10 +10,10 @@ Source: kube-scheduler, backend/queue/{scheduling_queue,backoff_queue,active_que
 import asyncio
 import heapq
 import itertools
-import time
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 
+from cluster.clock import monotonic
 from cluster.machinery.objects import Key
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.queueing_hints import ClusterEvent, Hint, concerns, own_change
@@ -42,7 +42,7 @@ class QueuedPod:
     """The plugins that rejected the Pod. Empty if the attempt failed with an error."""
     due: float = 0.0
     """When the Pod's backoff ends."""
-    first: float = field(default_factory=time.monotonic)
+    first: float = field(default_factory=monotonic)
     """When the Pod was first queued."""
 
     @property
@@ -64,8 +64,8 @@ class SchedulingQueue:
         first_backoff: float = FIRST_BACKOFF,
         last_backoff: float = LAST_BACKOFF,
     ) -> None:
-        """`clock` defaults to time.monotonic."""
-        clock = clock or time.monotonic
+        """`clock` defaults to monotonic."""
+        clock = clock or monotonic
         self._clock, self._hint, self._gate = clock, hint, gate
         self._first_backoff, self._last_backoff = first_backoff, last_backoff
         self._pods: dict[str, QueuedPod] = {}

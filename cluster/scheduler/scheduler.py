@@ -16,6 +16,7 @@ from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.metrics import Counter, Gauge, Histogram
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound, ServiceUnavailable
 from cluster.scheduler.bind import bind_pod
 from cluster.scheduler.cluster_state import ClusterState
@@ -119,9 +120,9 @@ class Scheduler:
     async def _schedule(self) -> None:
         while True:
             queued: QueuedPod | None = await self.queue.pop()
-            turn_ends = time.monotonic() + SECONDS_PER_YIELD
+            turn_ends = monotonic() + SECONDS_PER_YIELD
             for _ in range(CYCLES_PER_YIELD):
-                if queued is None or time.monotonic() >= turn_ends:
+                if queued is None or monotonic() >= turn_ends:
                     break
                 self._schedule_one(queued)
                 queued = self.queue.pop_now()
@@ -198,7 +199,7 @@ class Scheduler:
             self._handle_bind_failure(queued, name, f"{type(error).__name__}: {error}")
         else:
             self.queue.done(pod.uid)
-            END_TO_END.observe(time.monotonic() - queued.first, str(queued.attempts))
+            END_TO_END.observe(monotonic() - queued.first, str(queued.attempts))
             message = f"Successfully assigned {pod.key} to {node_name}"
             self._events[name].record(pod.pod, "Normal", "Scheduled", message, action="Binding")
 

@@ -10,7 +10,6 @@ import datetime as dt
 import ipaddress
 import logging
 import math
-import time
 from dataclasses import dataclass
 
 from cluster import settings
@@ -18,6 +17,7 @@ from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import unix_time, utc_now
 from cluster.kubelet.pods.accessors import is_being_deleted, is_terminal, uid_of, uses_host_network
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
@@ -71,7 +71,7 @@ class HollowNodes:
         for name, index in self._indexes.items():
             if name not in nodes:
                 await self._client.create(resources.NODES, node_objects.node(name, next(free, None)))
-            status = node_objects.node_status(name, index, kubelet_port, dt.datetime.now(dt.UTC))
+            status = node_objects.node_status(name, index, kubelet_port, utc_now())
             node = await self._client.patch(resources.NODES, name, {"status": status}, subresource="status")
             # The node lifecycle controller would remove this taint later, if it is enabled.
             taints = [taint for taint in node["spec"].get("taints") or () if taint["key"] != _NOT_READY]
@@ -102,7 +102,7 @@ class HollowNodes:
         spec: Object = {
             "holderIdentity": name,
             "leaseDurationSeconds": LEASE_SECONDS,
-            "renewTime": format_micro_time(dt.datetime.now(dt.UTC)),
+            "renewTime": format_micro_time(utc_now()),
         }
         try:
             await self._client.patch(resources.LEASES, name, {"spec": spec}, namespace=LEASES_NAMESPACE)
@@ -149,7 +149,7 @@ class HollowNodes:
 
     async def _report(self, pod: Object) -> Requeue | None:
         """Write the Pod's status if it is due, and return when to look at the Pod again."""
-        now, node = time.time(), pod["spec"]["nodeName"]
+        now, node = unix_time(), pod["spec"]["nodeName"]
         host_ip = node_objects.host_ip(self._indexes[node])
         running = self._running.get(uid_of(pod))
         if running is None:
@@ -163,7 +163,7 @@ class HollowNodes:
             others = {name: value for name, value in old.items() if name.endswith(("ClaimStatuses", "ClaimStatus"))}
             await self._client.update(resources.PODS, {**pod, "status": others | status}, subresource="status")
             running.reported_for, running.changes_at = _inputs(pod), changes_at
-        return Requeue(max(0.0, running.changes_at - time.time())) if running.changes_at < math.inf else None
+        return Requeue(max(0.0, running.changes_at - unix_time())) if running.changes_at < math.inf else None
 
     def _allocate(self, node: str) -> str:
         network = ipaddress.ip_network(self._pod_cidrs.get(node) or node_objects.spare_pod_cidr(self._indexes[node]))

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.clock import utc_now
 from cluster.pki.authority import Authority, load_authority, make_authority
 from cluster.pki.catalogue import CERTIFICATES, ClusterFacts, HostFacts
 from cluster.pki.inspect import needs_renewal
@@ -106,7 +107,7 @@ def ensure_front_proxy(directory: Path) -> list[str]:
 def _authority(name: str, certificate: Path, key: Path) -> Authority:
     if certificate.exists() and key.exists():
         return load_authority(certificate.read_bytes(), key.read_bytes())
-    authority = make_authority(name, now=dt.datetime.now(dt.UTC))
+    authority = make_authority(name, now=utc_now())
     write_atomically(key, authority.key_pem)
     # Write the certificate last, so that an incomplete pair is regenerated.
     write_atomically(certificate, authority.certificate_pem)
@@ -119,7 +120,7 @@ def _content(addresses: tuple[str, ...], service_address: str) -> CertificateCon
 
 
 def _certificate(certificate: Path, key: Path, authority: Authority, wanted: CertificateContent) -> None:
-    now = dt.datetime.now(dt.UTC)
+    now = utc_now()
     if certificate.exists() and key.exists():
         have = certificate.read_bytes()
         if not needs_renewal(have, wanted, authority.certificate_pem, now=now):

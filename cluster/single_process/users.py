@@ -1,7 +1,6 @@
 """Issue users with limited permissions for a single-process control plane. The calls are synchronous, for tests."""
 
 import base64
-import datetime as dt
 import json
 import tempfile
 import urllib.error
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from cluster.clock import utc_now
 from cluster.net.server_verification import verifying_context
 from cluster.pki.authority import load_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
@@ -37,7 +37,7 @@ def issue_user(pki: Path, url: str, name: str, groups: Sequence[str], namespace:
         raise TypeError("groups must be a list")
     authority = load_authority((pki / "ca.crt").read_bytes(), (pki / "ca.key").read_bytes())
     content = CertificateContent(name, tuple(groups), usages=(Usage.CLIENT,))
-    pair = issue_key_pair(authority, content, now=dt.datetime.now(dt.UTC))
+    pair = issue_key_pair(authority, content, now=utc_now())
     folder = Path(tempfile.mkdtemp(prefix="user-", dir=pki))
     user = User(name, folder / "kubeconfig", folder / "client.crt", folder / "client.key")
     server = {"server": url, "certificate-authority-data": _encoded(authority.certificate_pem)}

@@ -5,12 +5,12 @@ The host cannot decrypt the snapshot: only the operator has the private key.
 """
 
 import argparse
-import datetime as dt
 import sys
 from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 
 from cluster import settings
+from cluster.clock import utc_now
 from cluster.snapshots.programs import OWN_MEMBER, EtcdPrograms
 from cluster.snapshots.take import Plan, SnapshotError, take
 
@@ -37,7 +37,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             public_key=flags.seal_key.read_bytes(),
             etcd=EtcdPrograms(folder=flags.etcd_programs, endpoint=flags.endpoint),
         )
-        taken = take(plan, dt.datetime.now(dt.UTC))
+        taken = take(plan, utc_now())
     except (SnapshotError, OSError, ValueError) as error:
         sys.stderr.write(f"no snapshot was taken: {error}\n")
         return 1

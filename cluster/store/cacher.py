@@ -12,11 +12,11 @@ import copy
 import heapq
 import itertools
 import logging
-import time
 from collections import defaultdict
 from collections.abc import Callable
 from typing import Any
 
+from cluster.clock import monotonic
 from cluster.store.backend import Backend, Event, StoreError, WatchControl, range_end
 from cluster.store.encoding import Entry
 from cluster.store.encryption import Encryption, UnreadableError, plain_entry
@@ -131,7 +131,7 @@ class Cacher:
         for place in list(self._released):
             self._drop_if_empty(place)
         for cache in self._caches.values():
-            cache.expire_history(time.monotonic())
+            cache.expire_history(monotonic())
 
     # Reading.
 

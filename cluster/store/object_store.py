@@ -5,7 +5,6 @@ Used by the registry. See `keys` and `encoding` for the stored form, and `cacher
 """
 
 import asyncio
-import time
 import zlib
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -13,6 +12,7 @@ from typing import Any
 
 import orjson
 
+from cluster.clock import monotonic
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
@@ -74,7 +74,7 @@ class SharedLeases:
 
     async def lease(self, ttl: int) -> int:
         async with self._lock:
-            now = time.monotonic()
+            now = monotonic()
             if self._lease == 0 or now > self._until or self._used >= self.MAX_OBJECTS or ttl != self._ttl:
                 self._lease = await self._client.grant_lease(ttl + self.REUSE_SECONDS)
                 self._until, self._used, self._ttl = now + self.REUSE_SECONDS, 0, ttl

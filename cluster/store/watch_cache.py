@@ -6,12 +6,12 @@ The cache for one storage prefix (`pods`, `services/specs`): encoded objects, re
 
 import bisect
 import itertools
-import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 from weakref import WeakSet
 
+from cluster.clock import monotonic
 from cluster.store.encoding import Entry
 from cluster.store.encryption import UnreadableError
 from cluster.store.packed_entries import pack
@@ -53,7 +53,7 @@ class Change:
         """The object after the change; for DELETED its last state under the revision of the delete."""
         self.old = old
         self.revision = entry.revision
-        self.time = time.monotonic()
+        self.time = monotonic()
         self.frames: dict[Any, bytes] = {}
         self.size = self.measure()
 
@@ -258,7 +258,7 @@ class WatchCache:
             change.old.drop_derived()
 
     def expire_history(self, now: float) -> None:
-        """Discard the changes that are too many or too old. `now` is a `time.monotonic` value."""
+        """Discard the changes that are too many or too old. `now` is a `monotonic` value."""
         ring = self._ring
         while (len(ring) > RING_MIN_EVENTS or self.history_bytes > RING_MIN_BYTES) and (
             len(ring) > RING_MAX_EVENTS or now - ring[0].time > RING_MIN_SECONDS

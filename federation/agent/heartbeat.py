@@ -1,12 +1,12 @@
 """Renews the member's heartbeat Lease every two seconds while its own API server is ready."""
 
 import asyncio
-import datetime as dt
 import logging
 from collections.abc import Callable
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError, Forbidden, NotFound, Unauthorized
 from cluster.machinery.timestamps import format_micro_time
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -33,7 +33,7 @@ async def send_heartbeats(federation: ApiClient, member: ApiClient, cluster: str
 
 async def _renew_lease(federation: ApiClient, cluster: str, rejected: Callable[[], None]) -> str:
     """Renew the Lease. Return an error message, or an empty string on success."""
-    lease = lease_of(cluster, format_micro_time(dt.datetime.now(dt.UTC)))
+    lease = lease_of(cluster, format_micro_time(utc_now()))
     change = {"metadata": {"labels": lease["metadata"]["labels"]}, "spec": lease["spec"]}
     try:
         async with asyncio.timeout(PROBE_INTERVAL):

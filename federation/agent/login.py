@@ -22,6 +22,7 @@ from cluster import text_file
 from cluster.client.certificate_requests import DeniedError
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.authority import PkiError
 from cluster.pki.issue import KeyPair
@@ -68,7 +69,7 @@ class Login:
     member: ApiClient
     clients: Sequence[ApiClient]
     """Clients of the federation API."""
-    now: Callable[[], dt.datetime] = lambda: dt.datetime.now(dt.UTC)
+    now: Callable[[], dt.datetime] = utc_now
     _identity: str = ""
     _refused: asyncio.Event = field(default_factory=asyncio.Event)
     _credentials: Credentials | None = None

@@ -5,13 +5,13 @@ Only /readyz is requested, without credentials. A server that rejects the reques
 """
 
 import asyncio
-import datetime as dt
 import logging
 import os
 
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.base64_text import from_base64
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError
@@ -39,7 +39,7 @@ async def observe(federation: ApiClient, cluster: str, clusters: Informer) -> No
         seen = {one["metadata"]["name"]: response for one, response in zip(suspects, responses, strict=True)}
         own = (clusters.get(Key("", cluster)) or {}).get("status") or {}
         before = own.get("sightings") or []
-        now = updated(before, seen, format_time(dt.datetime.now(dt.UTC)))
+        now = updated(before, seen, format_time(utc_now()))
         if now != before:
             try:
                 await federation.patch(CLUSTERS, cluster, {"status": {"sightings": now}}, subresource="status")

@@ -5,10 +5,9 @@ It complements member_authorizer, which checks only names. An agent may write it
 the facts in its Cluster's status. The phase and conditions are set by the federation.
 """
 
-import datetime as dt
-
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, metadata_of, refuse
+from cluster.clock import utc_now
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.timestamps import format_time
@@ -51,7 +50,7 @@ class MemberRestriction(Plugin):
             return
         requested = {**request.obj, "status": {**given, "conditions": old.get("conditions") or []}}
         try:
-            computed = status_with(requested, {}, format_time(dt.datetime.now(dt.UTC)))
+            computed = status_with(requested, {}, format_time(utc_now()))
             kept = {one["name"] for one in computed["clusters"]}
             before = {one["name"] for one in old.get("clusters") or ()}
             # Drop entries of clusters that are no longer referenced. New entries are checked by `validate`.

@@ -1,6 +1,5 @@
 """Authenticates agents with an expired certificate, only to request a new one (federation.membership.return_proof)."""
 
-import datetime as dt
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -10,6 +9,7 @@ from cluster.apiserver.authentication.authenticator import AuthenticatedToken
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.requests import UserInfo
+from cluster.clock import utc_now
 from federation.membership.return_proof import ProofError, is_proof, read_proof
 
 
@@ -27,7 +27,7 @@ class ReturningMembers:
         if audiences and not own:
             return None
         try:
-            name, groups = read_proof(token, _authorities(Path(path)), dt.datetime.now(dt.UTC))
+            name, groups = read_proof(token, _authorities(Path(path)), utc_now())
         except (ProofError, OSError, ValueError) as error:
             raise TokenRejected(str(error)) from error
         return AuthenticatedToken(UserInfo(name, groups), own)

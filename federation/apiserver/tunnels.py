@@ -10,7 +10,6 @@ import asyncio
 import logging
 import socket
 import ssl
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -20,6 +19,7 @@ from aiohttp import web
 from cluster.apiserver.call import Call
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.clock import unix_time
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest, Forbidden, TooManyRequests
 from federation.membership import agents
@@ -155,4 +155,4 @@ def _seconds_left(request: web.BaseRequest) -> float:
     shown = request.transport.get_extra_info("peercert") if request.transport is not None else None
     if not shown or "notAfter" not in shown:
         return WITHOUT_CERTIFICATE
-    return max(0.0, ssl.cert_time_to_seconds(shown["notAfter"]) - time.time())
+    return max(0.0, ssl.cert_time_to_seconds(shown["notAfter"]) - unix_time())

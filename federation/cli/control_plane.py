@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from cluster.cli_support.options import ASK_BECOME_PASS, FEDERATION_CLOUD_OPTIONS, federation_init_options, pop_flags
+from cluster.clock import utc_now
 from cluster.shell_quoting import export_command
 from federation.cli.frame import JSON, age, print_json, progress_printer, report_errors
 from federation.dns.providers.choose import PROVIDERS
@@ -277,7 +278,7 @@ def status(name: str | None, as_json: bool) -> None:
         if as_json:
             print_json(found)
             return
-        for line in format_status(found, dt.datetime.now(dt.UTC)):
+        for line in format_status(found, utc_now()):
             click.echo(line)
 
 
@@ -328,7 +329,7 @@ def board(name: str | None, hours: int, as_json: bool) -> None:
         if as_json:
             print_json({"url": given.url, "token": given.token, "expires": given.expires})
             return
-        left = age(given.expires, dt.datetime.now(dt.UTC))
+        left = age(given.expires, utc_now())
         click.echo(f"{given.url}\n\nToken, valid for {left}, until {given.expires}:\n{given.token}")
         click.echo(
             "The certificate is signed by the federation's own CA, so your browser will show a warning.", err=True

@@ -1,13 +1,13 @@
 """Commands that back up, restore and upgrade a federation, and that reconcile a restored store with the members."""
 
 import asyncio
-import time
 from collections.abc import Sequence
 from pathlib import Path
 
 import click
 
 from cluster.cli_support.options import ASK_BECOME_PASS
+from cluster.clock import monotonic
 from cluster.machinery.status_errors import ApiError
 from federation.api.resources import CLUSTERS
 from federation.cli.frame import (
@@ -176,10 +176,10 @@ def recover(
 
 async def _resumed(members: Fleet, names: Sequence[str]) -> list[str]:
     """Wait until the Clusters no longer report a hold. Raises FederateError if one still does."""
-    deadline = time.monotonic() + RESUME_SECONDS
+    deadline = monotonic() + RESUME_SECONDS
     for name in names:
         while hold := hold_of(await members.federation.get(CLUSTERS, name)):
-            if time.monotonic() > deadline:
+            if monotonic() > deadline:
                 raise FederateError(
                     f"writes to cluster {name} have not resumed",
                     why=hold["message"],

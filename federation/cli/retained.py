@@ -1,11 +1,11 @@
 """`federate retained`: list and delete the data that the federation kept in members instead of deleting it."""
 
 import asyncio
-import datetime as dt
 from collections.abc import Sequence
 
 import click
 
+from cluster.clock import utc_now
 from federation.cli.frame import FEDERATION, JSON, YES, age, confirm, format_columns, print_json, report_errors
 from federation.errors import UnreachableError, WrongInputError
 from federation.host import home as homes
@@ -43,7 +43,7 @@ def list_objects(clusters: tuple[str, ...], namespace: str, federation: str | No
 
 
 def _table(found: Sequence[Retained]) -> str:
-    now, rows = dt.datetime.now(dt.UTC), [("CLUSTER", "NAMESPACE", "NAME", "RETAINED", "REASON")]
+    now, rows = utc_now(), [("CLUSTER", "NAMESPACE", "NAME", "RETAINED", "REASON")]
     for one in found:
         about = one.to_json()
         reason = f"{about['reason']}; used by {one.used_by}" if one.used_by else about["reason"]

@@ -6,6 +6,7 @@ import datetime as dt
 
 import click
 
+from cluster.clock import utc_now
 from cluster.machinery.timestamps import parse_time
 from federation.cli.frame import FEDERATION, JSON, age, format_columns, print_json, report_errors
 from federation.host import home as homes, members, tokens
@@ -27,7 +28,7 @@ def list_tokens(federation: str | None, as_json: bool) -> None:
         if as_json:
             print_json({"tokens": [dataclasses.asdict(one) for one in found]})
             return
-        now = dt.datetime.now(dt.UTC)
+        now = utc_now()
         rows = [(one.id, one.cluster, one.state, *_times(one, now)) for one in found]
         for line in format_columns([("ID", "CLUSTER", "STATE", "EXPIRES", "USED"), *rows]) if rows else ("No tokens.",):
             click.echo(line)

@@ -18,6 +18,7 @@ from cluster.api.resources import Resource
 from cluster.client.controller import Controller
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, copy_object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
@@ -56,7 +57,7 @@ class AgentCertificateController:
         client: ApiClient,
         clusters: Informer,
         signer: Signer,
-        now: Callable[[], dt.datetime] = lambda: dt.datetime.now(dt.UTC),
+        now: Callable[[], dt.datetime] = utc_now,
     ) -> None:
         self._client = client
         self._clusters = clusters

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import Conflict, NotFound
 from federation.api.refs import Ref, ref_of
@@ -34,7 +35,7 @@ class JobTtlController:
         client: ApiClient,
         templates: Templates,
         read: Callable[[Ref], Object | None],
-        now: Callable[[], dt.datetime] = lambda: dt.datetime.now(dt.UTC),
+        now: Callable[[], dt.datetime] = utc_now,
     ) -> None:
         self._client, self._templates, self._read, self._now = client, templates, read, now
         self._controller = Controller("expire-jobs", self._reconcile, workers=2)

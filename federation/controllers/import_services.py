@@ -6,7 +6,6 @@ isolated. Pull-mode members are reached through their tunnels. The logic is in f
 """
 
 import asyncio
-import datetime as dt
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -14,6 +13,7 @@ from dataclasses import dataclass
 from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
@@ -239,10 +239,6 @@ def _phase(cluster: Object) -> str:
 
 def _condition(wanted: Condition, before: Object | None, export: Export | None) -> Object:
     """Build the condition, keeping lastTransitionTime if the status is unchanged."""
-    since = (
-        before["lastTransitionTime"]
-        if before and before.get("status") == wanted.status
-        else format_time(dt.datetime.now(dt.UTC))
-    )
+    since = before["lastTransitionTime"] if before and before.get("status") == wanted.status else format_time(utc_now())
     generation = export.export["metadata"].get("generation", 0) if export else 0
     return {**wanted._asdict(), "lastTransitionTime": since, "observedGeneration": generation}

@@ -12,6 +12,7 @@ from collections.abc import Callable
 
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from federation.api.resources import CLUSTER_REMEDIES, CLUSTERS
@@ -34,7 +35,7 @@ class ClusterRemedyController:
         clusters: Informer,
         *,
         isolated: Callable[[], bool] = lambda: False,
-        now: Callable[[], dt.datetime] = lambda: dt.datetime.now(dt.UTC),
+        now: Callable[[], dt.datetime] = utc_now,
     ) -> None:
         self._client, self._clusters = client, clusters
         self._isolated, self._now = isolated, now

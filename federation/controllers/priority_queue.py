@@ -6,12 +6,12 @@ one namespace delays another namespace by one key per turn.
 """
 
 import asyncio
-import time
 from collections import OrderedDict
 from collections.abc import Hashable
 from typing import Generic, TypeVar
 
 from cluster.client.workqueue import WorkQueue
+from cluster.clock import monotonic
 
 K = TypeVar("K", bound=Hashable)
 
@@ -89,7 +89,7 @@ class PriorityQueue(WorkQueue[K]):
 
     def _enqueue(self, key: K) -> None:
         self._urgent.add(key)
-        self._since[key] = time.monotonic()
+        self._since[key] = monotonic()
         self._wake()
 
     def _pop_next(self) -> K | None:
@@ -103,5 +103,5 @@ class PriorityQueue(WorkQueue[K]):
                 return self._slow.take(quiet)
         key = self._urgent.take(next(iter(self._urgent.namespaces)))
         self._dirty.discard(key)
-        self._waits[key] = time.monotonic() - self._since.pop(key)
+        self._waits[key] = monotonic() - self._since.pop(key)
         return key

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time
@@ -34,7 +35,7 @@ class ScalingScheduleController:
         client: ApiClient,
         templates: Templates,
         schedules: Informer,
-        now: Callable[[], dt.datetime] = lambda: dt.datetime.now(dt.UTC),
+        now: Callable[[], dt.datetime] = utc_now,
     ) -> None:
         self._client, self._templates, self._schedules, self._now = client, templates, schedules, now
         self._controller = Controller("scaling-schedules", self._reconcile, workers=2)

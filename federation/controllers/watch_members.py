@@ -7,14 +7,13 @@ report their own facts. The status is written only when it changes. federation.m
 
 import asyncio
 import contextlib
-import datetime as dt
 import logging
-import time
 from collections.abc import Callable, Mapping
 
 from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
@@ -45,7 +44,7 @@ RENEW_INTERVAL = 60.0
 class ClusterStatusController:
     """Tracks the health of all member clusters. Call `run` in a task."""
 
-    def __init__(self, client: ApiClient, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, client: ApiClient, clock: Callable[[], float] = monotonic) -> None:
         self._client = client
         self._clock = clock
         self.clusters = Informer(client, CLUSTERS, last_backoff=MAX_BACKOFF)
@@ -199,7 +198,7 @@ class ClusterStatusController:
     def _check_heartbeat(self, name: str, *, arriving: bool) -> None:
         before, now = self._health.get(name, Health()), self._clock()
         lease = self.leases.get(Key(SYSTEM_NAMESPACE, lease_name(name)))
-        received = self._heartbeats.observe(name, lease, now, dt.datetime.now(dt.UTC))
+        received = self._heartbeats.observe(name, lease, now, utc_now())
         if received is not None and not is_late(received, now):
             self._set_health(name, health.after_answer(before, received), "")
             return
@@ -238,7 +237,7 @@ class ClusterStatusController:
         if secret is None or due is None:
             return
         await self._follow_masters(name, member, secret)
-        if tried or due > dt.datetime.now(dt.UTC):
+        if tried or due > utc_now():
             return
         self._renewed[name] = self._clock()
         try:
@@ -270,7 +269,7 @@ class ClusterStatusController:
         current = self._health.get(name, Health())
         if before.get("phase") == health.LEAVING or (current.phase == health.PENDING and before.get("phase")):
             return True  # the stored status is still better than anything known since startup
-        now = format_time(dt.datetime.now(dt.UTC))
+        now = format_time(utc_now())
         wanted = status_of(
             before,
             current,

@@ -12,11 +12,11 @@ import logging
 import secrets
 import socket
 import struct
-import time
 from collections.abc import Iterable
 from ipaddress import ip_address
 
 from cluster.client.metrics import Counter, Gauge
+from cluster.clock import monotonic, unix_time
 from cluster.dns.wire import CLASS_IN, HEADER, BadQuery, Type, encode_records
 from federation.dns.secondaries import Secondary
 from federation.dns_server.history import is_newer
@@ -85,7 +85,7 @@ class Notifier:
         """Send NOTIFY until it is acknowledged. Return False if the serial changed in the meantime."""
         wait = FIRST_WAIT
         while True:
-            sent = time.monotonic()
+            sent = monotonic()
             try:
                 async with asyncio.timeout(wait):
                     await self._exchange(follower.secondary)
@@ -96,7 +96,7 @@ class Notifier:
                 NOTIFIED.inc(str(follower.secondary), "answered")
                 return not follower.changed.is_set()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(max(0.0, sent + wait - time.monotonic())):
+                async with asyncio.timeout(max(0.0, sent + wait - monotonic())):
                     await follower.changed.wait()
                 return False
             wait = min(wait * 2, LAST_WAIT)
@@ -164,7 +164,7 @@ class _Answer(asyncio.DatagramProtocol):
         if self.done.done() or len(data) < HEADER or data[:2] != self._identity or data[2] & 0xF8 != 0xA0:
             return
         try:
-            if self._key is not None and not answers_request(data, self._key, self._mac, time.time()):
+            if self._key is not None and not answers_request(data, self._key, self._mac, unix_time()):
                 return
         except BadQuery:
             return

@@ -5,11 +5,11 @@ Responses are counted per network, because a victim shares its link with its nei
 address in a network.
 """
 
-import time
 from collections.abc import Callable
 from enum import Enum
 from ipaddress import IPv6Address
 
+from cluster.clock import monotonic
 from cluster.machinery.memo import MIB, Memo
 
 MAX_NETWORKS = 65_536
@@ -26,7 +26,7 @@ class Admission(Enum):
 class RateLimit:
     """Allows `limit` responses per second per network (/24, /56). 0 means unlimited."""
 
-    def __init__(self, limit: int, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, limit: int, clock: Callable[[], float] = monotonic) -> None:
         self.limit = limit
         self._clock = clock
         self._second = -1

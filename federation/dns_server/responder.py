@@ -6,12 +6,12 @@ A repeated query is served from the cache without being parsed.
 
 import logging
 import struct
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from ipaddress import ip_address
 
 from cluster.client.metrics import Counter
+from cluster.clock import monotonic
 from cluster.dns.server import Send
 from cluster.dns.splicing import fits, read_ordinary
 from cluster.dns.wire import HEADER, Answer, BadQuery, Query, Rcode, Type, parse_query, query_flags, refusal
@@ -186,7 +186,7 @@ class FederationResponder:
 
     def _warn(self, text: str, *values: str) -> None:
         """Log a rate-limited warning. Any client can trigger these, and they must not fill the disk."""
-        now = time.monotonic()
+        now = monotonic()
         if now >= self._quiet_until:
             self._quiet_until = now + WARN_EACH
             log.warning(text, *values)

@@ -9,7 +9,6 @@ Source: RFC 8945 (§5.2 order of the checks, §5.3 errors and multi-message resp
 import hmac
 import io
 import struct
-import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import IntEnum
@@ -25,6 +24,7 @@ import dns.tsig
 import dns.wire
 from dns.rdtypes.ANY.TSIG import TSIG
 
+from cluster.clock import unix_time
 from cluster.dns.wire import HEADER, BadQuery, Rcode, Type, read_question
 from federation.dns.key_files import TsigSecret
 from federation.dns_server.sections import record_starts, record_type
@@ -84,7 +84,7 @@ class Refused(Exception):
 class KeyRing:
     """The accepted keys and their recently seen signatures."""
 
-    def __init__(self, secrets: Iterable[TsigSecret], clock: Callable[[], float] = time.time) -> None:
+    def __init__(self, secrets: Iterable[TsigSecret], clock: Callable[[], float] = unix_time) -> None:
         self._keys = {key.name: key for key in map(key_of, secrets)}
         self._clock = clock
         self._seen: dict[dns.name.Name, dict[bytes, int]] = {name: {} for name in self._keys}
@@ -140,7 +140,7 @@ class KeyRing:
 class Signer:
     """Signs a request (without `request_mac`) or the consecutive messages of one response."""
 
-    def __init__(self, key: Key, request_mac: bytes = b"", clock: Callable[[], float] = time.time) -> None:
+    def __init__(self, key: Key, request_mac: bytes = b"", clock: Callable[[], float] = unix_time) -> None:
         self._key = key
         self._request_mac = request_mac
         self._context = None

@@ -6,7 +6,6 @@ Creates, starts, stops, inspects and removes a federation control plane on this 
 
 import asyncio
 import contextlib
-import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
@@ -15,6 +14,7 @@ from typing import Any
 from cluster.api.resources import Resource
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.authority import PkiError
@@ -99,7 +99,7 @@ def _difference(present: FederationConfig, wanted: FederationConfig) -> str:
 
 
 async def _wait_ready(home: Home, description: FederationConfig, running: Processes) -> None:
-    deadline = time.monotonic() + START_SECONDS
+    deadline = monotonic() + START_SECONDS
     async with client(home) as api:
         while True:
             with contextlib.suppress(ApiError, TimeoutError):
@@ -112,7 +112,7 @@ async def _wait_ready(home: Home, description: FederationConfig, running: Proces
                     why=running.last_log_line(APISERVER),
                     next_step=f"See {running.log(APISERVER)}. If the port is in use, change it with --secure-port.",
                 )
-            if time.monotonic() > deadline:
+            if monotonic() > deadline:
                 raise UnreachableError(
                     f"{url(description)} was not ready within {START_SECONDS:.0f} s",
                     why=running.last_log_line(APISERVER),

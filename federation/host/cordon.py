@@ -1,9 +1,9 @@
 """Cordons and taints member clusters for the command line."""
 
-import datetime
 from collections.abc import Callable, Sequence
 
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
@@ -51,7 +51,7 @@ async def taint(home: Home, name: str, changes: Sequence[Change]) -> list[str]:
                 why=f"no taint has the key {keys}",
                 next_step="List the taints with `federate status --json`.",
             )
-        return {"taints": apply_taint_changes(before, changes, format_time(datetime.datetime.now(datetime.UTC)))}
+        return {"taints": apply_taint_changes(before, changes, format_time(utc_now()))}
 
     _, after = await _patch(home, name, change)
     return [as_text(one) for one in after.get("taints") or ()]

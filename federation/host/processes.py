@@ -8,13 +8,13 @@ import functools
 import hashlib
 import json
 import subprocess
-import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import psutil
 
+from cluster.clock import unix_time
 from cluster.process.atomic_file import write_atomically
 
 STOP_SECONDS = 15.0
@@ -113,4 +113,4 @@ def _start_time(pid: int) -> float:
     try:
         return float(psutil.Process(pid).create_time())
     except psutil.NoSuchProcess:
-        return time.time()
+        return unix_time()

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.resources import CLUSTERS
@@ -34,7 +35,7 @@ class Token:
 async def tokens(home: Home) -> list[Token]:
     """Return the tokens sorted by cluster, then by expiry. Raises FederateError."""
     home.require()
-    now = dt.datetime.now(dt.UTC)
+    now = utc_now()
     async with client(home) as federation:
         try:
             found = await federation.list(resources.SECRETS, namespace=NAMESPACE, label_selector=LABEL)

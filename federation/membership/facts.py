@@ -6,7 +6,6 @@ event loop serves all members, so each page is counted and discarded before the 
 """
 
 import asyncio
-import datetime as dt
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, field
@@ -18,6 +17,7 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
 from federation.api.node_groups import NodeSummary, is_counted, node_groups
@@ -76,7 +76,7 @@ class Pods:
 
 async def collect(client: ApiClient) -> Object:
     """Return the facts as fields of Cluster.status. Raises ApiError."""
-    nodes, pods, shortages = Nodes(), Pods(), Shortages(dt.datetime.now(dt.UTC))
+    nodes, pods, shortages = Nodes(), Pods(), Shortages(utc_now())
 
     async def count_nodes() -> None:
         async for page in _pages(client, resources.NODES):

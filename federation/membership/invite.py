@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from cluster.api import resources
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError
@@ -96,7 +97,7 @@ async def invite(
     except (ApiError, OSError, PkiError) as error:
         raise JoinError(f"cannot register cluster {name}: {error}") from error
     token = make_token()
-    secret = token_secret(token, name, cluster["metadata"]["uid"], dt.datetime.now(dt.UTC), lifetime)
+    secret = token_secret(token, name, cluster["metadata"]["uid"], utc_now(), lifetime)
     try:
         await federation.create(resources.SECRETS, secret)
     except ApiError as error:

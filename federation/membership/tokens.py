@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from cluster.api import resources
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.settings import SERVERS_EXTENSION
@@ -184,7 +185,7 @@ async def request_token(client: ApiClient, lifetime: int = LIFETIME) -> Token:
     try:
         status = response["status"]
         expires = dt.datetime.fromisoformat(status["expirationTimestamp"])
-        return Token(str(status["token"]), dt.datetime.now(dt.UTC), expires)
+        return Token(str(status["token"]), utc_now(), expires)
     except (KeyError, TypeError, ValueError) as error:
         raise ApiError(f"invalid TokenRequest response: {error!r}") from None
 

@@ -1,10 +1,10 @@
 """Polls Placements until a migration's objects reach the expected state."""
 
 import asyncio
-import time
 from collections.abc import Callable, Collection
 
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, placement_key, placement_resource
@@ -62,9 +62,9 @@ async def read_placement(federation: ApiClient, ref: Ref) -> Placed:
 
 async def until(federation: ApiClient, refs: Collection[Ref], lacks: Callable[[Placed], str], seconds: float) -> None:
     """Wait until `lacks` returns nothing for every object. Raises Unfinished with its last result, or ApiError."""
-    deadline = time.monotonic() + seconds
+    deadline = monotonic() + seconds
     for ref in refs:
         while message := lacks(await read_placement(federation, ref)):
-            if time.monotonic() > deadline:
+            if monotonic() > deadline:
                 raise Unfinished(f"{message} after {seconds:g} s")
             await asyncio.sleep(POLL_SECONDS)

@@ -1,11 +1,11 @@
 """Reschedules objects once as if they were new, moving them to where their policies would place them now."""
 
-import datetime as dt
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from federation.api.refs import Ref
 from federation.controllers.placement.effective_policy import REBALANCE
 from federation.migration.progress import Placed, read_placement, until
@@ -34,7 +34,7 @@ async def rebalance(
 
     Raises Unfinished on a timeout or an invalid policy, and ApiError (NotFound for an unknown object).
     """
-    request = dt.datetime.now(dt.UTC).isoformat(timespec="milliseconds")
+    request = utc_now().isoformat(timespec="milliseconds")
     refs = [Ref(one.group, one.kind, namespace if one.namespaced else "", name) for one, name in wanted]
     before = {ref: (await read_placement(federation, ref)).record for ref in refs}
     annotation = {"metadata": {"annotations": {REBALANCE: request}}}

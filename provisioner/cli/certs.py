@@ -1,10 +1,10 @@
 """The `provision certs` commands."""
 
 import dataclasses
-import datetime as dt
 
 import click
 
+from cluster.clock import utc_now
 from provisioner.actions.certs.plan_rotate_ca import describe_rotation, plan_rotation, stage_before, stages_ahead
 from provisioner.actions.certs.rotate import read_host_certificates, renew_due
 from provisioner.actions.certs.rotate_ca import authorities_have_expired, rotate_authorities
@@ -47,7 +47,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
             click.echo(
                 f"Showing the last known certificates of {failure.host}: {failure.what}: {failure.why}", err=True
             )
-        found = read_certificates(run.spec, pki, dt.datetime.now(dt.UTC))
+        found = read_certificates(run.spec, pki, utc_now())
         work.progress.end()
         for one in found if as_json else ():
             print_json(dataclasses.asdict(one))
@@ -84,7 +84,7 @@ def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
         if due:
             count = work.finish(run, renew_due(run))
         else:
-            now = dt.datetime.now(dt.UTC)
+            now = utc_now()
             discard_leaves(run.spec, work.home.pki, now)
             # includes certificates that an interrupted run discarded
             count = pending_leaves(run.spec, work.home.pki, now)
@@ -143,7 +143,7 @@ def rotate_ca(
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run, pki = work.run(), work.home.pki
         found = read_progress(pki)
-        dead = authorities_have_expired(run, dt.datetime.now(dt.UTC))
+        dead = authorities_have_expired(run, utc_now())
         wanted = Stage(until) if until else None
         stages = (stage_before(found),) if rollback else stages_ahead(found, wanted, dead=dead)
         plan = plan_rotation(run.spec, found, stages, dead=dead)

@@ -1,11 +1,11 @@
 """The `provision` commands that create, inspect and destroy a cluster. Exit codes are documented in `cli.frame`."""
 
-import datetime as dt
 from pathlib import Path
 from typing import Any
 
 import click
 
+from cluster.clock import utc_now
 from inventory.model import LogSettings
 from provisioner import kubeconfig
 from provisioner.actions.cluster.login import page_login
@@ -308,7 +308,7 @@ def print_kubeconfig(name: str, user: str | None, groups: tuple[str, ...], ttl: 
         if user is None:
             click.echo(work.home.kubeconfig.read_text(), nl=False)
             return
-        config, expires = personal_kubeconfig(work.home, user, groups, lifetime, dt.datetime.now(dt.UTC))
+        config, expires = personal_kubeconfig(work.home, user, groups, lifetime, utc_now())
         work.progress.end()
         click.echo(kubeconfig.to_bytes(config).decode(), nl=False)
         access = "bypass RBAC" if "system:masters" in groups else "have the permissions that RBAC bindings grant"

@@ -1,11 +1,11 @@
 """The `provision etcd` commands: member maintenance, snapshots and restore."""
 
 import dataclasses
-import datetime as dt
 from pathlib import Path
 
 import click
 
+from cluster.clock import utc_now
 from inventory.model import Role
 from provisioner.actions.describe import DescribedCluster, describe_record
 from provisioner.actions.etcd import restore_on_new_hosts as moving
@@ -61,7 +61,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
             for reported in status_as_json(members, run.spec.etcd.quota_bytes):
                 print_json(reported)
         else:
-            kept = snapshots_of(members, run.spec.etcd.snapshot_interval, dt.datetime.now(dt.UTC))
+            kept = snapshots_of(members, run.spec.etcd.snapshot_interval, utc_now())
             for line in (*lines(members, run.spec.etcd.quota_bytes), kept.said, *kept.warnings):
                 click.echo(line)
         if not all(one.healthy and one.state and not one.state.alarms for one in members):

@@ -16,6 +16,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Literal
 
+from cluster.clock import utc_now
 from cluster.stored_formats import LEDGER, migrate_lines, missing_header
 from provisioner.execution.invocation import typed_command
 from provisioner.state_files import append_line, known_format
@@ -50,7 +51,7 @@ class Ledger:
     verb: str
     run: str = field(default_factory=lambda: secrets.token_hex(6))
     operator: str = field(default_factory=lambda: f"{getpass.getuser()}@{socket.gethostname()}")
-    clock: Callable[[], dt.datetime] = lambda: dt.datetime.now(dt.UTC)
+    clock: Callable[[], dt.datetime] = utc_now
     _is_marked: bool = field(default=False, init=False)
     """Whether this run has ensured that the file has a format marker."""
 

@@ -5,11 +5,11 @@ Only `read_facts` does I/O. A host that does not exist yet has the facts `FRESH`
 """
 
 import json
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from cluster.clock import unix_time
 from cluster.process.systemd import failure_reason
 from cluster.stored_formats import HOST_FILES, migrate_to_current
 from inventory.model import HostSpec, Role
@@ -147,9 +147,9 @@ FRESH = HostFacts()
 async def read_facts(transport: Transport, host: HostSpec) -> HostFacts:
     """Collect the facts of one host. Raises HostUnreachableError, or HostUnfitError if the script fails."""
     request = json.dumps({"units": ALL_UNITS, "data_directories": bind_mounts(host)})
-    before = time.time()
+    before = unix_time()
     result = await transport.run(["python3", "-I", "-", request], stdin=facts_script.SOURCE)
-    after = time.time()
+    after = unix_time()
     if result.exit_code != 0:
         raise HostUnfitError(
             "cannot collect the host's facts",

@@ -14,6 +14,7 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from cluster.clock import monotonic
 from provisioner.errors import HostUnfitError, ProvisionError
 
 _CGROUPS = Path("/sys/fs/cgroup")
@@ -117,7 +118,7 @@ def remove_cgroups(name: str) -> None:
     """Remove the cgroups of a stopped machine and of its containers."""
     if not has_cgroup_v1():
         return
-    deadline = time.monotonic() + _STOP_TIMEOUT
+    deadline = monotonic() + _STOP_TIMEOUT
     for hierarchy in (path for path in _CGROUPS.iterdir() if path.is_dir() and not path.is_symlink()):
         for folder, _, _ in os.walk(hierarchy / "hanse" / name, topdown=False):
             _remove_cgroup(Path(folder), deadline)
@@ -129,7 +130,7 @@ def _remove_cgroup(group: Path, deadline: float) -> None:
         try:
             group.rmdir()
         except OSError as error:
-            if error.errno != errno.EBUSY or time.monotonic() > deadline:
+            if error.errno != errno.EBUSY or monotonic() > deadline:
                 raise ProvisionError(
                     f"cgroup {group} cannot be removed",
                     why=error.strerror or str(error),
@@ -180,7 +181,7 @@ def is_running(name: str, root: Path) -> bool:
 
 def end_machine(name: str, root: Path) -> None:
     """Kill the machine, and wait until its processes and its network interface are gone."""
-    deadline = time.monotonic() + _STOP_TIMEOUT
+    deadline = monotonic() + _STOP_TIMEOUT
     link = Path("/sys/class/net", f"vb-{name}")
     while (left := [*supervisors(name), *inits(root)]) or link.exists():
         for process in left:
@@ -191,7 +192,7 @@ def end_machine(name: str, root: Path) -> None:
         if not left:
             # The kernel deletes the interface with the namespace, but that can take half a minute if it has many Pods.
             subprocess.run(["ip", "link", "delete", link.name], capture_output=True, check=False)
-        if time.monotonic() > deadline:
+        if monotonic() > deadline:
             raise ProvisionError(
                 f"machine {name} does not stop",
                 why=f"processes {left} or interface {link.name} are still there after {_STOP_TIMEOUT:g} s",

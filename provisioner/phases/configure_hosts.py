@@ -7,7 +7,6 @@ the hosts, and both hashes are recorded after each run.
 
 import asyncio
 import contextlib
-import datetime as dt
 import difflib
 import functools
 import hashlib
@@ -17,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import settings
+from cluster.clock import utc_now
 from cluster.pki.catalogue import CERTIFICATES, Renewal
 from cluster.stored_formats import INSTALLED_FILES, migrate_to_current
 from inventory.ansible_export import ExportContext, ansible_inventory
@@ -145,7 +145,7 @@ async def configure_hosts(
 ) -> Mapping[str, HostResult]:
     """Run the playbook and record the hashes of the installed files. With `check`, change nothing."""
     if not check:
-        ensure_revocations(run.home.pki, dt.datetime.now(dt.UTC))  # older clusters have no revocation list
+        ensure_revocations(run.home.pki, utc_now())  # older clusters have no revocation list
         await asyncio.to_thread(run.home.checkpoint)
     fresh = {host.name for host in hosts if not run.facts_of(host).files_hash}
 

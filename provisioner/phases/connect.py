@@ -2,9 +2,9 @@
 
 import asyncio
 import contextlib
-import time
 from collections.abc import AsyncIterator, Sequence
 
+from cluster.clock import monotonic
 from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import failures_in, for_each
@@ -71,8 +71,8 @@ async def _connect_when_booted(run: Run, host: HostSpec) -> SshTransport:
                     raise
                 except AuthenticationFailedError as error:
                     # In cloud images, sshd may start before cloud-init has created the user and keys.
-                    refused_since = refused_since or time.monotonic()
-                    if not run.spec.provider.is_cloud or time.monotonic() - refused_since > CLOUD_USER_TIMEOUT:
+                    refused_since = refused_since or monotonic()
+                    if not run.spec.provider.is_cloud or monotonic() - refused_since > CLOUD_USER_TIMEOUT:
                         raise
                     last = error
                     await asyncio.sleep(_FAILED_LOGIN_DELAY)

@@ -7,10 +7,10 @@ Nothing is written on the hosts.
 import asyncio
 import inspect
 import json
-import time
 from collections.abc import Collection, Sequence
 from typing import Any
 
+from cluster.clock import monotonic
 from inventory.model import HostSpec
 from inventory.settings.export import bind_mounts
 from provisioner.errors import HostUnfitError, InventoryError
@@ -53,9 +53,9 @@ async def preflight(run: Run, only: Sequence[HostSpec] = ()) -> list[Result]:
 
 async def _examine(run: Run, host: HostSpec) -> Examined:
     transport, facts = run.transport(host), run.facts_of(host)
-    started = time.monotonic()
+    started = monotonic()
     await transport.run(["true"])
-    seconds = time.monotonic() - started
+    seconds = monotonic() - started
     request = {
         "fsync": ["/var/lib/etcd"],
         "data_directories": bind_mounts(host),

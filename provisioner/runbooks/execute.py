@@ -10,10 +10,10 @@ import re
 import shutil
 import signal
 import textwrap
-import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
+from cluster.clock import monotonic
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.progress import Progress
 from provisioner.runbooks.page import Block, Purpose, Runbook
@@ -123,10 +123,10 @@ async def _perform(runbook: Runbook, block: Block, environment: Mapping[str, str
         if message := _SECONDS.sub("", line).strip():
             progress.line(message)
 
-    end = time.monotonic() + block.timeout
+    end = monotonic() + block.timeout
     # A gate's output matters only if it finally fails.
     while (result := await _run(block, environment, None if block.purpose is Purpose.GATE else on_line)).exit_code:
-        if block.purpose is Purpose.GATE and time.monotonic() < end:
+        if block.purpose is Purpose.GATE and monotonic() < end:
             await asyncio.sleep(POLL_INTERVAL)
             continue
         kind = f"its gate did not pass within {block.timeout} s" if block.timeout else "a command failed"

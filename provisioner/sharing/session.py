@@ -5,7 +5,6 @@ The caller holds the local lock. Everything here blocks.
 """
 
 import contextlib
-import datetime as dt
 import getpass
 import os
 import secrets
@@ -15,6 +14,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
+from cluster.clock import monotonic, utc_now
 from cluster.process.atomic_file import write_atomically
 from provisioner.errors import ProvisionError
 from provisioner.sharing import archive
@@ -129,11 +129,11 @@ class SharedState:
         return written
 
     def _acquire(self, max_wait: float) -> None:
-        deadline, is_waiting = time.monotonic() + max_wait, False
+        deadline, is_waiting = monotonic() + max_wait, False
         while self._held is None:
             stored = self.read()
             if stored.lock and not self._is_own(stored.lock):
-                if time.monotonic() >= deadline:
+                if monotonic() >= deadline:
                     raise locked_error(self._home, stored.lock)
                 if not is_waiting:
                     self._report(f"waiting for {stored.lock.holder}, which holds the lock on {self}")
@@ -181,4 +181,4 @@ def _new_lock(lock_id: str) -> Lock:
     except (KeyError, OSError):  # containers often run with a user ID that has no name
         user = str(os.getuid())
     holder = f"{user}@{socket.gethostname()}, process {os.getpid()}{current_command()}"
-    return Lock(lock_id, holder, f"{dt.datetime.now(dt.UTC):%Y-%m-%d %H:%M:%S} UTC")
+    return Lock(lock_id, holder, f"{utc_now():%Y-%m-%d %H:%M:%S} UTC")

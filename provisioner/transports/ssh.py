@@ -16,13 +16,13 @@ import shlex
 import socket
 import struct
 import threading
-import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 import paramiko
 
+from cluster.clock import monotonic
 from inventory.model import HostSpec
 from provisioner.errors import ConnectionLostError, HostUnfitError, HostUnreachableError
 from provisioner.state import LockedError
@@ -281,11 +281,11 @@ class SshTransport:
 
     def _send_heartbeat(self) -> None:
         """Send a heartbeat if one is due. Skip it while another thread sends, because reading must not block."""
-        if time.monotonic() - self._last_heartbeat > HEARTBEAT_INTERVAL / 2 and self._sending.acquire(blocking=False):
+        if monotonic() - self._last_heartbeat > HEARTBEAT_INTERVAL / 2 and self._sending.acquire(blocking=False):
             try:
                 if self._channel.send_ready():
                     self._channel.sendall(_frame({"op": "beat"}))
-                self._last_heartbeat = time.monotonic()
+                self._last_heartbeat = monotonic()
             finally:
                 self._sending.release()
 

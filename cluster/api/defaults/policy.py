@@ -1,8 +1,7 @@
 """Defaults of small groups: policy, rbac, scheduling, certificates, apiregistration, resource.k8s.io."""
 
-from datetime import UTC, datetime
-
 from cluster.api.defaults.filling import child, fill, fill_pointer, items, mappings
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 
@@ -65,7 +64,7 @@ def default_resource_slice(resource_slice: Object) -> None:
     for device in items(child(resource_slice, "spec"), "devices"):
         for taint in items(device, "taints"):
             if taint.get("timeAdded") is None:
-                taint["timeAdded"] = format_time(datetime.now(UTC))
+                taint["timeAdded"] = format_time(utc_now())
 
 
 def default_device_class(device_class: Object) -> None:

@@ -7,12 +7,12 @@ Source: kubernetes, plugin/pkg/admission/eventratelimit.
 """
 
 import hashlib
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from cluster.apiserver.admission.plugin import Plugin, PluginContext
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest
+from cluster.clock import monotonic
 from cluster.machinery.config_files import ConfigReader, Fields
 from cluster.machinery.field_errors import invalid, not_supported
 from cluster.machinery.memo import ENTRY_OVERHEAD, KIB, MIB, Memo
@@ -74,7 +74,7 @@ class EventRateLimit(Plugin):
     operations = frozenset({CREATE, UPDATE})
     resources = frozenset({"events", "events.events.k8s.io"})
 
-    def __init__(self, plugin_context: PluginContext, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, plugin_context: PluginContext, clock: Callable[[], float] = monotonic) -> None:
         """Raises ValueError if the configuration is missing or invalid."""
         super().__init__(plugin_context)
         given = plugin_context.configurations.get(self.name)

@@ -7,7 +7,6 @@ Source: k8s.io/kube-aggregator, pkg/controllers/status/remote and pkg/apiserver/
 
 import asyncio
 import contextlib
-import datetime as dt
 import logging
 from collections.abc import Awaitable, Mapping
 
@@ -33,6 +32,7 @@ from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.router import Route
 from cluster.apiserver.webhooks.service_resolver import CannotRouteError, ServiceResolver
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.net.connection_errors import why
@@ -179,7 +179,7 @@ class ExtensionServer:
     async def _update_condition(self, availability: Availability) -> bool:
         """Update the Available condition if it changed. Return False if the update must be retried."""
         present = self._registry.get(API_SERVICES, "", self.name)
-        changed = with_availability(present, availability, dt.datetime.now(dt.UTC)) if present else None
+        changed = with_availability(present, availability, utc_now()) if present else None
         if changed is None:
             return True
         try:

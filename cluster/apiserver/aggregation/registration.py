@@ -6,7 +6,6 @@ this controller, and one that loses a race finds the work done on its next sync.
 """
 
 import asyncio
-import datetime as dt
 import functools
 import logging
 from collections.abc import Awaitable, Collection, Sequence
@@ -24,6 +23,7 @@ from cluster.apiserver.aggregation.api_services import (
 from cluster.apiserver.queue_metrics import QueueMetrics
 from cluster.apiserver.registry.bootstrap_objects import api_services
 from cluster.apiserver.registry.registry import Registry
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.store.backend import StoreError
@@ -122,7 +122,7 @@ class Registration:
             version = present[name]["metadata"]["resourceVersion"]
             done &= await self._try_write(name, self._registry.delete(API_SERVICES, "", name, version=version))
         for name, obj in present.items():
-            changed = None if backend_of(obj) else with_availability(obj, LOCAL, dt.datetime.now(dt.UTC))
+            changed = None if backend_of(obj) else with_availability(obj, LOCAL, utc_now())
             if changed is not None and name not in changes.delete:
                 done &= await self._try_write(name, self._registry.update(API_SERVICES, changed, "status"))
         return done

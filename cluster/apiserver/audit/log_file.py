@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.apiserver.limits.share import WHOLE, Share
+from cluster.clock import utc_now
 
 log = logging.getLogger(__name__)
 
@@ -120,7 +121,7 @@ class LogFile:
             os.close(directory)
 
     def _rotate(self) -> None:
-        now = dt.datetime.now(dt.UTC)
+        now = utc_now()
         stamp = f"{now.strftime(_STAMP)}.{now.microsecond // 1000:03d}"
         old = self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
         self._path.rename(old)

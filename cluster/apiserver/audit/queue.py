@@ -8,7 +8,6 @@ Source: k8s.io/apiserver, plugin/pkg/audit/buffered and plugin/pkg/audit/truncat
 
 import asyncio
 import logging
-import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -16,6 +15,7 @@ from dataclasses import dataclass
 import orjson
 
 from cluster.apiserver.limits.share import WHOLE, Share
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
@@ -56,7 +56,7 @@ class AuditQueue:
         self._waiting: deque[tuple[bytes, asyncio.Future[bool] | None]] = deque()
         self._filled = asyncio.Event()
         self._full = asyncio.Event()
-        self._tokens, self._refilled = float(share.of(settings.throttle_burst)), time.monotonic()
+        self._tokens, self._refilled = float(share.of(settings.throttle_burst)), monotonic()
         self._last_logged = 0.0
         self._sending: asyncio.Task[None] | None = None
         self._unconfirmed = 0
@@ -116,7 +116,7 @@ class AuditQueue:
         """Wait for the rate limiter, a token bucket with one token per batch."""
         rate = self._settings.throttle_qps / self._share.processes
         while rate:
-            now = time.monotonic()
+            now = monotonic()
             self._tokens = min(
                 self._share.of(self._settings.throttle_burst), self._tokens + (now - self._refilled) * rate
             )
@@ -176,7 +176,7 @@ class AuditQueue:
 
     def _record_lost(self, number: int, why: str) -> None:
         self.lost += number
-        now = time.monotonic()
+        now = monotonic()
         if now - self._last_logged > _LOG_INTERVAL or not self._last_logged:
             self._last_logged = now
             log.error("audit backend %s lost %d events, %d so far: %s", self._name, number, self.lost, why)

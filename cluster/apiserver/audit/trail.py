@@ -6,7 +6,6 @@ authorization decision and admission annotations.
 Source: k8s.io/apiserver, pkg/audit/request.go and pkg/apis/audit/v1.
 """
 
-import datetime as dt
 import ipaddress
 import uuid
 from collections.abc import Awaitable, Callable, Mapping
@@ -17,6 +16,7 @@ from aiohttp import web
 from cluster.apiserver.audit.policy import NAMES_BY_LEVEL, AuditConfig, Level, Stage
 from cluster.apiserver.limits import threads
 from cluster.apiserver.requests import Attributes, Decision, UserInfo, user_info
+from cluster.clock import utc_now
 from cluster.machinery import decode, json_document
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
@@ -213,7 +213,7 @@ def source_addresses(request: web.BaseRequest) -> list[str]:
 
 
 def _now() -> str:
-    return format_micro_time(dt.datetime.now(dt.UTC))
+    return format_micro_time(utc_now())
 
 
 def _address(text: str) -> list[str]:

@@ -15,7 +15,6 @@ import hmac
 import io
 import logging
 import re
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -30,6 +29,7 @@ from cluster.api import resources
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected, TokenVerifier
 from cluster.apiserver.authentication.token_cache import TokenCache
 from cluster.apiserver.requests import ANONYMOUS, WEBSOCKET_TOKEN_PREFIX, ObjectReader, UserInfo
+from cluster.clock import unix_time
 from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
@@ -106,7 +106,7 @@ class Authenticator:
         front_proxy: FrontProxySettings | None = None,
         others: Sequence[TokenSource] = (),
         cached_external_user: Callable[[bytes], UserInfo | None] = lambda _: None,
-        clock: Callable[[], float] = time.time,
+        clock: Callable[[], float] = unix_time,
     ) -> None:
         """
         Create the authenticator.

@@ -6,11 +6,11 @@ Source: kubernetes, pkg/serviceaccount/legacy.go.
 
 import datetime
 import logging
-import time
 from collections.abc import Callable
 
 from cluster.api import resources
 from cluster.apiserver.requests import ObjectWriter
+from cluster.clock import unix_time
 from cluster.machinery.objects import Object, copy_object, key_of
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.legacy_tokens import LAST_USED
@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 
 
 class LegacyTokenUse:
-    def __init__(self, writer: ObjectWriter, *, clock: Callable[[], float] = time.time) -> None:
+    def __init__(self, writer: ObjectWriter, *, clock: Callable[[], float] = unix_time) -> None:
         self._writer = writer
         self._clock = clock
 

@@ -12,7 +12,6 @@ import base64
 import datetime as dt
 import hashlib
 import logging
-import time
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -23,6 +22,7 @@ from cryptography.hazmat.primitives import serialization
 
 from cluster.api import resources
 from cluster.apiserver.requests import ObjectReader, UserInfo
+from cluster.clock import unix_time
 from cluster.machinery.field_errors import invalid, invalid_from, quoted
 from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
@@ -88,7 +88,7 @@ class TokenVerifier:
         reader: ObjectReader,
         *,
         on_legacy_use: Callable[[Object], Awaitable[None]] | None = None,
-        clock: Callable[[], float] = time.time,
+        clock: Callable[[], float] = unix_time,
     ) -> None:
         """
         Create the verifier.
@@ -301,7 +301,7 @@ class TokenIssuer:
         *,
         extend_expiration: bool = False,
         max_expiration: int = MAX_EXPIRATION,
-        clock: Callable[[], float] = time.time,
+        clock: Callable[[], float] = unix_time,
     ) -> None:
         """
         Create the issuer.

@@ -9,7 +9,6 @@ import asyncio
 import functools
 import hashlib
 import logging
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
@@ -19,6 +18,7 @@ from cluster.apiserver.authentication.authenticator import with_authenticated_gr
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.webhooks.kubeconfig import KubeconfigWebhook, WebhookError, post_with_backoff
+from cluster.clock import monotonic
 from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 
@@ -43,7 +43,7 @@ class TokenWebhook:
         ttl: float,
         own_audiences: Sequence[str],
         initial_backoff: float = INITIAL_BACKOFF,
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = monotonic,
     ) -> None:
         """
         Create the authenticator.

@@ -6,7 +6,6 @@ Source: k8s.io/apiserver, plugin/pkg/authorizer/webhook and pkg/authorization/ce
 
 import hashlib
 import logging
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -14,6 +13,7 @@ import orjson
 
 from cluster.apiserver.requests import Attributes, Decision
 from cluster.apiserver.webhooks.kubeconfig import KubeconfigWebhook, WebhookError, post_with_backoff
+from cluster.clock import monotonic
 from cluster.machinery.labels import Selector
 from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
@@ -47,7 +47,7 @@ class AccessWebhook:
         settings: AccessWebhookSettings,
         *,
         initial_backoff: float = INITIAL_BACKOFF,
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = monotonic,
     ) -> None:
         self._client = client
         self.settings = settings

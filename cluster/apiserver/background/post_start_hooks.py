@@ -1,6 +1,5 @@
 """Creates the apiserver's bootstrap objects once the store is readable, and determines the server's addresses."""
 
-import datetime
 import ipaddress
 import json
 import socket
@@ -14,6 +13,7 @@ from cluster.apiserver.registry.bootstrap_objects import (
     publish_authorities,
 )
 from cluster.apiserver.registry.registry import Registry
+from cluster.clock import utc_now
 
 
 def service_address(options: Options) -> str:
@@ -54,7 +54,7 @@ def _bootstrap_settings(options: Options, profile: Profile) -> BootstrapSettings
         client_ca=text_file.read(options.client_ca_file) if options.client_ca_file else "",
         request_header=request_header or None,
         namespaces=profile.namespaces,
-        token_uses_since=str(datetime.datetime.now(datetime.UTC).date()) if tracks_token_use else "",
+        token_uses_since=str(utc_now().date()) if tracks_token_use else "",
     )
 
 

@@ -8,8 +8,9 @@ contents stay in use and every poll retries, because a certificate and its key a
 import asyncio
 import logging
 import os
-import time
 from collections.abc import Callable, Iterable
+
+from cluster.clock import monotonic
 
 log = logging.getLogger(__name__)
 
@@ -53,7 +54,7 @@ class FileChanges:
         """Poll until cancelled."""
         while self._groups:
             # All worker processes share this clock, so they switch to a new certificate at the same moment.
-            await asyncio.sleep(INTERVAL - time.monotonic() % INTERVAL)
+            await asyncio.sleep(INTERVAL - monotonic() % INTERVAL)
             self.poll()
 
 

@@ -6,12 +6,12 @@ Results are cached briefly, so that many clients that watch or poll the same obj
 
 import asyncio
 import itertools
-import time
 import uuid
 from collections.abc import Sequence
 
 from cluster.apiserver.webhooks import conversion_review
 from cluster.apiserver.webhooks.client import Address, CallError, WebhookClient
+from cluster.clock import monotonic
 from cluster.machinery.memo import KIB, MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
@@ -90,13 +90,13 @@ class Converter:
         if entry.api_version == api_version:
             return entry
         since, found = _converted.get((self._id, entry.uid, entry.revision, api_version), (0.0, None))
-        return found if time.monotonic() - since < _CACHE_SECONDS else None
+        return found if monotonic() - since < _CACHE_SECONDS else None
 
     def _add_to_cache(self, entry: Entry, made: Entry) -> Entry:
         if not entry.revision:
             return made  # dry-run results have no revision, so they cannot be cached
         key = self._id, entry.uid, entry.revision, made.api_version
-        _converted.put(key, (time.monotonic(), made), len(made.item) + KIB)
+        _converted.put(key, (monotonic(), made), len(made.item) + KIB)
         if self._sweep is None:
             self._sweep = asyncio.get_running_loop().call_later(_CACHE_SECONDS, self._evict_expired)
         return made
@@ -104,7 +104,7 @@ class Converter:
     def _evict_expired(self) -> None:
         """Evict expired results, even if there are no more requests."""
         self._sweep = None
-        past = time.monotonic() - _CACHE_SECONDS
+        past = monotonic() - _CACHE_SECONDS
         own = [(key, since) for key, (since, _) in _converted.entries() if key[0] == self._id]
         for key, since in own:
             if since <= past:

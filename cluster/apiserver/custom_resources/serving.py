@@ -9,7 +9,6 @@ import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import orjson
@@ -24,6 +23,7 @@ from cluster.apiserver.custom_resources.kind import CustomKind
 from cluster.apiserver.custom_resources.strategy import InstanceStrategy
 from cluster.apiserver.registry.generic import Writer
 from cluster.apiserver.registry.registry import Registry, internal_context
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
@@ -372,4 +372,4 @@ def _unsupported_rules(definition: Object) -> list[str]:
 
 
 def _now() -> str:
-    return format_time(datetime.now(UTC))
+    return format_time(utc_now())

@@ -4,13 +4,12 @@ The write strategies for CRDs and custom resources.
 Source: k8s.io/apiextensions-apiserver, pkg/registry/customresourcedefinition and pkg/registry/customresource.
 """
 
-from datetime import UTC, datetime
-
 from cluster.api.custom_resource import CustomResource
 from cluster.api.resources import Resource
 from cluster.apiserver.custom_resources.definitions import FINALIZER
 from cluster.apiserver.custom_resources.names import set_condition
 from cluster.apiserver.registry.strategy import DeletePlan, Strategy, Undo
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import MethodNotAllowed, invalid
 from cluster.machinery.timestamps import format_time
@@ -65,7 +64,7 @@ class DefinitionStrategy(Strategy):
         if metadata.get("generation"):
             metadata["generation"] -= 1
         text = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon"
-        now = format_time(datetime.now(UTC))
+        now = format_time(utc_now())
         obj.setdefault("status", {})
         set_condition(obj, "Terminating", "True", "InstanceDeletionPending", text, now)
 

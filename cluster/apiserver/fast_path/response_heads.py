@@ -1,11 +1,12 @@
 """Encodes the fast path's response headers and splits large bodies into chunks."""
 
-import time
 from collections.abc import Iterable
 
 from aiohttp import web
 from aiohttp.helpers import rfc822_formatted_time
 from aiohttp.http import SERVER_SOFTWARE
+
+from cluster.clock import unix_time
 
 CHUNK_SIZE = 256 << 10
 """The number of bytes per write. Smaller responses are sent in a single write."""
@@ -38,7 +39,7 @@ class ResponseHead:
         )
 
     def _now(self) -> bytes:
-        now = int(time.time())
+        now = int(unix_time())
         if now != self._second:
             self._second = now
             self._tail = f"\r\nDate: {rfc822_formatted_time()}\r\nServer: {SERVER_SOFTWARE}\r\n".encode()

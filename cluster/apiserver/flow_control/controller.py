@@ -7,7 +7,6 @@ PriorityLevelConfiguration changes. Seats are lent and reclaimed every ten secon
 
 import asyncio
 import hashlib
-import time
 from collections.abc import Callable
 
 from cluster import prometheus_text
@@ -18,6 +17,7 @@ from cluster.apiserver.flow_control.schemas import FlowSchema
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.requests import Attributes
+from cluster.clock import monotonic
 from cluster.machinery.memo import KIB, MIB, Memo, size_of
 from cluster.machinery.status_errors import TooManyRequests
 
@@ -53,7 +53,7 @@ class Flow:
 class FlowControl:
     """The flow control state of the server. `run` needs a task."""
 
-    def __init__(self, registry: Registry, server_seats: int, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, registry: Registry, server_seats: int, clock: Callable[[], float] = monotonic) -> None:
         self._registry = registry
         self._server_seats = server_seats
         self._clock = clock

@@ -6,10 +6,11 @@ Source of the rules for which samples are used: kubernetes-sigs/metrics-server, 
 
 import math
 import re
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
+
+from cluster.clock import monotonic
 
 FRESH_SECONDS = 10.0
 """The minimum age of a container before its start time is used as its first sample."""
@@ -114,7 +115,7 @@ class NodePoints:
         self.node: Usage | None = None
         self.pods: Mapping[PodName, Mapping[str, Usage]] = {}
         """The Pods that have usage for every container."""
-        self.changed = time.monotonic()
+        self.changed = monotonic()
 
     def usage_only(self) -> "NodePoints":
         """Return a copy without the points."""
@@ -147,9 +148,9 @@ class NodePoints:
                 pods[name] = found
         self.pods = pods
         self._last = scrape
-        self.changed = time.monotonic()
+        self.changed = monotonic()
 
     def clear_usage(self) -> None:
         """Clear the node's usage until it is scraped successfully again."""
         self.node, self.pods = None, {}
-        self.changed = time.monotonic()
+        self.changed = monotonic()

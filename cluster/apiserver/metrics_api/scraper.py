@@ -8,13 +8,13 @@ but has a first sample when a request arrives.
 import asyncio
 import logging
 import ssl
-import time
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
 import aiohttp
 
 from cluster.apiserver.metrics_api.points import NodePoints, read
+from cluster.clock import monotonic, unix_time
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 
@@ -53,7 +53,7 @@ class Scraper:
 
     async def fresh(self) -> None:
         """Wait until the metrics are from the last period, or until the wait times out."""
-        self._last_request = time.monotonic()
+        self._last_request = monotonic()
         if self._last_request - self._began < PERIOD_SECONDS + 1:
             return
         self._done.clear()
@@ -75,7 +75,7 @@ class Scraper:
                 await self._round(session)
                 self._done.set()
                 while not self._is_due():
-                    passed = time.monotonic() - self._began
+                    passed = monotonic() - self._began
                     try:
                         async with asyncio.timeout(PERIOD_SECONDS - passed % PERIOD_SECONDS):
                             await self._wanted.wait()
@@ -87,7 +87,7 @@ class Scraper:
         """Return whether to scrape now. Idle clusters are scraped rarely, unless a node has no metrics yet."""
         if self._wanted.is_set():
             return True
-        now = time.monotonic()
+        now = monotonic()
         if now - self._began < PERIOD_SECONDS:
             return False
         return (
@@ -101,7 +101,7 @@ class Scraper:
         return any(has_kubelet(node) and node["metadata"]["name"] not in tried for node in self._nodes())
 
     async def _round(self, session: aiohttp.ClientSession) -> None:
-        since, self._began = time.monotonic() - self._began, time.monotonic()
+        since, self._began = monotonic() - self._began, monotonic()
         names = [node["metadata"]["name"] for node in self._nodes() if has_kubelet(node)]
         for gone in self.points.keys() - set(names):
             del self.points[gone]
@@ -117,7 +117,7 @@ class Scraper:
             host, port = self._kubelets.address_of(name)
             url = f"https://{f'[{host}]' if ':' in host else host}:{port}/metrics/resource"
             async with session.get(url, ssl=self._kubelets.context(), raise_for_status=True) as response:
-                points.add(read(await _text(response), time.time()), since)
+                points.add(read(await _text(response), unix_time()), since)
         except (ApiError, aiohttp.ClientError, OSError, TimeoutError, ValueError) as error:
             points.clear_usage()
             if name not in self._failing:

@@ -15,6 +15,7 @@ from cluster.apiserver.metrics_api.scraper import Kubelets, Scraper
 from cluster.apiserver.negotiation import PARTIAL, TABLE
 from cluster.apiserver.reads import selection
 from cluster.apiserver.registry.registry import Registry
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import canonical
 from cluster.machinery.status_errors import method_not_allowed, not_found
@@ -60,7 +61,7 @@ class MetricsApi:
         matches = selection.build(measured, query.get("labelSelector", ""), query.get("fieldSelector", ""), route.name)
         await self.source.fresh()
         entries = self._pods(route.namespace) if of_pods else self._nodes()
-        now = format_time(dt.datetime.now(dt.UTC))
+        now = format_time(utc_now())
         head = {"kind": resource.kind, "apiVersion": resource.api_version}
         items = [{**head, **_metrics(entry, used, now)} for entry, used in entries if matches(entry)]
         if route.verb == "get" and not items:

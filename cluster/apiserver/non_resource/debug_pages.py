@@ -4,7 +4,6 @@
 Source: k8s.io/apiserver, pkg/server/flagz and pkg/server/statusz.
 """
 
-import datetime
 import platform
 from collections.abc import Mapping
 
@@ -14,6 +13,7 @@ from cluster import settings
 from cluster.apiserver import responses
 from cluster.apiserver.negotiation import clauses, not_acceptable
 from cluster.apiserver.router import Route
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 
@@ -27,7 +27,7 @@ _OTHER_PAGES = ["/flagz", "/healthz", "/livez", "/metrics", "/readyz", "/version
 class DebugPages:
     def __init__(self, flags: Mapping[str, str]) -> None:
         self._flags = flags
-        self._started = datetime.datetime.now(datetime.UTC)
+        self._started = utc_now()
 
     def serves(self, path: str) -> bool:
         return path in _KINDS
@@ -49,7 +49,7 @@ class DebugPages:
     def _status(self) -> Object:
         return {
             "startTime": format_time(self._started),
-            "uptimeSeconds": int((datetime.datetime.now(datetime.UTC) - self._started).total_seconds()),
+            "uptimeSeconds": int((utc_now() - self._started).total_seconds()),
             "goVersion": f"python{platform.python_version()}",
             "binaryVersion": settings.KUBERNETES_VERSION,
             "emulationVersion": settings.KUBERNETES_MINOR,

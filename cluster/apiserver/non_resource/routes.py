@@ -6,7 +6,7 @@ import hashlib
 import json
 import platform
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from email.utils import format_datetime
 from typing import TYPE_CHECKING, Any
 
@@ -25,6 +25,7 @@ from cluster.apiserver.non_resource.metrics import RequestMetrics
 from cluster.apiserver.profile import Pages
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.router import Route
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import method_not_allowed
 from cluster.store.backend import StoreError
 from cluster.store.cacher import TooNewError
@@ -182,7 +183,7 @@ class NonResourceHandler:
             # The hash is from another server or is outdated, so redirect to the current document.
             return web.Response(status=301, headers={"Location": f"{path}?hash={found.etag.strip(chr(34))}"})
         response.headers["Cache-Control"] = "public, immutable"
-        year = datetime.now(UTC) + timedelta(days=365)
+        year = utc_now() + timedelta(days=365)
         response.headers["Expires"] = format_datetime(year, usegmt=True)
         return response
 

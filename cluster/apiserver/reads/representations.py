@@ -4,7 +4,6 @@ Encodes objects for responses: in full, as PartialObjectMetadata or as Table row
 Full objects are spliced from cached bytes; the other two forms are built from decoded objects.
 """
 
-import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -15,6 +14,7 @@ from cluster.api import printers
 from cluster.apiserver.negotiation import OBJECT, PARTIAL, TABLE, View
 from cluster.apiserver.reads.table_rows import encoded_cells, encoded_metadata, is_printed
 from cluster.apiserver.registry.kinds import Kind
+from cluster.clock import unix_time
 from cluster.machinery.objects import Object
 from cluster.store.encoding import Entry
 
@@ -61,7 +61,7 @@ def _partial(entry: Entry, version: str) -> bytes:
 
 def _rows(kind: Kind, entries: Iterable[Entry], view: View, include: str) -> list[bytes]:
     """Return the encoded rows in parts, so that the large ones are copied only once."""
-    now = time.time()
+    now = unix_time()
     shown: Callable[[Entry], bytes] = _metadata
     before = (
         b',"object":{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/%s","metadata":' % view.version.encode()

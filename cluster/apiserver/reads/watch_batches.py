@@ -7,9 +7,9 @@ as the last one took, which makes batches larger. The delay is a few millisecond
 """
 
 import asyncio
-import time
 from typing import Protocol
 
+from cluster.clock import monotonic
 from cluster.store.watch_cache import Change
 
 LONGEST_WAIT = 0.02
@@ -48,7 +48,7 @@ class WatchBatcher:
         self._changes.append(change)
 
     def _flush(self, loop: asyncio.AbstractEventLoop) -> None:
-        began = time.monotonic()
+        began = monotonic()
         streams, self._streams = self._streams, []
         changes, self._changes = self._changes, []
         joined: dict[tuple[int, ...], bytes] = {}
@@ -72,4 +72,4 @@ class WatchBatcher:
             written += len(data)
         for change in changes:
             change.frames.clear()
-        self._not_before = loop.time() + min(time.monotonic() - began, LONGEST_WAIT)
+        self._not_before = loop.time() + min(monotonic() - began, LONGEST_WAIT)

@@ -9,7 +9,6 @@ Source: kubernetes, pkg/registry/rbac/rest/storage_rbac.go and related files.
 """
 
 import asyncio
-import datetime as dt
 import json
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -21,6 +20,7 @@ from cluster.api.resources import Resource
 from cluster.apiserver.authorization.rbac import rules_of
 from cluster.apiserver.authorization.rbac_escalation import missing_rules
 from cluster.apiserver.requests import ObjectReader, ObjectWriter
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import AlreadyExists, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
@@ -206,7 +206,7 @@ def _as_available(present: Object) -> Object | None:
     condition = {
         "type": "Available",
         "status": "True",
-        "lastTransitionTime": format_time(dt.datetime.now(dt.UTC)),
+        "lastTransitionTime": format_time(utc_now()),
         "reason": "Local",
         "message": "Local APIServices are always available",
     }

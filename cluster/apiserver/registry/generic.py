@@ -9,7 +9,6 @@ import contextlib
 import functools
 import os
 import random
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -24,6 +23,7 @@ from cluster.apiserver.registry import deletion
 from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.strategy import Undo
 from cluster.apiserver.requests import LOOPBACK, Admission, AdmissionRequest, UserInfo
+from cluster.clock import unix_time, utc_now
 from cluster.machinery.field_errors import FieldError
 from cluster.machinery.given_empty import GivenEmpty, is_still_unset, restore_empty_values
 from cluster.machinery.memo import KIB, memoized
@@ -89,7 +89,7 @@ class _FinishDelete(Exception):
 
 
 def now_text() -> str:
-    return _format_second(int(time.time()))
+    return _format_second(int(unix_time()))
 
 
 @memoized("current_time", 16 * KIB)
@@ -499,7 +499,7 @@ class Writer:
                     raise  # the cached object was current, so the error stands
                 continue
             plan = strategy.plan_delete(old, options.get("gracePeriodSeconds"))
-            now = datetime.now(UTC)
+            now = utc_now()
             marked = deletion.mark(old, plan, options, strategy.default_propagation, now)
             if marked is not None and not old["metadata"].get("deletionTimestamp"):
                 strategy.on_marked(marked)

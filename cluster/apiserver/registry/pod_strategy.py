@@ -5,12 +5,12 @@ Source: k8s.io/kubernetes, pkg/registry/core/pod/strategy.go.
 """
 
 from collections.abc import Iterator
-from datetime import UTC, datetime
 
 from cluster.api.defaults.pod import default_pod_status
 from cluster.api.qos import qos_class
 from cluster.apiserver.registry.disabled_fields import drop_pod_fields
 from cluster.apiserver.registry.strategy import DeletePlan, Strategy, keep
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 
@@ -46,7 +46,7 @@ class PodStrategy(Strategy):
                     "type": "PodScheduled",
                     "status": "False",
                     "lastProbeTime": None,
-                    "lastTransitionTime": format_time(datetime.now(UTC)),
+                    "lastTransitionTime": format_time(utc_now()),
                     "reason": "SchedulingGated",
                     "message": "Scheduling is blocked due to non-empty scheduling gates",
                 }

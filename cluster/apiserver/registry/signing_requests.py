@@ -5,10 +5,9 @@ The server records the requester. Approval and signing use separate subresources
 Source: k8s.io/kubernetes, pkg/registry/certificates/certificates/strategy.go.
 """
 
-from datetime import UTC, datetime
-
 from cluster.apiserver.registry.strategy import Strategy
 from cluster.apiserver.requests import UserInfo, user_info
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.timestamps import format_time
 
@@ -51,7 +50,7 @@ def _with_decisions_of(old: Object, conditions: list[Object]) -> list[Object]:
 
 def _stamp(new: Object, old: Object) -> None:
     """Default the conditions' timestamps to now, or to the previous transition time if the status is unchanged."""
-    now = format_time(datetime.now(UTC))
+    now = format_time(utc_now())
     before = {c.get("type"): c for c in (old.get("status") or {}).get("conditions") or []}
     for condition in (new.get("status") or {}).get("conditions") or []:
         known = before.get(condition.get("type"))

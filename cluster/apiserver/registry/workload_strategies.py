@@ -4,10 +4,9 @@ The write strategies for workloads, PersistentVolumes and PersistentVolumeClaims
 Source: k8s.io/kubernetes, pkg/registry/{apps,batch,core}/*/strategy.go.
 """
 
-from datetime import UTC, datetime
-
 from cluster.apiserver.registry.disabled_fields import drop_pod_fields
 from cluster.apiserver.registry.strategy import Strategy, keep
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 
@@ -143,7 +142,7 @@ class PersistentVolumeStrategy(Strategy):
         obj["status"] = {"phase": "Pending"}
 
     def prepare_for_create(self, obj: Object) -> None:
-        obj["status"]["lastPhaseTransitionTime"] = format_time(datetime.now(UTC))
+        obj["status"]["lastPhaseTransitionTime"] = format_time(utc_now())
 
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
         status, was = new.get("status") or {}, old.get("status") or {}
@@ -151,7 +150,7 @@ class PersistentVolumeStrategy(Strategy):
             return
         if status.get("phase") != was.get("phase"):
             if status.get("lastPhaseTransitionTime") in (None, was.get("lastPhaseTransitionTime")):
-                status["lastPhaseTransitionTime"] = format_time(datetime.now(UTC))
+                status["lastPhaseTransitionTime"] = format_time(utc_now())
         elif not status.get("lastPhaseTransitionTime"):
             keep(status, was, "lastPhaseTransitionTime")
 

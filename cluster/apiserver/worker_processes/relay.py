@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any
@@ -12,6 +11,7 @@ from cluster.apiserver.worker_processes.channel import NoAnswer
 from cluster.apiserver.worker_processes.child import Child, State
 from cluster.apiserver.worker_processes.metrics_sum import MetricsSum
 from cluster.apiserver.worker_processes.worker import METRICS, PAGES, REPORT_SECONDS
+from cluster.clock import monotonic, unix_time
 
 WAIT_SECONDS = 3.0
 """How long a call waits for a worker that is responsive but does not answer."""
@@ -23,7 +23,7 @@ class Relay:
         self._children = children
         self._sums = {path: MetricsSum() for path in PAGES}
         self._calls: set[asyncio.Task[Any]] = set()
-        self._started = time.time()
+        self._started = unix_time()
         self._exits = 0
 
     def add(self, child: Child) -> None:
@@ -85,8 +85,8 @@ class Relay:
         for call in calls:
             self._calls.add(call)
             call.add_done_callback(self._calls.discard)
-        deadline = time.monotonic() + WAIT_SECONDS
-        while time.monotonic() < deadline:
+        deadline = monotonic() + WAIT_SECONDS
+        while monotonic() < deadline:
             awaited = [call for call, child in calls.items() if not call.done() and child.responsive]
             if not awaited:
                 return

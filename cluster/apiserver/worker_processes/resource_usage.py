@@ -2,13 +2,13 @@
 
 import asyncio
 import logging
-import time
 
 from cluster.apiserver.metrics_api.points import NodePoints
 from cluster.apiserver.metrics_api.scraper import REFRESH_WAIT_SECONDS
 from cluster.apiserver.metrics_api.serving import MetricsApi
 from cluster.apiserver.worker_processes.channel import NoAnswer
 from cluster.apiserver.worker_processes.worker import Worker
+from cluster.clock import monotonic
 
 log = logging.getLogger(__name__)
 
@@ -24,7 +24,7 @@ def share(api: MetricsApi, worker: Worker) -> None:
         """Return the time and the usage of every node. It is None if it has not changed since the given time."""
         await api.source.fresh()
         points = api.source.points.items()
-        return time.monotonic(), {name: one.usage_only() if one.changed >= since else None for name, one in points}
+        return monotonic(), {name: one.usage_only() if one.changed >= since else None for name, one in points}
 
     worker.answer(_TOPIC, changes)
 
@@ -42,7 +42,7 @@ class _Copy:
         """Do nothing: requests trigger the copying."""
 
     async def fresh(self) -> None:
-        asked = time.monotonic()
+        asked = monotonic()
         try:
             async with asyncio.timeout(2 * REFRESH_WAIT_SECONDS), self._lock:
                 if self._copied < asked:

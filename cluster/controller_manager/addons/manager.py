@@ -12,7 +12,6 @@ in the log and as an Event on the ConfigMap kube-system/addon-manager.
 import asyncio
 import hashlib
 import logging
-import time
 from collections.abc import Iterable, Mapping
 
 import orjson
@@ -24,6 +23,7 @@ from cluster.client.controller import Controller, Requeue
 from cluster.client.discovery import served_resources
 from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.controller_manager.addons.folder import (
     Addon,
     Folder,
@@ -73,7 +73,7 @@ class AddonManager:
     async def _sync(self, _: Key) -> Requeue:
         try:
             signature = await asyncio.to_thread(signature_of, self._directory)
-            if signature == self._signature and time.monotonic() < self._due:
+            if signature == self._signature and monotonic() < self._due:
                 return Requeue(self._next_scan_delay())
             folder = await asyncio.to_thread(read_folder, self._directory)
         except OSError as error:
@@ -87,11 +87,11 @@ class AddonManager:
         wait, self._pause = (
             (self._pause, min(2 * self._pause, RESYNC_INTERVAL)) if failed else (RESYNC_INTERVAL, RETRY_DELAY)
         )
-        self._due = time.monotonic() + wait
+        self._due = monotonic() + wait
         return Requeue(self._next_scan_delay())
 
     def _next_scan_delay(self) -> float:
-        return min(SCAN_INTERVAL, max(self._due - time.monotonic(), 0.0))
+        return min(SCAN_INTERVAL, max(self._due - monotonic(), 0.0))
 
     async def _reconcile(self, folder: Folder) -> bool:
         """Apply, prune and report problems. Return whether a retry is needed."""

@@ -6,9 +6,7 @@ because `kubectl describe hpa` shows them and tools match on them.
 Source: kube-controller-manager, pkg/controller/podautoscaler/horizontal.go.
 """
 
-import datetime as dt
 import logging
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NoReturn
@@ -17,6 +15,7 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
 from cluster.client.discovery import preferred_resources
+from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.autoscaling.limits import ScalingHistory, limited
 from cluster.controller_manager.autoscaling.metrics import FailedMetric, MetricResult, Settings, Target, evaluate_metric
 from cluster.controller_manager.autoscaling.replicas import Startup, Tolerance
@@ -115,8 +114,8 @@ class HorizontalPodAutoscalerController:
 
     async def _sync(self, autoscaler: Object, key: Key) -> None:
         """Sync one autoscaler. Raises ScalingError, or ApiError if the status update fails."""
-        spec, now = autoscaler["spec"], time.monotonic()
-        status = _Status(autoscaler, format_time(dt.datetime.now(dt.UTC)))
+        spec, now = autoscaler["spec"], monotonic()
+        status = _Status(autoscaler, format_time(utc_now()))
         before = autoscaler.get("status") or {}
         try:
             resource, scale = await self._scale(spec["scaleTargetRef"], key.namespace)
@@ -229,7 +228,7 @@ class HorizontalPodAutoscalerController:
         results: list[MetricResult] = []
         failures: list[FailedMetric] = []
         statuses: list[Object] = []
-        now = dt.datetime.now(dt.UTC)
+        now = utc_now()
         for metric in spec.get("metrics") or ():
             try:
                 found = await evaluate_metric(metric, target, settings, self._sources, self._resource_of, now)

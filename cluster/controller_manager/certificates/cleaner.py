@@ -8,6 +8,7 @@ import asyncio
 import datetime as dt
 import logging
 
+from cluster.clock import utc_now
 from cluster.controller_manager.certificates.signing import REQUESTS
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.pods import condition
@@ -40,7 +41,7 @@ class CertificateCleaner:
     async def run(self) -> None:
         while True:
             for request in list(self._requests.list()):
-                if is_expired(request, dt.datetime.now(dt.UTC)):
+                if is_expired(request, utc_now()):
                     await self._remove(request["metadata"]["name"])
             await asyncio.sleep(POLL_INTERVAL)
 

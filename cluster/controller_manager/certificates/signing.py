@@ -12,6 +12,7 @@ import datetime
 
 from cluster.api import resources
 from cluster.client.controller import Controller
+from cluster.clock import utc_now
 from cluster.controller_manager.certificates.renewals import host_of, renewal_error
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.pods import condition
@@ -162,7 +163,7 @@ class CertificateSigningController:
         authority = load_authority(cert_file.read_bytes(), key_file.read_bytes())
         usage = Usage.SERVER if signer == KUBELET_SERVING else Usage.CLIENT
         content = dataclasses.replace(request.content, usages=(usage,))
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         pem = issue_certificate(
             authority,
             content,
@@ -190,7 +191,7 @@ def _verdict(errors: str, host: str) -> tuple[str, str, str]:
 
 def _with_condition(csr: Object, kind: str, reason: str, message: str) -> Object:
     changed = copy_object(csr)
-    stamp = format_time(datetime.datetime.now(datetime.UTC))
+    stamp = format_time(utc_now())
     entry = {
         "type": kind,
         "status": "True",

@@ -18,6 +18,7 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
+from cluster.clock import utc_now
 from cluster.controller_manager.cloud.evictions import evict_pods
 from cluster.controller_manager.cloud.known_clouds import open_cloud
 from cluster.controller_manager.cloud.provider import CloudError
@@ -103,7 +104,7 @@ class CloudNodeLifecycleController:
         changed = copy_object(node)
         taints = [one for one in node["spec"].get("taints") or () if one["key"] != SHUTDOWN]
         if wanted:
-            stamp = format_time(dt.datetime.now(dt.UTC))
+            stamp = format_time(utc_now())
             taints.append({"key": SHUTDOWN, "effect": "NoSchedule", "timeAdded": stamp})
         changed["spec"]["taints"] = taints
         await self._client.update(resources.NODES, changed)
@@ -122,4 +123,4 @@ def _is_shut_down(node: Object) -> bool:
 
 
 def _age(node: Object) -> dt.timedelta:
-    return dt.datetime.now(dt.UTC) - dt.datetime.fromisoformat(node["metadata"]["creationTimestamp"])
+    return utc_now() - dt.datetime.fromisoformat(node["metadata"]["creationTimestamp"])

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.devices.resource_claim import RESOURCE_CLAIMS, claims_of
 from cluster.controller_manager.ownership import is_being_deleted
@@ -101,7 +102,7 @@ class DeviceTaintEvictionController:
         self._waiting.discard(key)
         if claim is None:
             return None
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         left = seconds_left(claim, lambda pool: self._slices.by_index(_BY_POOL, pool), now)
         if left:
             self._waiting.add(key)

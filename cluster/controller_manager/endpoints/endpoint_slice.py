@@ -5,7 +5,6 @@ The EndpointSlice controller: lists the Pods that a Service selects in slices of
 Source: kube-controller-manager, pkg/controller/endpointslice; k8s.io/endpointslice/reconciler.go.
 """
 
-import datetime
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from types import MappingProxyType
@@ -13,6 +12,7 @@ from types import MappingProxyType
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue, is_being_emptied
 from cluster.client.written_versions import WrittenVersions
+from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.endpoints.service_endpoints import (
     Backend,
@@ -322,7 +322,7 @@ class EndpointSliceController:
         return found
 
     async def _apply(self, key: Key, plan: SlicePlan) -> None:
-        stamp = format_time(datetime.datetime.now(datetime.UTC))
+        stamp = format_time(utc_now())
         for obj in (*plan.create, *plan.update):
             obj["metadata"].setdefault("annotations", {})[TRIGGER_TIME] = stamp
         for obj in plan.create:

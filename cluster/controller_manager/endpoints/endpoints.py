@@ -4,11 +4,11 @@ The Endpoints controller: lists the Pods that a Service selects, for clients of 
 `plan_subsets` is pure. Source: kube-controller-manager, pkg/controller/endpoint.
 """
 
-import datetime
 from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller, is_being_emptied
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.endpoints.endpoint_slice import HEADLESS, TRIGGER_TIME, watch_pods_of_services
 from cluster.controller_manager.endpoints.service_endpoints import (
@@ -101,7 +101,7 @@ class EndpointsController:
         if current is not None and without_empty(wanted) == without_empty(current):
             return
         annotations = wanted["metadata"].setdefault("annotations", {})
-        annotations[TRIGGER_TIME] = format_time(datetime.datetime.now(datetime.UTC))
+        annotations[TRIGGER_TIME] = format_time(utc_now())
         try:
             if current is None:
                 await self._client.create(resources.ENDPOINTS, wanted)

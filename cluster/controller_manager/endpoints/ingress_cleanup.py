@@ -8,7 +8,6 @@ controller does nothing, and it adds no watches.
 
 import contextlib
 import logging
-import time
 
 from cluster.api import resources
 from cluster.api.gateway_api import kinds
@@ -16,6 +15,7 @@ from cluster.api.ingress_classes import is_managed_ingress
 from cluster.api.ingress_names import GATEWAY_SERVICE_LABEL, SERVICE
 from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
+from cluster.clock import monotonic
 from cluster.controller_manager.context import Context
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import NotFound
@@ -55,10 +55,8 @@ class IngressCleanupController:
         except NotFound:
             return None
         if (version := lease["metadata"]["resourceVersion"]) != self._seen[0]:
-            self._seen = version, time.monotonic()
-        if time.monotonic() - self._seen[1] < (
-            LEASE_TIMEOUT if lease["spec"].get("holderIdentity") else RECHECK_INTERVAL
-        ):
+            self._seen = version, monotonic()
+        if monotonic() - self._seen[1] < (LEASE_TIMEOUT if lease["spec"].get("holderIdentity") else RECHECK_INTERVAL):
             return Requeue(RECHECK_INTERVAL)
         await self._clean()
         with contextlib.suppress(NotFound):

@@ -5,12 +5,12 @@ Nodes announce the addresses (cluster/kube_proxy/load_balancer/). Without a pool
 another component may handle these Services.
 """
 
-import datetime
 import logging
 from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.endpoints.address_pools import (
     POOL,
@@ -98,7 +98,7 @@ class LoadBalancerController:
         lost = [address for address in current if not is_in_pools(address, pools)]
         if lost and not is_complete:
             return  # a mistake must not move addresses, which DNS records point to
-        previous = previous_condition(service, lost, pools, datetime.datetime.now(datetime.UTC))
+        previous = previous_condition(service, lost, pools, utc_now())
         try:
             pools = self._requested_pools(service, pools)
         except NoAddress as mistake:
@@ -162,7 +162,7 @@ class LoadBalancerController:
 
     def _address(self, service: Object, pools: list[Network], family: Family) -> str:
         """Return the Service's previous or current address if it is valid, otherwise a new one. Raises NoAddress."""
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         taken: dict[str, list[Object]] = {}
         reserved: list[tuple[str, Object]] = []
         for other in self._services.list():
@@ -209,7 +209,7 @@ class LoadBalancerController:
         self, service: Object, addresses: Sequence[str], reason: str, message: str, previous: Object | None = None
     ) -> None:
         """Write the Service's addresses and condition. An empty `reason` removes the conditions."""
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         status = service.get("status") or {}
         conditions = [each for each in status.get("conditions") or () if each.get("type") not in (BALANCED, PREVIOUS)]
         if reason:

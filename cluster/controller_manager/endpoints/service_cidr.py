@@ -4,12 +4,12 @@ The ServiceCIDR controller: marks a range ready and blocks its deletion while it
 `would_orphan_addresses` is pure. Source: kube-controller-manager, pkg/controller/servicecidrs.
 """
 
-import datetime
 import ipaddress
 from collections.abc import Iterable, Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import condition
@@ -92,7 +92,7 @@ class ServiceCidrController:
             await self._set_ready(service_cidr, "False", "Terminating", _IN_USE)
             return None
         deleted = parse_time(service_cidr["metadata"]["deletionTimestamp"])
-        left = DELETION_PAUSE - (datetime.datetime.now(datetime.UTC) - deleted).total_seconds()
+        left = DELETION_PAUSE - (utc_now() - deleted).total_seconds()
         if left > 0:
             return Requeue(left)
         await self._patch(key.name, {"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}})
@@ -115,7 +115,7 @@ class ServiceCidrController:
         before = condition(service_cidr, "Ready") or {}
         if (before.get("status"), before.get("reason") or "", before.get("message")) == (status, reason, message):
             return
-        now = format_time(datetime.datetime.now(datetime.UTC))
+        now = format_time(utc_now())
         ready = {"type": "Ready", "status": status, "reason": reason, "message": message, "lastTransitionTime": now}
         await self._patch(name, {"status": {"conditions": [ready]}}, "status")
 

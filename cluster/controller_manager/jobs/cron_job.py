@@ -11,6 +11,7 @@ from zoneinfo import ZoneInfoNotFoundError
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue, is_being_emptied
 from cluster.client.written_versions import WrittenVersions
+from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context
 from cluster.controller_manager.jobs.job import JOBS
 from cluster.controller_manager.ownership import (
@@ -101,7 +102,7 @@ class CronJobController:
         if all(old["spec"].get(name) == new["spec"].get(name) for name in ("schedule", "timeZone")):
             self.controller.enqueue(new)
             return
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         try:
             following = Schedule.parse(new["spec"]["schedule"]).next_after(now, zone_of(new["spec"].get("timeZone")))
         except (CronError, ZoneInfoNotFoundError):
@@ -124,7 +125,7 @@ class CronJobController:
             return None
         if not self._written.seen(cron_job["metadata"]["uid"]):
             return Requeue(CATCH_UP)
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         jobs = self._jobs.by_index(BY_CONTROLLER, cron_job["metadata"]["uid"])
         status = copy_object(cron_job.get("status") or {})
         requeue: Requeue | None = None

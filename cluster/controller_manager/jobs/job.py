@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.client.written_versions import WrittenVersions
+from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.jobs import job_indexes, job_status
 from cluster.controller_manager.jobs.job_backoff import Backoff, wait_for_index
@@ -128,7 +129,7 @@ class JobController:
             BY_CONTROLLER, f"orphan/{key.namespace}"
         )
         pods = await self._claimer.claim(job, set_selector(job), candidates)
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         tally = job_status.take_tally(job, pods, now)
         backoff = self._backoff_of(uid, pods).after(tally.new_succeeded, tally.new_failed)
         ending, wait, failure = job_status.find_end(tally, now), 0.0, None

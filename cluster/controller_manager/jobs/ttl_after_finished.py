@@ -8,6 +8,7 @@ import datetime
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import condition
@@ -45,7 +46,7 @@ class TtlAfterFinishedController:
                     job = await self._client.get(JOBS, key.name, namespace=key.namespace)
                 except NotFound:
                     return None
-            left = None if job is None else seconds_to_live(job, datetime.datetime.now(datetime.UTC))
+            left = None if job is None else seconds_to_live(job, utc_now())
             if left is None:
                 return None
             if left:

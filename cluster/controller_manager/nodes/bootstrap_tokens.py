@@ -15,6 +15,7 @@ import orjson
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.machinery.objects import Key, Object, copy_object
 from cluster.machinery.status_errors import Conflict, NotFound
@@ -93,7 +94,7 @@ class BootstrapSigner:
         content = ((info or {}).get("data") or {}).get("kubeconfig")
         if info is None or content is None:
             return
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         signing = (signing_token(secret, now) for secret in self._tokens.list())
         signatures = {
             f"{SIGNATURE_PREFIX}{token[0]}": detached_signature(content, *token)
@@ -119,7 +120,7 @@ class TokenCleaner:
         secret = self._tokens.get(key)
         if secret is None or secret.get("type") != SECRET_TYPE:
             return None
-        left = seconds_to_live(secret, datetime.datetime.now(datetime.UTC))
+        left = seconds_to_live(secret, utc_now())
         if left is None:
             return None
         if left:

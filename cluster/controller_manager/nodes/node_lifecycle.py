@@ -10,12 +10,12 @@ Source: kube-controller-manager, pkg/controller/nodelifecycle.
 import asyncio
 import datetime
 import logging
-import time
 from collections import Counter
 from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import dataclass
 
 from cluster.api import resources
+from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.pod_disruption import patch_pod_status, pod_condition
 from cluster.controller_manager.pods import condition, is_ready
@@ -168,7 +168,7 @@ class NodeLifecycleController:
 
     async def _run(self) -> None:
         while True:
-            await self.monitor_nodes(time.monotonic())
+            await self.monitor_nodes(monotonic())
             try:
                 async with asyncio.timeout(self._settings.node_monitor_period):
                     await self._changed.wait()
@@ -227,7 +227,7 @@ class NodeLifecycleController:
         grace = self._settings.node_monitor_grace_period if health.ever else self._settings.node_startup_grace_period
         if now - health.at <= grace:
             return
-        conditions = unknown_conditions(node, datetime.datetime.now(datetime.UTC))
+        conditions = unknown_conditions(node, utc_now())
         if conditions == list((node.get("status") or {}).get("conditions") or ()):
             return
         was_ready = readiness(node) == "True"
@@ -313,7 +313,7 @@ class NodeLifecycleController:
 
     async def _taint(self, node: Object, rates: Mapping[str, float] | None, now: float) -> None:
         before = list((node.get("spec") or {}).get("taints") or ())
-        moment = datetime.datetime.now(datetime.UTC)
+        moment = utc_now()
         wanted = taints_for(node, execute=None if rates is None else False, now=moment)
         if rates is not None:
             with_execute = taints_for(node, execute=True, now=moment)

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.pod_disruption import delete_as_disrupted
 from cluster.controller_manager.pods import LONGEST_SECONDS, condition
@@ -95,7 +96,7 @@ class TaintEvictionController:
         if pod is None or pod["metadata"].get("deletionTimestamp"):
             return None
         node = self._nodes.get(Key("", pod["spec"].get("nodeName") or ""))
-        taints, now = no_execute(node) if node is not None else [], datetime.datetime.now(datetime.UTC)
+        taints, now = no_execute(node) if node is not None else [], utc_now()
         uid = pod["metadata"]["uid"]
         since = self._since.get(uid) or toleration_start(pod, taints, now)
         left = seconds_left(pod, taints, since, now)

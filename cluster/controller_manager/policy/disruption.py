@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.controller_scales import ControllerScales
 from cluster.controller_manager.ownership import controller_of
@@ -151,7 +152,7 @@ class DisruptionController:
         pods = [p for p in self._pods.list(key.namespace) if selector.matches(p["metadata"].get("labels"))]
         if not pods:
             self._events.record(budget, "Normal", "NoPods", "No matching pods found")
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         try:
             expected = await self._expected_pods(budget, pods)
         except ApiError as error:
@@ -204,7 +205,7 @@ class DisruptionController:
 
     async def clear_stale(self, key: Key) -> Requeue | None:
         pod = self._pods.get(key)
-        left = None if pod is None else stale_after(pod, datetime.datetime.now(datetime.UTC))
+        left = None if pod is None else stale_after(pod, utc_now())
         if pod is None or left is None:
             return None
         if left:

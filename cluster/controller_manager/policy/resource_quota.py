@@ -17,6 +17,7 @@ from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
 from cluster.client.discovery import preferred_resources_of
 from cluster.client.informer import Informer
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.quantity import Quantity
@@ -140,7 +141,7 @@ class ResourceQuotaController:
             return None
         hard = (existing.get("spec") or {}).get("hard") or {}
         kinds = counted_kinds(hard)
-        used = used_of(existing, await self._count(kinds, key.namespace), datetime.datetime.now(datetime.UTC))
+        used = used_of(existing, await self._count(kinds, key.namespace), utc_now())
         status = {"hard": dict(hard), "used": used}
         if _amounts(status) != _amounts(existing.get("status") or {}):
             changed = copy_object(existing)

@@ -12,6 +12,7 @@ import logging
 
 from cluster.api import resources
 from cluster.api.pod_references import references_of
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.service_accounts.tokens import ACCOUNT, ACCOUNT_UID, SECRET_TYPE
 from cluster.machinery.objects import Key, Object, key_of
@@ -63,7 +64,7 @@ class LegacyTokenCleaner:
     async def run(self) -> None:
         while True:
             try:
-                await self.clean(datetime.datetime.now(datetime.UTC))
+                await self.clean(utc_now())
             except ApiError as error:
                 log.warning("cannot clean up legacy ServiceAccount tokens, retrying in a day: %s", error)
             await asyncio.sleep(PERIOD)

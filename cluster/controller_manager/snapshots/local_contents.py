@@ -1,7 +1,6 @@
 """Take snapshots of `local` volumes by copying them on their node. The equivalent of a CSI driver's csi-snapshotter."""
 
 import time
-from datetime import UTC, datetime
 
 from cluster.api.storage import snapshots as kinds
 from cluster.api.storage.classes import LOCAL_PROVISIONER
@@ -9,6 +8,7 @@ from cluster.client.controller import Controller, Requeue
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.volumes.local_sources import LocalSource, NoSource, of_content, of_volume
 from cluster.controller_manager.volumes.local_volumes import NodeDisks, has_kubelet, hostname_of, is_local
@@ -83,7 +83,7 @@ class LocalContents:
         status = content.get("status") or {}
         if (status.get("error") or {}).get("message") == why:
             return
-        updated = {**status, "readyToUse": False, "error": {"message": why, "time": format_time(datetime.now(UTC))}}
+        updated = {**status, "readyToUse": False, "error": {"message": why, "time": format_time(utc_now())}}
         written = await self._client.update(kinds.CONTENTS, {**content, "status": updated}, subresource="status")
         self._events.record(written, "Warning", "SnapshotCreationFailed", f"Failed to create snapshot: {why}")
 

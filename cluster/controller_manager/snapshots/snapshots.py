@@ -5,14 +5,13 @@ Equivalent to upstream's snapshot-controller, so drivers work with an unmodified
 Source: kubernetes-csi/external-snapshotter, pkg/common-controller/snapshot_controller.go.
 """
 
-from datetime import UTC, datetime
-
 from cluster.api.storage import snapshots as kinds
 from cluster.api.storage.claims import is_bound_to, is_fully_bound
 from cluster.client.controller import Controller
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.snapshots.rules import (
     SnapshotError,
@@ -149,7 +148,7 @@ class Snapshots:
         status = snapshot.get("status") or {}
         if (status.get("error") or {}).get("message") == why:
             return
-        updated = {**status, "readyToUse": False, "error": {"message": why, "time": format_time(datetime.now(UTC))}}
+        updated = {**status, "readyToUse": False, "error": {"message": why, "time": format_time(utc_now())}}
         await self._client.update(kinds.SNAPSHOTS, {**snapshot, "status": updated}, subresource="status")
         self._events.record(snapshot, "Warning", "SnapshotContentCreationFailed", why)
 

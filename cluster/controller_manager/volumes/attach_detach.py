@@ -8,7 +8,6 @@ Source: kube-controller-manager, pkg/controller/volume/attachdetach; pkg/volume/
 """
 
 import asyncio
-import datetime
 import logging
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -16,6 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from cluster.api import resources
 from cluster.api.storage.attachments import attachment_name, name_on_node
 from cluster.client.controller import Controller, Requeue
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.garbage_collection.pod_garbage_collector import OUT_OF_SERVICE
 from cluster.controller_manager.pods import is_ready
@@ -226,7 +226,7 @@ class AttachDetachController:
         if status.get("attached") or status.get("attachError"):
             return None
         created = parse_time(attachment["metadata"]["creationTimestamp"])
-        age = (datetime.datetime.now(datetime.UTC) - created).total_seconds()
+        age = (utc_now() - created).total_seconds()
         if age < ATTACH_TIMEOUT:
             return ATTACH_TIMEOUT - age
         waited = f"timed out waiting for external-attacher of {csi['driver']} CSI driver"

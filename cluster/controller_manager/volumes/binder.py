@@ -7,7 +7,6 @@ Source: kube-controller-manager, pkg/controller/volume/persistentvolume.
 """
 
 import asyncio
-import time
 from collections.abc import Iterable
 
 from cluster.api import resources
@@ -16,6 +15,7 @@ from cluster.api.storage.claims import annotation, class_of_claim, class_of_volu
 from cluster.api.storage.classes import STORAGE_CLASSES, is_default_class
 from cluster.client.controller import Controller, Requeue
 from cluster.client.written_versions import WrittenVersions
+from cluster.clock import monotonic
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import is_terminal
@@ -195,7 +195,7 @@ class VolumeBinder:
         return Requeue(RECHECK_INTERVAL) if step.phase == "Pending" else None
 
     def _record_event(self, claim: Object, note: Note) -> None:
-        uid, now = claim["metadata"]["uid"], time.monotonic()
+        uid, now = claim["metadata"]["uid"], monotonic()
         before, at = self._last_events.get(uid, (None, 0.0))
         if note != before or now - at >= EVENT_REPEAT_INTERVAL:
             self._last_events[uid] = (note, now)

@@ -5,7 +5,6 @@ The directory is created before the PersistentVolume, and deleted before it. Eve
 """
 
 import asyncio
-import datetime as dt
 from http import HTTPStatus
 
 from cluster.api import resources
@@ -20,6 +19,7 @@ from cluster.api.storage.claims import (
 )
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, STORAGE_CLASSES
 from cluster.client.controller import Controller, Requeue
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.volumes import metrics
@@ -233,7 +233,7 @@ class LocalProvisioner:
                 begun = {
                     "type": condition,
                     "status": "True",
-                    "lastTransitionTime": format_time(dt.datetime.now(dt.UTC)),
+                    "lastTransitionTime": format_time(utc_now()),
                 }
                 conditions.append(begun | ({"message": message} if message else {}))
         status |= {"conditions": conditions} if conditions else {}

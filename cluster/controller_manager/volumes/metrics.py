@@ -1,7 +1,6 @@
 """The volume controllers' Prometheus metrics, with upstream's names and labels."""
 
 import collections
-import time
 from collections.abc import Callable, Iterable, Sequence
 
 from cluster import prometheus_text
@@ -9,6 +8,7 @@ from cluster.api.storage.claims import class_of_claim, class_of_volume, volume_m
 from cluster.api.storage.cloud_volumes import as_csi
 from cluster.client.informer import Informer
 from cluster.client.metrics import Counter, Histogram, Metric
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object, key_of
 
 _PLUGINS = {"hostPath": "host-path", "local": "local-volume", "nfs": "nfs", "iscsi": "iscsi", "fc": "fc"}
@@ -80,11 +80,11 @@ class Operations:
         self._begun: dict[str, tuple[str, float]] = {}
 
     def begin(self, key: str, plugin: str) -> None:
-        self._begun.setdefault(key, (plugin, time.monotonic()))
+        self._begun.setdefault(key, (plugin, monotonic()))
 
     def end(self, key: str) -> None:
         if (begun := self._begun.pop(key, None)) is not None:
-            SECONDS.observe(time.monotonic() - begun[1], begun[0], self._name)
+            SECONDS.observe(monotonic() - begun[1], begun[0], self._name)
 
     def abandon(self, key: str) -> None:
         self._begun.pop(key, None)

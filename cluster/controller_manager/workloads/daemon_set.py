@@ -5,12 +5,10 @@ The scheduler binds each Pod through a node affinity for its Node. daemon_rollou
 Source: kube-controller-manager, pkg/controller/daemon.
 """
 
-import datetime
-import time
-
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.client.written_versions import WrittenVersions
+from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.failure_backoff import FailureBackoff
 from cluster.controller_manager.owned_pods import OwnedPods, set_selector
@@ -46,7 +44,7 @@ class DaemonSetController:
         self._client = context.client
         self._events = context.events("daemonset-controller")
         self._written = WrittenVersions()
-        self._backoff = FailureBackoff(FIRST_BACKOFF, LAST_BACKOFF, time.monotonic)
+        self._backoff = FailureBackoff(FIRST_BACKOFF, LAST_BACKOFF, monotonic)
         self._sets = context.informers.of(resources.DAEMON_SETS)
         self._pods = context.informers.of(resources.PODS)
         self._pods.add_index(BY_CONTROLLER, controller_index)
@@ -92,7 +90,7 @@ class DaemonSetController:
         digest, nodes = hash_of(history.update), self._nodes.list()
         pods = await self._pods_of(daemon_set)
         by_node = _group_by_node(pods)
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         backoffs = {node: left for node in by_node if (left := self._backoff.left(self._backoff_key(daemon_set, node)))}
         plan = plan_nodes(daemon_set, nodes, by_node, digest, now, backoffs)
         strategy = (daemon_set["spec"].get("updateStrategy") or {}).get("type") or "RollingUpdate"

@@ -5,13 +5,13 @@ Each sync performs one step planned by deployment_rollout.py and writes the stat
 Source: kube-controller-manager, pkg/controller/deployment.
 """
 
-import datetime
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue, is_being_emptied
 from cluster.client.written_versions import WrittenVersions
+from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.owned_pods import OwnedPods
 from cluster.controller_manager.ownership import (
@@ -289,7 +289,7 @@ class DeploymentController:
         self._events.record(deployment, "Warning", progress.NOT_CREATED, why)
         if progress.progress_deadline(deployment) is None:
             return
-        before, now = condition(deployment, "Progressing"), datetime.datetime.now(datetime.UTC)
+        before, now = condition(deployment, "Progressing"), utc_now()
         entry = progress.make_condition(before, "Progressing", "False", progress.NOT_CREATED, why, now)
         if entry is not before:
             await self._update_status(_with_condition(deployment, entry))
@@ -312,7 +312,7 @@ class DeploymentController:
         if progress.progress_deadline(state.deployment) is None:
             return
         before = condition(state.deployment, "Progressing")
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         entry = progress.make_condition(before, "Progressing", "True", reason, message, now)
         if reason == progress.NEW_CREATED:
             entry = {**entry, "lastUpdateTime": format_time(now), "message": message}
@@ -344,7 +344,7 @@ class DeploymentController:
         reason, message = (
             (progress.PAUSED, "Deployment is paused") if paused else (progress.RESUMED, "Deployment is resumed")
         )
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         entry = progress.make_condition(before, "Progressing", "Unknown", reason, message, now)
         changed = _with_condition(deployment, entry)
         return await self._update_status(changed)
@@ -412,7 +412,7 @@ class DeploymentController:
                 continue
 
     async def _write_status(self, state: Rollout, *, advance: bool) -> Requeue | None:
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         stored = self._deployments.get(key_of(state.deployment)) or state.deployment
         status = progress.full_status(state.deployment, state.new, state.every, now, progress=advance)
         if status != (stored.get("status") or {}):

@@ -14,6 +14,7 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
 from cluster.client.written_versions import WrittenVersions
+from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.owned_pods import OwnedPods, SelectorOf, set_selector
 from cluster.controller_manager.ownership import (
@@ -104,7 +105,7 @@ def observed_status(owner: Object, seen: Observed, failure: ApiError | None, pla
             "status": "True",
             "reason": "FailedCreate" if plan.create else "FailedDelete",
             "message": str(failure),
-            "lastTransitionTime": format_time(datetime.datetime.now(datetime.UTC)),
+            "lastTransitionTime": format_time(utc_now()),
         }
         conditions.append(was or fresh)  # keep the first failure until it is resolved
     if conditions:
@@ -159,7 +160,7 @@ class ReplicaController:
             plan = plan_replicas(desired, pods, self._related_pods(owner) if len(pods) > desired else None)
             failure = await self._apply(owner, plan)
         template = owner["spec"].get("template") or {}
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         seen = observe(pods, template, int(owner["spec"].get("minReadySeconds") or 0), now)
         if self._reports_terminating:
             terminating_pods = (p for p in candidates if is_terminating(p) and controller_of(p) is not None)

@@ -5,12 +5,12 @@ stateful_rollout.py plans the steps, and claim_retention.py the owners of the cl
 Source: kube-controller-manager, pkg/controller/statefulset.
 """
 
-import datetime
 from collections.abc import Mapping, Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue, is_being_emptied
 from cluster.client.written_versions import WrittenVersions
+from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.owned_pods import OwnedPods, set_selector
 from cluster.controller_manager.ownership import (
@@ -142,7 +142,7 @@ class StatefulSetController:
         known = {r["metadata"]["name"]: r for r in history.every}
         if current not in known:
             current = update
-        now = datetime.datetime.now(datetime.UTC)
+        now = utc_now()
         failure: ApiError | None = None
         if not is_being_deleted(stateful_set):
             by_ordinal = {o: p for p in pods if (o := ordinal_of(p, stateful_set)) is not None}

@@ -6,7 +6,6 @@ Services and the statuses. Nothing happens unless the Gateway API CRDs are insta
 """
 
 import asyncio
-import datetime
 import logging
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
@@ -20,6 +19,7 @@ from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.client.served_kinds import ServedKinds
+from cluster.clock import utc_now
 from cluster.ingress.gateway.gateway_service import (
     bindings,
     claimed_ports,
@@ -222,7 +222,7 @@ class GatewaySource:
                 yield partial(self._client.delete, resources.ENDPOINT_SLICES, key.name, namespace=key.namespace)
 
     def _status_writes(self) -> Iterator[Write]:
-        for obj, status in self._statuses(format_time(datetime.datetime.now(datetime.UTC))):
+        for obj, status in self._statuses(format_time(utc_now())):
             if status != (obj.get("status") or {}):
                 changed = {**obj, "status": status}
                 yield partial(self._client.update, _resource_of(obj), changed, subresource="status")

@@ -11,12 +11,12 @@ import dataclasses
 import logging
 import os
 import signal
-import time
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.client.metrics import Counter
+from cluster.clock import monotonic
 from cluster.ingress.haproxy.configuration import MAPS, REVISION, Configuration, Refusal, configure
 from cluster.ingress.haproxy.generations import Endpoints, Generation, Generations
 from cluster.ingress.haproxy.global_sections import HaproxySettings
@@ -105,7 +105,7 @@ class HaproxyManager:
         config = configure(self._without_rejected(traffic), self._places)
         before = self._running
         changed = before is None or self.needs_reload or config.structure != before.structure
-        pause = self._reloaded + MIN_RELOAD_INTERVAL - time.monotonic()
+        pause = self._reloaded + MIN_RELOAD_INTERVAL - monotonic()
         self._unsent |= _differing(self._endpoints, traffic.endpoints)
         self._endpoints = dict(traffic.endpoints)
         await self._send_endpoints()
@@ -192,7 +192,7 @@ class HaproxyManager:
     # --- reloads -------------------------------------------------------------------------------------------
 
     async def _reload(self, traffic: Traffic) -> Configuration:
-        self._reloaded = time.monotonic()  # rejected reloads count too, because validation is slow
+        self._reloaded = monotonic()  # rejected reloads count too, because validation is slow
         config, generation = await self._valid(traffic)
         written = dict(self._endpoints)
         if written != traffic.endpoints:
@@ -216,15 +216,15 @@ class HaproxyManager:
         await self._send_endpoints()
         if self._endpoints != written:
             self.save()
-        self._reloaded = time.monotonic()
+        self._reloaded = monotonic()
         return config
 
     async def _start_worker(self, name: str) -> None:
         """Reload HAProxy and wait until a worker serves this generation. Raises ReloadFailed."""
         next_call, pause = 0.0, SIGNAL_RETRY_DELAY
-        deadline = time.monotonic() + START_TIMEOUT
+        deadline = monotonic() + START_TIMEOUT
         while (runs := await self._socket.generation()) != name:
-            now = time.monotonic()
+            now = monotonic()
             if now > deadline:
                 raise ReloadFailed(f"no HAProxy worker started with {name} within {START_TIMEOUT:g} s")
             if runs and now > next_call:  # if HAProxy is not running, it reads the files when it starts

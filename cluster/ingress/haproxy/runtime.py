@@ -3,11 +3,11 @@
 import asyncio
 import contextlib
 import re
-import time
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.clock import monotonic
 from cluster.ingress.haproxy.global_sections import BY_SERVICE
 from cluster.ingress.haproxy.quoting import directive
 from cluster.ingress.routes import Endpoint
@@ -107,7 +107,7 @@ class RuntimeSocket:
 
         During a reload two workers accept connections, so retry for up to `retry_seconds`.
         """
-        deadline = time.monotonic() + retry_seconds
+        deadline = monotonic() + retry_seconds
         try:
             while True:
                 reader, writer = await asyncio.open_unix_connection(str(self._path), limit=_MAX_RESPONSE)
@@ -117,7 +117,7 @@ class RuntimeSocket:
                     if _generation_in(await worker.query("show info")) == generation:
                         yield worker
                         return
-                if time.monotonic() >= deadline:
+                if monotonic() >= deadline:
                     raise RuntimeRefused(f"no worker of {generation} responds")
                 await asyncio.sleep(_RETRY_DELAY)
         except (OSError, TimeoutError, asyncio.IncompleteReadError) as error:

@@ -7,16 +7,15 @@ control plane may be down, and releases one as soon as another node announces it
 
 import asyncio
 import logging
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from ipaddress import ip_interface
 
 from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic, utc_now
 from cluster.kube_proxy.announced_address import (
     ANNOUNCEMENTS,
     REFRESH,
@@ -138,7 +137,7 @@ class Balancer:
         return self._heartbeats.is_alive(node, str(((lease or {}).get("spec") or {}).get("renewTime")), now)
 
     async def _reconcile(self) -> None:
-        now = time.monotonic()
+        now = monotonic()
         eligible = eligible_nodes(self._nodes.list())
         owners = self._wanted.by_address()
         for address in self._held.keys() - owners.keys():
@@ -218,7 +217,7 @@ class Balancer:
                 self._yielded.discard(address)
 
     async def _renew_lease(self) -> None:
-        if time.monotonic() - self._renewed_at < HEARTBEAT_INTERVAL / 2:
+        if monotonic() - self._renewed_at < HEARTBEAT_INTERVAL / 2:
             return
         name = _heartbeat_of(self._node)
         try:
@@ -226,14 +225,14 @@ class Balancer:
             await self._client.patch(resources.LEASES, name, body, namespace=NAMESPACE)
         except NotFound:
             await self._client.create(resources.LEASES, _lease(name, self._node))
-        self._renewed_at = time.monotonic()
+        self._renewed_at = monotonic()
 
     # --- the network ---------------------------------------------------------------------------------------
 
     async def _serve(self) -> None:
         """Repeat announcements, and release addresses that another node has taken over."""
         while True:
-            now = time.monotonic()
+            now = monotonic()
             for address, held in list(self._held.items()):
                 if held.until and now >= held.until:
                     await self._drop(address)
@@ -256,7 +255,7 @@ class Balancer:
 
     async def _take(self, address: str) -> None:
         await asyncio.to_thread(put, self._on_link(address))
-        self._held[address] = _OwnedAddress(time.monotonic())
+        self._held[address] = _OwnedAddress(monotonic())
         log.info("acquired %s", self._on_link(address))
 
     async def _drop(self, address: str) -> None:
@@ -283,15 +282,15 @@ class Balancer:
     def _on_foreign_claim(self, address: str, mac: str) -> None:
         """Handle another host's announcement of an address."""
         held = self._held.get(address)
-        if held is None or held.until or time.monotonic() - held.since < 2 * LINGER:
+        if held is None or held.until or monotonic() - held.since < 2 * LINGER:
             return  # the previous holder keeps serving briefly
-        if time.monotonic() - self._renewed_at < LEASE_DURATION - HEARTBEAT_INTERVAL:
+        if monotonic() - self._renewed_at < LEASE_DURATION - HEARTBEAT_INTERVAL:
             # Another node may have just acquired it.
             asyncio.get_running_loop().call_later(LINGER, self._dispute, address, mac)
             return
         log.info("%s was taken over by %s while the API was unreachable", address, mac)
         self._yielded.add(address)
-        held.until = time.monotonic()
+        held.until = monotonic()
 
     def _dispute(self, address: str, mac: str) -> None:
         held = self._held.get(address)
@@ -309,7 +308,7 @@ def _heartbeat_of(node: str) -> str:
 
 
 def _lease(name: str, holder: str) -> Object:
-    now = format_micro_time(datetime.now(UTC))
+    now = format_micro_time(utc_now())
     return {
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",

@@ -8,12 +8,12 @@ connections across the nodes.
 import asyncio
 import logging
 import subprocess
-import time
 from collections.abc import Iterable
 from ipaddress import ip_interface
 from pathlib import Path
 
 from cluster.client.informer import Informer
+from cluster.clock import monotonic
 from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError, held_on, put, remove, remove_all
 from cluster.kube_proxy.load_balancer.addresses import LoadBalancerAddresses
 from cluster.kube_proxy.load_balancer.ownership import eligible_nodes
@@ -39,12 +39,12 @@ class RoutedAddresses:
         checked_at = 0.0
         while True:
             try:
-                if not checked_at or time.monotonic() - checked_at > REFRESH:
+                if not checked_at or monotonic() - checked_at > REFRESH:
                     await asyncio.to_thread(_make_device)
                     held = await asyncio.to_thread(held_on, DEVICE)
                     if not checked_at:  # remove addresses left from layer 2 mode
                         await asyncio.to_thread(remove_all, [*self._wanted.by_address()], but_on=DEVICE)
-                    checked_at = time.monotonic()
+                    checked_at = monotonic()
                 desired = self._desired_addresses()
                 if desired != held:
                     await asyncio.to_thread(_change, held, desired)

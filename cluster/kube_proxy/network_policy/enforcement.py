@@ -8,7 +8,6 @@ with the last policy.
 import asyncio
 import contextlib
 import logging
-import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -19,6 +18,7 @@ from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.metrics import Counter, Histogram
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.kube_proxy.conntrack import Flow, delete_flows, tracked_flows
 from cluster.kube_proxy.network_policy.limits import excess_of
 from cluster.kube_proxy.network_policy.node_peers import node_groups
@@ -115,7 +115,7 @@ class PolicyEnforcer:
     # --- changes ---
 
     def _touch(self) -> None:
-        self._changed_at = self._changed_at or time.monotonic()
+        self._changed_at = self._changed_at or monotonic()
         self._wake.set()
 
     def nodes_changed(self) -> None:
@@ -233,7 +233,7 @@ class PolicyEnforcer:
             rules.table.applied()
         self._release_waiting(waiting)
         if changed_at:
-            SYNC_SECONDS.observe(time.monotonic() - changed_at)
+            SYNC_SECONDS.observe(monotonic() - changed_at)
         for rules in every:
             if rules.tightened:
                 rules.tightened = False

@@ -6,9 +6,9 @@ The pod worker reads `results()` and is woken when they change.
 
 import asyncio
 import logging
-import time
 from collections.abc import AsyncIterator, Callable
 
+from cluster.clock import monotonic, unix_time
 from cluster.kubelet.containers.handlers import HandlerErrored, HandlerFailed, Handlers
 from cluster.kubelet.containers.probe_metrics import ProbeCounts
 from cluster.kubelet.pods.accessors import PodContainer, all_containers
@@ -160,9 +160,9 @@ class PodProbes:
 
     async def _once(self, kind: str, probe: Object, item: PodContainer, run: Container, ip: str) -> bool | None:
         """Run a probe once. Return None if it gave no result, which counts as neither success nor failure."""
-        began = time.monotonic()
+        began = monotonic()
         result = await self._run(kind, probe, item, run, ip)
-        self.counts.setdefault((item.name, kind), ProbeCounts()).add(result, time.monotonic() - began)
+        self.counts.setdefault((item.name, kind), ProbeCounts()).add(result, monotonic() - began)
         return result
 
     async def _run(self, kind: str, probe: Object, item: PodContainer, run: Container, ip: str) -> bool | None:
@@ -196,7 +196,7 @@ def _reported_probe_results(pod: Object) -> dict[str, tuple[bool, bool]]:
 
 async def _periods(probe: Object, run: Container) -> AsyncIterator[None]:
     """Yield after the initial delay and then once per period. The time that a probe takes is part of the period."""
-    await asyncio.sleep(run.started_at / 1e9 + float(probe.get("initialDelaySeconds") or 0) - time.time())
+    await asyncio.sleep(run.started_at / 1e9 + float(probe.get("initialDelaySeconds") or 0) - unix_time())
     clock = asyncio.get_running_loop().time
     while True:
         due = clock() + float(probe.get("periodSeconds") or 10)

@@ -5,12 +5,12 @@ Stopping containers: preStop hook, SIGTERM, and SIGKILL when the grace period is
 import asyncio
 import contextlib
 import logging
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 import orjson
 
+from cluster.clock import monotonic
 from cluster.kubelet.containers.handlers import HandlerFailed
 from cluster.kubelet.pods.accessors import ContainerKind, find_container
 from cluster.kubelet.pods.worker_context import NodeContext
@@ -51,7 +51,7 @@ async def stop_container(
     if run.state not in (ContainerState.RUNNING, ContainerState.UNKNOWN):
         return
     record(run.name, "Normal", "Killing", message)
-    began = time.monotonic()
+    began = monotonic()
     hook = orjson.loads(run.annotations.get(PRE_STOP_ANNOTATION) or "null")
     if hook and grace > 0 and run.state is ContainerState.RUNNING:
         found = find_container(pod, run.name) if pod is not None else None
@@ -66,12 +66,12 @@ async def stop_container(
             # Hook output may contain secrets and Events are widely readable, so only the log includes it.
             log.warning("preStop hook of %s: %s", run.name, failure)
             record(run.name, "Warning", "FailedPreStopHook", "PreStopHook failed")
-    left = grace - (time.monotonic() - began)
+    left = grace - (monotonic() - began)
     if turn is not None and left > 0:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(left):
                 await turn()
-    await node.runtime.stop_container(run.id, max(grace - int(time.monotonic() - began), MIN_GRACE_PERIOD))
+    await node.runtime.stop_container(run.id, max(grace - int(monotonic() - began), MIN_GRACE_PERIOD))
 
 
 async def stop_all(

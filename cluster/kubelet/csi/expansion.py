@@ -9,10 +9,10 @@ Source: upstream pkg/volume/util/operationexecutor/node_expander.go, pkg/volume/
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from datetime import UTC, datetime
 
 from cluster.api.storage.claims import annotation, capacity_bytes
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.kubelet.csi.driver import CsiError
 from cluster.kubelet.pods.status import format_time
 from cluster.kubelet.volumes.claims import CLAIMS, BoundVolume
@@ -118,7 +118,7 @@ class Expansions:
         if error.is_infeasible or is_abandoned:
             status["allocatedResourceStatuses"] = {"storage": "NodeResizeInfeasible"}
         if not any(entry["type"] == _ERROR for entry in _conditions(claim)):
-            now, message = format_time(datetime.now(UTC)), f"failed to expand pvc with {error}"
+            now, message = format_time(utc_now()), f"failed to expand pvc with {error}"
             condition = {"type": _ERROR, "status": "True", "lastTransitionTime": now, "message": message}
             status["conditions"] = [*_conditions(claim), condition]
         if status:

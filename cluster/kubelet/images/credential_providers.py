@@ -9,13 +9,13 @@ import asyncio
 import hashlib
 import logging
 import os
-import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import orjson
 
 from cluster.api import resources
+from cluster.clock import monotonic
 from cluster.kubelet.configuration import SettingsError, seconds
 from cluster.kubelet.images.credential_provider_config import CredentialProvider, TokenAttributes
 from cluster.kubelet.images.pull_secrets import Login, matches_image, matching_credentials
@@ -60,7 +60,7 @@ class CredentialProviders:
         self,
         providers: Sequence[CredentialProvider],
         objects: ApiObjects | None,
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = monotonic,
     ) -> None:
         self._providers, self._objects, self._clock = providers, objects, clock
         self._cache: dict[tuple[str, str, str], tuple[float, PluginResponse]] = {}

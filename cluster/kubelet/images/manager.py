@@ -7,11 +7,11 @@ Messages and reasons match upstream (pkg/kubelet/images), because users and tool
 
 import asyncio
 import logging
-import time
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 
+from cluster.clock import unix_time
 from cluster.kubelet.backoff import FORGET_AFTER_SECONDS, BackOff
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.images.pull_records import UNKNOWN_OUTCOME, PullRecords
@@ -65,7 +65,7 @@ class ImagePuller:
     """Pulls images for all pods of the node, with at most one concurrent pull per image."""
 
     def __init__(
-        self, runtime: ContainerRuntime, settings: KubeletSettings, clock: Callable[[], float] = time.time
+        self, runtime: ContainerRuntime, settings: KubeletSettings, clock: Callable[[], float] = unix_time
     ) -> None:
         self._runtime, self._clock = runtime, clock
         self._records = PullRecords(Path(settings.root_dir) / "hanse_image_pulls")

@@ -5,12 +5,12 @@ The node has `id="/"`. A Pod's cgroup has `pod` but no `image`; its sandbox, whi
 `image` but no `container`. Source of names and labels: google/cadvisor, metrics/prometheus.go.
 """
 
-import time
 from collections.abc import Iterable, Mapping
 
 import psutil
 
 from cluster import prometheus_text
+from cluster.clock import unix_time
 from cluster.kubelet.node.cgroup_usage import (
     Counts,
     device_name,
@@ -133,7 +133,7 @@ class _Page:
     ) -> _Labels:
         """Add the series of a cgroup and return its labels. `more` and `disks` take precedence over its counters."""
         labels, counters = {**_NO_LABELS, **names, "id": cgroup.path}, cgroup.counters
-        values = {**counters.values, **read_descriptors(counters.processes), **more, "last_seen": int(time.time())}
+        values = {**counters.values, **read_descriptors(counters.processes), **more, "last_seen": int(unix_time())}
         if (seconds := values.pop("cpu_usage_seconds_total", None)) is not None:
             self._add({**labels, "cpu": "total"}, {"cpu_usage_seconds_total": seconds})
         for resource, stalls in counters.pressure.items():

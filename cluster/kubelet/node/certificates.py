@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.metrics import Counter, Gauge
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.serving_certificate import serving_pair
 from cluster.kubelet.pods.worker_context import Recorder
@@ -100,7 +101,7 @@ class CertificateManager:
         recorder: Recorder,
         addresses: Sequence[str],
         *,
-        now: Callable[[], dt.datetime] = lambda: dt.datetime.now(dt.UTC),
+        now: Callable[[], dt.datetime] = utc_now,
     ) -> None:
         """
         Args:

@@ -6,12 +6,12 @@ Thresholds are evaluated in eviction_signals.py. Source: upstream pkg/kubelet/ev
 
 import asyncio
 import logging
-import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
 from decimal import Decimal
 from pathlib import Path
 
+from cluster.clock import monotonic
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.eviction_signals import (
     DISK,
@@ -182,7 +182,7 @@ class EvictionLoop:
             self._image_directory = await self._own_image_disk()
             self._image_disk_checked = True
         seen = await self._observe()
-        short = self._pressures.evaluate(seen, time.monotonic())
+        short = self._pressures.evaluate(seen, monotonic())
         if not short:
             return None
         worst, apart = short[0], self._image_directory is not None
@@ -190,7 +190,7 @@ class EvictionLoop:
         self._record_event("EvictionThresholdMet", f"Attempting to reclaim {worst.resource}")
         if reclaims_images(worst.signal, separate_image_fs=apart):
             await self._free_images()
-            short = self._pressures.evaluate(await self._observe(), time.monotonic())
+            short = self._pressures.evaluate(await self._observe(), monotonic())
             if not short:
                 return None
             worst = short[0]

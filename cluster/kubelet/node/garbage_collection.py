@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from cluster.clock import unix_time
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.machine_info import existing
 from cluster.kubelet.runtime.interface import Container, ContainerRuntime, ContainerRuntimeError, ContainerState, Image
@@ -75,7 +76,7 @@ class ImageCollector:
 
     async def collect(self, used: set[str]) -> list[str]:
         """Run image garbage collection and return the removed IDs. Raises ContainerRuntimeError."""
-        now = time.time()
+        now = unix_time()
         images = await self._runtime.list_images()
         self._last_used = {i.id: now if is_used(i, used) else self._last_used.get(i.id, now) for i in images}
         filesystem = await self._runtime.image_filesystem()

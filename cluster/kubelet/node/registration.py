@@ -7,10 +7,10 @@ Source: upstream pkg/kubelet/kubelet_node_status.go and component-helpers/lease.
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping
-from datetime import UTC, datetime
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.status import (
     MachineFacts,
@@ -152,7 +152,7 @@ class NodeRegistration:
             self.node = await client.patch(resources.NODES, self._settings.node_name, patch, patch_type="strategic")
 
     def _status(self, images: list[Object], old: Object) -> Object:
-        now = format_time(datetime.now(UTC))
+        now = format_time(utc_now())
         return {
             "addresses": node_addresses(self._settings, self._machine),
             **capacity_and_allocatable(self._machine, self._settings, old, self.devices()),
@@ -222,7 +222,7 @@ class NodeRegistration:
 
     async def _renew(self, client: ApiClient, lease: Object | None) -> Object:
         name = self._settings.node_name
-        now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+        now = utc_now().strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         spec = {"holderIdentity": name, "leaseDurationSeconds": self._settings.lease_seconds, "renewTime": now}
         if lease is None:
             try:

@@ -5,7 +5,6 @@ The Node authorizer allows only individual reads of referenced objects, so an in
 """
 
 import asyncio
-import time
 from collections.abc import Iterator
 from datetime import datetime
 from typing import NamedTuple
@@ -13,6 +12,7 @@ from typing import NamedTuple
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic, unix_time
 from cluster.kubelet.pods.accessors import all_containers
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
@@ -75,7 +75,7 @@ class ApiObjects:
     async def get(self, reference: Reference) -> Object | None:
         """Return the object, possibly from the cache, or None if it does not exist. Raises ApiError."""
         kept = self._cache.get(reference)
-        if kept is not None and time.monotonic() - kept[0] < FRESH_SECONDS:
+        if kept is not None and monotonic() - kept[0] < FRESH_SECONDS:
             return kept[1]
         reading = self._reading.get(reference)
         if reading is None:
@@ -91,7 +91,7 @@ class ApiObjects:
             )
         except NotFound:
             found = None
-        self._cache[reference] = (time.monotonic(), found)
+        self._cache[reference] = (monotonic(), found)
         return found
 
     async def snapshot(self, pod: Object) -> dict[Reference, Object | None]:
@@ -110,7 +110,7 @@ class ApiObjects:
         audience = projection.get("audience") or ""
         key = (metadata["uid"], account, audience, seconds)
         kept = self._tokens.get(key)
-        if kept is not None and time.time() < kept[0]:
+        if kept is not None and unix_time() < kept[0]:
             return kept[1]
         request = {
             "apiVersion": "authentication.k8s.io/v1",
@@ -130,13 +130,13 @@ class ApiObjects:
             resources.SERVICE_ACCOUNTS, request, namespace=metadata["namespace"], name=account, subresource="token"
         )
         status = response["status"]
-        life = datetime.fromisoformat(status["expirationTimestamp"]).timestamp() - time.time()
+        life = datetime.fromisoformat(status["expirationTimestamp"]).timestamp() - unix_time()
         found: Object = {field: status[field] for field in ("token", "expirationTimestamp")}
-        self._tokens[key] = (time.time() + min(0.8 * life, 24 * 3600.0), found)
+        self._tokens[key] = (unix_time() + min(0.8 * life, 24 * 3600.0), found)
         return found
 
     def forget(self, uid: str) -> None:
         """Drop a pod's tokens and all cache entries that have not been read recently."""
         self._tokens = {key: kept for key, kept in self._tokens.items() if key[0] != uid}
-        old = time.monotonic() - 60
+        old = monotonic() - 60
         self._cache = {key: kept for key, kept in self._cache.items() if kept[0] > old}

@@ -7,10 +7,10 @@ kubelet.py calls `PodWorker.update` and `wake`; everything else happens in `run`
 import asyncio
 import contextlib
 import logging
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import UTC, datetime
 
+from cluster.clock import monotonic
 from cluster.kubelet import series
 from cluster.kubelet.backoff import BackOff
 from cluster.kubelet.containers.probes import PodProbes
@@ -65,7 +65,7 @@ class PodWorker:
         self.removed = False
         """Whether the pod has been deleted from the API or its manifest removed."""
         self.last_status: Object = dict(pod.get("status") or {})
-        self._seen = time.monotonic()
+        self._seen = monotonic()
         self._view = PodView(node)
         self._setup = PodSetup(node)
         self._verdict: tuple[str, str] | None = None
@@ -416,7 +416,7 @@ class PodWorker:
             return
         before, self.last_status = self.last_status, self._status()
         if self.last_status.get("phase") == "Running" and before.get("phase") != "Running":
-            series.POD_START.observe(time.monotonic() - self._seen)
+            series.POD_START.observe(monotonic() - self._seen)
         self.node.statuses.put(self.pod, self.last_status)
 
     @contextlib.asynccontextmanager

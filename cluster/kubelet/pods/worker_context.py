@@ -1,12 +1,12 @@
 """The state that all pod workers share: the runtime, the API client and the node's settings."""
 
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
 from cluster.client.rest import ApiClient
+from cluster.clock import unix_time
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.containers.handlers import Handlers
 from cluster.kubelet.containers.specs import NodeView
@@ -70,7 +70,7 @@ class NodeContext:
     on_resources_freed: Callable[[], None] = lambda: None
     """Called when a pod requests a resize or releases its resources."""
     devices: DevicePlugins | None = None
-    clock: Callable[[], float] = time.time
+    clock: Callable[[], float] = unix_time
     _masked_paths: tuple[str, ...] = field(default_factory=thermal_throttle_paths)
     _dns: tuple[float, DnsConfig] = field(default=(0.0, DnsConfig()))
 

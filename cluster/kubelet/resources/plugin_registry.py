@@ -7,13 +7,13 @@ Source: upstream pkg/kubelet/pluginmanager. Device plugins register differently 
 import asyncio
 import logging
 import math
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Protocol
 
 from google.protobuf.message import DecodeError
 
+from cluster.clock import monotonic
 from cluster.kubelet.generated import dra_pb2 as api
 from cluster.net.grpc.channel import Channel
 from cluster.net.grpc.errors import GrpcError
@@ -82,7 +82,7 @@ class PluginRegistry:
             self._handshakes.pop(path).result()
         in_progress = set(self._handshakes)
         for socket in list(self._known):
-            if socket not in existing or time.monotonic() >= self._retry_at.get(socket[0], math.inf):
+            if socket not in existing or monotonic() >= self._retry_at.get(socket[0], math.inf):
                 self._retry_at.pop(socket[0], None)
                 kind, name, endpoint = self._known.pop(socket)
                 if kind:
@@ -123,7 +123,7 @@ class PluginRegistry:
                 error = str(rejection)
                 if isinstance(rejection, PluginFailed):
                     error = f"RegisterPlugin error -- plugin registration failed with err: {rejection}"
-                    self._retry_at[socket] = time.monotonic() + RETRY_SECONDS
+                    self._retry_at[socket] = monotonic() + RETRY_SECONDS
                 log.warning("rejected plugin %s: %s", info.name, error)
             reported = api.RegistrationStatus(plugin_registered=not error, error=error)
             await channel.unary(f"{_SERVICE}NotifyRegistrationStatus", reported.SerializeToString(), CALL_SECONDS)

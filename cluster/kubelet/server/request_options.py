@@ -4,11 +4,12 @@ Decodes the options of the kubelet's log, exec, attach and port-forward requests
 Source: upstream pkg/kubelet/server/server.go; k8s.io/cri-streaming, packages remotecommand and portforward.
 """
 
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 from aiohttp import web
 
 from cluster.api.pod_stream_options import STREAMS, PodLogOptions
+from cluster.clock import utc_now
 from cluster.kubelet.containers.logs import LogOptions
 from cluster.kubelet.server.remote_command import StreamOptions
 from cluster.machinery.go_compat.url_query import Query
@@ -31,7 +32,7 @@ def log_options(query: Query, pod: str) -> tuple[LogOptions, bool]:
         raise web.HTTPUnprocessableEntity(text='{"message": "Invalid request."}') from error
     since = given.since_time
     if given.since_seconds is not None:
-        now = datetime.now(UTC)
+        now = utc_now()
         since = now - timedelta(seconds=min(given.since_seconds, now.timestamp()))
     stream = {"Stdout": "stdout", "Stderr": "stderr"}.get(given.stream or "", "")
     options = LogOptions(given.follow, given.timestamps, given.tail_lines, given.limit_bytes, since, stream)

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.api.storage.classes import LOCAL_IMAGE
+from cluster.clock import monotonic
 from cluster.kubelet.volumes import project_quotas
 from cluster.kubelet.volumes.disk_usage import bytes_below
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked
@@ -166,7 +167,7 @@ class LocalDirectories:
                     project_quotas.begin(new)
                     project_quotas.limit(new, size)
                 new.rename(path)
-                self._measured[name] = (time.monotonic() + FRESH_SECONDS, size if as_image else 0)
+                self._measured[name] = (monotonic() + FRESH_SECONDS, size if as_image else 0)
             elif as_image:
                 grow_image(path / LOCAL_IMAGE, size)
                 self._measured.pop(name, None)
@@ -212,10 +213,10 @@ class LocalDirectories:
 
     def _used(self, name: str) -> int:
         retry_at, found = self._measured.get(name, (0.0, 0))
-        began = time.monotonic()
+        began = monotonic()
         if began >= retry_at:
             found = bytes_below(self._root / name)
-            ended = time.monotonic()
+            ended = monotonic()
             self._measured[name] = (ended + max(FRESH_SECONDS, (ended - began) * SHARE_OF_TIME), found)
         return found
 

@@ -7,13 +7,13 @@ Volumes are measured on demand and the results cached, because counting many sma
 import asyncio
 import logging
 import os
-import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from datetime import UTC, datetime
+from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
 from cluster import prometheus_text
+from cluster.clock import monotonic, utc_now
 from cluster.kubelet.pods.accessors import uid_of
 from cluster.kubelet.pods.status import format_time
 from cluster.kubelet.volumes.disk_usage import use_below
@@ -93,7 +93,7 @@ class VolumeStatistics:
 
     async def _ask_drivers(self, volumes: Iterable[Volume]) -> None:
         """Update the usage of CSI volumes. Only their drivers measure them: a remote file system can block forever."""
-        started, now = [], time.monotonic()
+        started, now = [], monotonic()
         for volume in volumes:
             path = volume.path
             if volume.ask_driver and path not in self._asking and now >= self._expires_at.get(path, 0.0):
@@ -105,8 +105,8 @@ class VolumeStatistics:
     async def _ask(self, path: Path, ask_driver: Callable[[], Awaitable[VolumeUsage | None]]) -> None:
         try:
             if (usage := await ask_driver()) is not None:
-                self._measured[path] = Measured(datetime.now(UTC), usage)
-                self._expires_at[path] = time.monotonic() + FRESH_SECONDS
+                self._measured[path] = Measured(utc_now(), usage)
+                self._expires_at[path] = monotonic() + FRESH_SECONDS
         except VolumeError as error:
             self._measured.pop(path, None)
             log.warning("cannot get the usage of volume %s from its driver: %s", path, error)
@@ -115,14 +115,14 @@ class VolumeStatistics:
 
     async def _fresh(self, volume: Volume) -> Measured | None:
         """Return a recent measurement, or None if the volume has been removed."""
-        began = time.monotonic()
+        began = monotonic()
         if volume.ask_driver is None and began >= self._expires_at.get(volume.path, 0.0):
             try:
                 usage = await asyncio.to_thread(measure, volume)
             except OSError:
                 return None
-            ended = time.monotonic()
-            self._measured[volume.path] = Measured(datetime.now(UTC), usage)
+            ended = monotonic()
+            self._measured[volume.path] = Measured(utc_now(), usage)
             self._expires_at[volume.path] = ended + max(FRESH_SECONDS, (ended - began) * SHARE_OF_TIME)
         return self._measured.get(volume.path)
 

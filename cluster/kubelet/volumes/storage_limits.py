@@ -6,11 +6,11 @@ Source: upstream eviction_manager.go, localStorageEviction.
 
 import asyncio
 import logging
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from cluster.clock import monotonic
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.pods.accessors import app_containers, is_critical, log_directory
 from cluster.kubelet.pods.worker import PodWorker
@@ -70,7 +70,7 @@ class StorageLimits:
 
     async def enforce(self) -> None:
         """Measure the pods that have limits and evict those that exceed them. Raises ContainerRuntimeError."""
-        now = time.monotonic()
+        now = monotonic()
         self._next = {uid: at for uid, at in self._next.items() if uid in self._workers}
         limited = [
             w
@@ -85,9 +85,9 @@ class StorageLimits:
             return
         usage = {u.container_id: u for u in await self._runtime.usage()}
         for worker in limited:
-            began = time.monotonic()
+            began = monotonic()
             used = await asyncio.to_thread(self._measure, worker, usage)
-            ended = time.monotonic()
+            ended = monotonic()
             self._next[worker.uid] = ended + (ended - began) * SHARE_OF_TIME
             if message := exceeded_limit(worker.pod, used):
                 log.warning("evicting pod %s: %s", worker.uid, message)

@@ -7,12 +7,12 @@ new TLS context, which new connections use.
 
 import os
 import ssl
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from cluster import text_file
+from cluster.clock import monotonic
 from cluster.machinery.kubeconfig.client_config import ClientConfig
 from cluster.net.server_verification import verifying_context
 
@@ -69,7 +69,7 @@ class TlsFiles:
         While the files are partly replaced (the key does not match the certificate), the last valid context stays in
         use. Raises OSError or ssl.SSLError only if there has never been a valid one.
         """
-        now = time.monotonic()
+        now = monotonic()
         if self._context is not None and now - self._checked < CHECK_INTERVAL:
             return self._context
         self._checked = now
@@ -96,7 +96,7 @@ class TokenFile:
 
     def token(self) -> str:
         """Return the token. Raises OSError, or ValueError for invalid text, if it has never been read successfully."""
-        now = time.monotonic()
+        now = monotonic()
         if now - self._read >= self.PERIOD:
             try:
                 self._token = text_file.read(self._path).strip()

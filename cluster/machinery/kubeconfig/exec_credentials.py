@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from cluster.clock import utc_now
 from cluster.machinery.decode import decode_yaml
 from cluster.machinery.kubeconfig.client_config import ClientConfig
 from cluster.machinery.kubeconfig.documents import KubeconfigError
@@ -43,7 +44,7 @@ class ExecCredential:
 
     @property
     def is_current(self) -> bool:
-        return self.expires is None or dt.datetime.now(dt.UTC) <= self.expires
+        return self.expires is None or utc_now() <= self.expires
 
 
 class ExecLogin:

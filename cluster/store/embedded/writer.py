@@ -10,11 +10,11 @@ import logging
 import queue
 import sqlite3
 import threading
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from cluster.clock import monotonic
 from cluster.store.backend import StoreError
 from cluster.store.embedded.database import Database, Purge
 from cluster.store.embedded.file import Reserve
@@ -60,7 +60,7 @@ class Writer:
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread = threading.Thread(target=self._run, name="store", daemon=True)
-        now = time.monotonic()
+        now = monotonic()
         # As in etcd, lease TTLs do not run while the store is closed.
         self._lease_deadlines = {lease: now + seconds for lease, seconds in database.leases.items()}
         self._space_checked_at = 0.0
@@ -102,7 +102,7 @@ class Writer:
     def _next_jobs(self) -> tuple[list[Job], bool]:
         """Wait for a job or a lease expiry. Return the pending jobs, and False if the writer is closing."""
         jobs: list[Job] = []
-        wait = None if not self._lease_deadlines else max(0.0, min(self._lease_deadlines.values()) - time.monotonic())
+        wait = None if not self._lease_deadlines else max(0.0, min(self._lease_deadlines.values()) - monotonic())
         try:
             job = self._jobs.get(timeout=wait)
             while job is not None:
@@ -114,7 +114,7 @@ class Writer:
                 return jobs, False
         except queue.Empty:
             pass
-        now = time.monotonic()
+        now = monotonic()
         for lease in [lease for lease, end in self._lease_deadlines.items() if end <= now]:
             self._lease_deadlines[lease] = now + _LEASE_PAUSE
             jobs.append(Job(_revoke_lease_job(lease)))
@@ -162,13 +162,13 @@ class Writer:
         """Release part of the reserve for writes that free space. Return whether any was left."""
         if self._reserve.intact:
             log.warning("the disk is full: only deletes are accepted until space is freed")
-            self._space_checked_at = time.monotonic()
+            self._space_checked_at = monotonic()
         self._database.accepts_puts = False
         return self._reserve.release_slice()
 
     def _check_space(self) -> None:
-        if not self._reserve.intact and time.monotonic() - self._space_checked_at > _SPACE_PAUSE:
-            self._space_checked_at = time.monotonic()
+        if not self._reserve.intact and monotonic() - self._space_checked_at > _SPACE_PAUSE:
+            self._space_checked_at = monotonic()
             if not self._reserve.take():
                 self._shrink()
             if self._reserve.take():
@@ -182,7 +182,7 @@ class Writer:
             log.debug("cannot shrink the store file: %s", error)
 
     def _hand_over(self, results: Sequence[Done]) -> None:
-        now = time.monotonic()
+        now = monotonic()
         leases = self._database.leases
         self._lease_deadlines = {
             lease: self._lease_deadlines.get(lease, now + seconds) for lease, seconds in leases.items()

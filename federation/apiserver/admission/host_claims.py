@@ -4,13 +4,13 @@ Admission plugin that records when an object began to list each DNS host, and re
 The DNS controller decides ownership from these records (federation.dns.host_claims).
 """
 
-import datetime as dt
 import json
 from collections.abc import Iterator
 
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from federation.api import resources as own
 from federation.apiserver.admission.annotations import annotation_of, set_annotation
@@ -31,7 +31,7 @@ class HostClaimTimes(Plugin):
     async def mutate(self, request: AdmissionRequest) -> None:
         if request.obj is None:
             return
-        now, before = dt.datetime.now(dt.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ"), claim_times(request.old)
+        now, before = utc_now().strftime("%Y-%m-%dT%H:%M:%S.%fZ"), claim_times(request.old)
         times = {host: before.get(host, now) for host in listed_hosts(request.obj)}
         if times != before or annotation_of(request.obj, SINCE) != annotation_of(request.old, SINCE):
             set_annotation(request.obj, SINCE, json.dumps(times, separators=(",", ":"), sort_keys=True))

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from cluster.api.resources import Resource
 from cluster.apiserver.negotiation import OBJECT, PARTIAL, View
+from cluster.clock import utc_now
 from cluster.machinery.field_selectors import FieldSelector
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import parse_time
@@ -89,7 +90,7 @@ def _partial(event: Object, view: View) -> Object:
 
 def _cells(event: Object) -> list[str]:
     about = event["involvedObject"]
-    seen = _age(dt.datetime.now(dt.UTC) - parse_time(event["lastTimestamp"]))
+    seen = _age(utc_now() - parse_time(event["lastTimestamp"]))
     return [seen, event["type"], event["reason"], f"{about['kind'].lower()}/{about['name']}", event["message"]]
 
 

@@ -6,7 +6,6 @@ federation, and does not fail over. Pods that were not created this way stay rea
 """
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from typing import TypeVar
@@ -19,6 +18,7 @@ from cluster.apiserver import patches, responses, write_options
 from cluster.apiserver.call import Call
 from cluster.apiserver.requests import ObjectReader
 from cluster.apiserver.verbs import Verbs
+from cluster.clock import monotonic
 from cluster.machinery.decode import media_type
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import (
@@ -167,13 +167,13 @@ class PodWrites:
 
 
 async def _post(call: Call, member: Member, pod: Object) -> Object:
-    deadline = time.monotonic() + PROPAGATION_SECONDS
+    deadline = monotonic() + PROPAGATION_SECONDS
     while True:
         try:
             return await _answer(member, member.client.create(PODS, pod, params=_dry_run(call)))
         except (NotFound, Forbidden) as error:
             missing = isinstance(error, NotFound) or "not found" in error.message
-            if not missing or time.monotonic() > deadline:
+            if not missing or monotonic() > deadline:
                 raise
         await asyncio.sleep(RETRY_SECONDS)
 

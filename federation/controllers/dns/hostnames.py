@@ -7,7 +7,6 @@ while lookups fail.
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -15,6 +14,7 @@ import dns.asyncresolver
 import dns.exception
 import dns.resolver
 
+from cluster.clock import monotonic
 from cluster.process.cancellation import propagate_cancellation
 
 log = logging.getLogger(__name__)
@@ -38,7 +38,7 @@ class Hostnames:
     """A cache of resolved hostnames. Calls `changed` when the addresses of a hostname change."""
 
     changed: Callable[[], None] = lambda: None
-    clock: Callable[[], float] = time.monotonic
+    clock: Callable[[], float] = monotonic
     resolver: dns.asyncresolver.Resolver | None = None
     """None selects the system resolver."""
     _known: dict[str, _CacheEntry] = field(default_factory=dict)

@@ -1,10 +1,10 @@
 """Keeps the records of each Service, Ingress and HTTPRoute to the DNS names that its namespace owns."""
 
-import datetime as dt
 from collections.abc import Callable, Iterable
 
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import DNS_RECORD_SETS
@@ -71,7 +71,7 @@ class NameOwners:
         conditions = [one for one in conditions if one["type"] != OWNED]
         if message:
             failed = {"type": OWNED, "status": "False", "reason": "OwnedByAnother", "message": message}
-            conditions.append({**failed, "lastTransitionTime": format_time(dt.datetime.now(dt.UTC))})
+            conditions.append({**failed, "lastTransitionTime": format_time(utc_now())})
         version = {"resourceVersion": stored["metadata"]["resourceVersion"]}
         change = {"metadata": version, "status": {"conditions": conditions}}
         await self._client.patch(DNS_RECORD_SETS, key.name, change, namespace=key.namespace, subresource="status")

@@ -7,9 +7,7 @@ and only then are removed names dropped. federation.dns.endpoints computes the r
 changes.
 """
 
-import datetime as dt
 import logging
-import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Protocol
@@ -19,6 +17,7 @@ from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.client.served_kinds import ServedKinds
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.timestamps import parse_time
 from federation.api.resources import DNS_RECORD_SETS
@@ -127,7 +126,7 @@ class RecordSetPublisher:
         isolated: Callable[[], bool] = lambda: False,
         provider: Provider | None = None,
         resolve: Callable[[str], tuple[str, ...]] = lambda _hostname: (),
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = monotonic,
     ) -> None:
         self._settings = settings
         self._client = client
@@ -337,7 +336,7 @@ class RecordSetPublisher:
             # If only the DNSRecordSet was deleted, it is recreated. Wait first: in a terminating namespace the Service
             # is deleted next.
             since = parse_time(stored["metadata"]["deletionTimestamp"])
-            if (dt.datetime.now(dt.UTC) - since).total_seconds() < SERVICE_FOLLOWS:
+            if (utc_now() - since).total_seconds() < SERVICE_FOLLOWS:
                 return Requeue(RETRY_PROVIDER)
         elif self._zone:
             if not await self._zone.publish(key, (), names, synced=self._sources.synced):

@@ -4,11 +4,11 @@ Publishes one Service's records to an external zone, and reports the result in i
 federation.dns.plan computes the changes and federation.dns.providers applies them.
 """
 
-import datetime as dt
 import logging
 from collections.abc import Collection
 
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
@@ -99,7 +99,7 @@ def _status(stored: Object, reason: str, message: str, well: str) -> Object:
         "reason": reason or ("Held" if message else "InZone"),
         "message": message or well,
     }
-    now = format_time(dt.datetime.now(dt.UTC))
+    now = format_time(utc_now())
     since = present.get("lastTransitionTime", now) if present.get("status") == value else now
     others = [one for one in before.get("conditions") or () if one["type"] != PUBLISHED]
     return {**before, "conditions": [{**wanted, "lastTransitionTime": since}, *others]}

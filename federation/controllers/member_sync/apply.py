@@ -1,10 +1,10 @@
 """Renders one object for a member cluster, compares it with the live copy and applies it."""
 
-import time
 from collections.abc import Iterator
 
 from cluster.api.resources import Resource
 from cluster.client.metrics import Counter
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, group_of
 from federation.controllers.assignments import CONFLICT, FAILED, PENDING, ClusterAssignment, cluster_assignment
@@ -207,7 +207,7 @@ class Applier:
         context = self._context
         live = copy.full_object() if copy is not None else None
         where = (first_difference(rendered.obj, live) if live is not None else "") or "a field"
-        now = time.monotonic()
+        now = monotonic()
         before = self._drifts.get(ref)
         if before is not None and before.field == where and now < before.until:
             context.report(

@@ -15,6 +15,7 @@ import orjson
 from cluster.api.resources import Resource
 from cluster.client.metrics import Counter, Histogram
 from cluster.client.rest import PATCH_MEDIA_TYPES, ApiClient, PatchType
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound, ServiceUnavailable, TooManyRequests
 from federation.controllers.member_sync.copies import FIELD_MANAGER
@@ -31,7 +32,7 @@ class MemberApi:
     def __init__(self, name: str, client: ApiClient) -> None:
         self.name = name
         self.client = client
-        self.budget = Budget(time.monotonic)
+        self.budget = Budget(monotonic)
         self.applies = True
         """Whether the member supports server-side apply."""
         self.on_write: Callable[[], None] = lambda: None

@@ -10,11 +10,11 @@ processes deletions (prune.py) before applying (apply.py).
 
 import asyncio
 import logging
-import time
 
 from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
 from cluster.client.workqueue import ShutDown
+from cluster.clock import monotonic
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref
 from federation.controllers.assignments import DELETING, FAILED, ClusterAssignment, cluster_assignment, tombstones_of
@@ -66,7 +66,7 @@ class MemberSync:
         self._reachability = Reachability(name, client, self._member_returned)
         self._queue: PriorityQueue[Ref] = PriorityQueue(base_backoff=BASE_BACKOFF, max_backoff=MAX_BACKOFF)
         self._context = SyncContext(name, sources, reporter, self._queue, self._served, Writer(self._api))
-        self._brake = DeletionGuard(name, time.monotonic)
+        self._brake = DeletionGuard(name, monotonic)
         self._guard = WriteGuard(self._context, client, reporter)
         self._api.on_write = self._guard.wrote
         self._applier = Applier(self._context, FieldSupport(self._api), self._guard)
@@ -139,7 +139,7 @@ class MemberSync:
         if before == LEAVING != self._phase:
             self._resync_requested.set()
         if before in (SUSPECT, UNREACHABLE) and self._phase == READY:
-            self._recovered_at = time.monotonic()
+            self._recovered_at = monotonic()
             # Reconnect now. Retries have backed off to seconds, or half a minute for watches.
             self._client.came_back()
             self._reachability.probe_now()
@@ -266,7 +266,7 @@ class MemberSync:
         """Return the seconds to delay deleting evicted copies, so the placement controller sees the recovery first."""
         if self._phase in (SUSPECT, UNREACHABLE):
             return RECOVERY_GRACE
-        return self._recovered_at + RECOVERY_GRACE - time.monotonic()
+        return self._recovered_at + RECOVERY_GRACE - monotonic()
 
     def _handle_failure(self, ref: Ref, failure: Failure, error: ApiError) -> None:
         context = self._context

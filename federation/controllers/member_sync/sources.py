@@ -6,13 +6,13 @@ Shared by all syncs in a process. Each change is read once and dispatched to the
 
 import logging
 import math
-import time
 from collections.abc import Collection, Iterator
 from typing import Protocol
 
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object
 from federation.api.refs import Ref, outliving_key, placement_key, ref_of_template
@@ -103,7 +103,7 @@ class Sources:
 
     def is_recently_edited(self, ref: Ref) -> bool:
         """Return whether a user changed the object within the last few seconds."""
-        return time.monotonic() - self._edited.get(ref, -math.inf) <= PRIORITY_SECONDS
+        return monotonic() - self._edited.get(ref, -math.inf) <= PRIORITY_SECONDS
 
     def resource(self, ref: Ref) -> Resource | None:
         """Return the resource in the version that the federation reads."""
@@ -161,7 +161,7 @@ class Sources:
                 listener.store_listed()
 
     def _note_edit(self, ref: Ref) -> None:
-        now = time.monotonic()
+        now = monotonic()
         self._edited.pop(ref, None)
         self._edited[ref] = now
         while now - self._edited[oldest := next(iter(self._edited))] > PRIORITY_SECONDS:

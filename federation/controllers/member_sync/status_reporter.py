@@ -8,13 +8,13 @@ carries a resourceVersion and is retried on conflict.
 """
 
 import asyncio
-import datetime as dt
 import logging
 from collections.abc import Mapping
 
 from cluster.client.controller import run_workers
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
@@ -104,7 +104,7 @@ class StatusReporter:
             for attempt in range(TRIES):
                 if base is None:
                     return
-                status = status_with(base, found, format_time(dt.datetime.now(dt.UTC)))
+                status = status_with(base, found, format_time(utc_now()))
                 if json_equal(status, base.get("status") or {}):
                     return
                 try:

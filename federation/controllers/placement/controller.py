@@ -19,6 +19,7 @@ from dataclasses import dataclass, replace
 from cluster.client.controller import Requeue, run_workers
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref, placement_key, ref_of_template
@@ -64,10 +65,6 @@ POLICY_WATCH_RETRY = 0.2
 RESYNC = 900.0  # seconds between full resyncs
 
 
-def utc_now() -> dt.datetime:
-    return dt.datetime.now(dt.UTC)
-
-
 @dataclass(frozen=True, slots=True)
 class PlacerSources:
     """The inputs of the placement controller, run by the caller."""
@@ -96,7 +93,7 @@ class PlacementController:
         *,
         isolated: Callable[[], bool] = lambda: False,
         now: Callable[[], dt.datetime] = utc_now,
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = monotonic,
     ) -> None:
         self._client, self._sources, self._now, self._clock = client, sources, now, clock
         self.queue: PriorityQueue[Ref] = PriorityQueue(base_backoff=BASE_BACKOFF, max_backoff=MAX_BACKOFF)

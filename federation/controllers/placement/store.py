@@ -4,12 +4,12 @@ Reads Placements, including the controller's own recent writes, and is the only 
 Each spec update is conditional on the generation that was read, so concurrent status updates do not conflict with it.
 """
 
-import time
 from collections.abc import Callable
 
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import AlreadyExists, Conflict, Invalid, NotFound
 from federation.api.refs import Ref, outliving_key, placement_key
@@ -30,7 +30,7 @@ class PlacementStore:
         client: ApiClient,
         placements: Informer,
         cluster_placements: Informer,
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = monotonic,
     ) -> None:
         self._client, self._clock = client, clock
         self.placements, self.cluster_placements = placements, cluster_placements

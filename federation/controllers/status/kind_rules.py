@@ -5,6 +5,7 @@ import datetime as dt
 from cluster.client.controller import Controller
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
@@ -40,7 +41,7 @@ class KindRuleStatuses:
         rule = self._rules.get(key)
         if rule is None:
             return
-        found = accepted_condition(rule, self._index.fault(key.name), dt.datetime.now(dt.UTC))
+        found = accepted_condition(rule, self._index.fault(key.name), utc_now())
         if found is None:
             return
         body = {"metadata": {"uid": rule["metadata"]["uid"]}, "status": {"conditions": [found]}}

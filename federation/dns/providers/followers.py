@@ -7,7 +7,6 @@ querying that server.
 
 import asyncio
 import logging
-import time
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -20,6 +19,7 @@ import dns.rcode
 import dns.rdatatype
 
 from cluster.client.metrics import Gauge
+from cluster.clock import monotonic
 from cluster.process.cancellation import propagate_cancellation
 from federation.dns.ownership import unused_sibling_name
 from federation.dns.plan import content
@@ -64,7 +64,7 @@ class Followers:
     def expect(self, name: str, group: Group) -> None:
         """Record that the primary now has these records."""
         if self._servers:
-            self._expected[name] = (group, time.monotonic())
+            self._expected[name] = (group, monotonic())
             self._wake.set()
 
     async def run(self) -> None:
@@ -86,7 +86,7 @@ class Followers:
             why, shown = await _group(server, name)
             if shown and not group and content(shown) == content((await _group(server, unused_sibling_name(name)))[1]):
                 shown = {}  # the records come from a wildcard
-            waited = time.monotonic() - since
+            waited = monotonic() - since
             if not why and content(shown) == content(group):
                 LAG.set(waited, str(server))
                 return

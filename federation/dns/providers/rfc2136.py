@@ -12,7 +12,6 @@ Source: RFC 2136 (§2.4 prerequisites), RFC 8945 (TSIG), RFC 4592 (wildcards).
 """
 
 import asyncio
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -26,6 +25,7 @@ import dns.rdatatype
 import dns.tsig
 import dns.update
 
+from cluster.clock import unix_time
 from cluster.process.cancellation import propagate_cancellation
 from federation.dns.key_files import KeyFileError, TsigSecret
 from federation.dns.ownership import Owner, next_generation, owner_name, read_owner, unused_sibling_name
@@ -88,8 +88,8 @@ class Rfc2136Provider:
                 f"{self._primary} answers {what} for the SOA of {self._zone}: is it the zone's primary?"
             )
         warnings = list(await self._followers.check(self._zone))
-        signed = answer.tsig[0].time_signed if answer.tsig else time.time()
-        if abs(skew := signed - time.time()) >= MAX_SKEW:
+        signed = answer.tsig[0].time_signed if answer.tsig else unix_time()
+        if abs(skew := signed - unix_time()) >= MAX_SKEW:
             warnings.append(
                 f"the clock of {self._primary} is {skew:+.0f} s off; at 300 s it rejects all updates: "
                 "synchronize the clocks with NTP"

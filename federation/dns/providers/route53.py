@@ -9,7 +9,6 @@ name, the batch fails and changes nothing. See route53_records for the record fo
 import asyncio
 import hashlib
 import logging
-import time
 import uuid
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -17,6 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.client.metrics import Gauge
+from cluster.clock import monotonic
 from federation.dns.ownership import Owner, next_generation, owner_name, read_owner
 from federation.dns.plan import Change, Observed
 from federation.dns.providers import route53_records as records
@@ -130,13 +130,13 @@ class Route53Provider:
         return {name: one for name, one in found.items() if one.group or one.owner}
 
     async def _refresh_cache(self) -> None:
-        if time.monotonic() < self._until:
+        if monotonic() < self._until:
             return
-        started, sets = time.monotonic(), dict[str, list[Set]]()
+        started, sets = monotonic(), dict[str, list[Set]]()
         async for one in self._api.record_sets(await self._zone()):
             sets.setdefault(records.name_of(one), []).append(one)
         # Cache a zone for longer if it is slow to list.
-        self._sets, self._until = sets, time.monotonic() + max(CACHE_SECONDS, 10 * (time.monotonic() - started))
+        self._sets, self._until = sets, monotonic() + max(CACHE_SECONDS, 10 * (monotonic() - started))
 
     async def _observed_records(self, name: str) -> Observed:
         for one in self._sets.get(name, ()):
@@ -220,7 +220,7 @@ class Route53Provider:
             for work in batch:
                 refused.update(await self._submit([work]))
             return refused
-        self._unsynced.put_nowait((answer["ChangeInfo"]["Id"], time.monotonic()))
+        self._unsynced.put_nowait((answer["ChangeInfo"]["Id"], monotonic()))
         for work in batch:
             name = work.change.name
             for at in (name, owner_name(name)):
@@ -282,7 +282,7 @@ class Route53Provider:
                 except ProviderError as error:
                     log.warning("cannot read the status of a change: %s", error)
                     break
-                waited = time.monotonic() - since
+                waited = monotonic() - since
                 LAG.set(waited)
                 if status == "INSYNC":
                     break

@@ -7,7 +7,6 @@ chain (environment, shared files, instance role).
 
 import asyncio
 import configparser
-import time
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -18,6 +17,7 @@ import botocore.credentials
 import botocore.exceptions
 
 from cluster import text_file
+from cluster.clock import monotonic
 from federation.dns.providers.provider import ProviderError
 
 PACE = 0.2  # seconds between calls
@@ -128,7 +128,7 @@ class Route53Api:
 
     async def _wait_for_turn(self) -> None:
         async with self._turn:
-            now = time.monotonic()
+            now = monotonic()
             wait = self._next - now
             self._next = max(now, self._next) + self._pace
         if wait > 0:

@@ -3,13 +3,13 @@
 import asyncio
 import contextlib
 import dataclasses
-import datetime as dt
 import shutil
 import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from cluster.cli_support.operator_files import state_folder
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.process.atomic_file import write_atomically
 from cluster.snapshots.store_file import LOG, copy_files, seal_copy
@@ -56,7 +56,7 @@ def _default_file(home: Home) -> Path:
     """Return a new path outside the state directory, so that the backup outlasts `destroy`."""
     folder = state_folder() / "federation-backups"
     folder.mkdir(mode=0o700, exist_ok=True)
-    return folder / f"{home.name}-{dt.datetime.now(dt.UTC):%Y%m%dT%H%M%S.%fZ}.tar.gz"
+    return folder / f"{home.name}-{utc_now():%Y%m%dT%H%M%S.%fZ}.tar.gz"
 
 
 async def _set_sequences(home: Home, change: Callable[[int], int]) -> None:

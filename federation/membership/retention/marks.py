@@ -4,8 +4,7 @@ The label and annotations of an object that the federation retains in a member i
 A retained object is no longer managed. It is reused if its template is placed in the member again.
 """
 
-import datetime as dt
-
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 
@@ -37,7 +36,7 @@ def is_retained(obj: Object) -> bool:
 
 def retain_patch(obj: Object, reason: str) -> Object:
     """Return the JSON merge patch that marks the object as retained."""
-    annotations = {REASON: reason, SINCE: format_time(dt.datetime.now(dt.UTC))}
+    annotations = {REASON: reason, SINCE: format_time(utc_now())}
     labels = {MANAGED: None, RETAINED: "true"}
     return {"metadata": {"uid": obj["metadata"]["uid"], "labels": labels, "annotations": annotations}}
 

@@ -7,14 +7,13 @@ interrupted run has changed no workload and can be repeated.
 
 import asyncio
 import contextlib
-import datetime as dt
-import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import groupby
 from typing import TypeVar
 
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, Invalid, NotFound
 from cluster.machinery.timestamps import format_time
@@ -125,12 +124,12 @@ async def _in_order(
 
 
 async def _retried(attempt: Callable[[], Awaitable[T]], *errors: type[ApiError]) -> T:
-    deadline = time.monotonic() + RETRY_SECONDS
+    deadline = monotonic() + RETRY_SECONDS
     while True:
         try:
             return await attempt()
         except errors:
-            if time.monotonic() > deadline:
+            if monotonic() > deadline:
                 raise
         await asyncio.sleep(POLL_SECONDS)
 
@@ -203,7 +202,7 @@ async def _start_from_running(federation: ApiClient, one: Comparison, template: 
     planned = spec["template"]
     if planned.get("uid") != metadata["uid"] or (planned.get("generation") or 0) < (metadata.get("generation") or 0):
         raise Conflict(f"{one.ref} has not been placed; check that the federation's controller manager is running")
-    held, now = one.surroundings.held, format_time(dt.datetime.now(dt.UTC))
+    held, now = one.surroundings.held, format_time(utc_now())
     evicting = [entry for entry in spec.get("evicting") or () if entry["name"] not in {*held, *one.running}]
     tombstones = [entry for entry in spec.get("tombstones") or () if entry["cluster"] not in held]
     # Since the survey, the controller may have assigned the object to a member that is not held.

@@ -1,13 +1,13 @@
 """Reads the store and the held members, and pairs each template with its copies. Changes nothing."""
 
 import asyncio
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cluster.api.resources import Resource
 from cluster.client.discovery import preferred_resources, served_resources
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import ApiError
 from federation.api import resources as own
@@ -62,7 +62,7 @@ async def survey(federation: ApiClient, members: Mapping[str, ApiClient]) -> Sur
 
 
 async def _is_held(federation: ApiClient, name: str, member: ApiClient, own_id: str) -> bool:
-    deadline = time.monotonic() + MEMBER_SECONDS
+    deadline = monotonic() + MEMBER_SECONDS
     while True:
         async with asyncio.timeout(MEMBER_SECONDS):
             mark = await read_mark(member)
@@ -73,7 +73,7 @@ async def _is_held(federation: ApiClient, name: str, member: ApiClient, own_id: 
             return True
         if mark is None or mark.is_of(cluster):
             return False
-        if time.monotonic() > deadline:
+        if monotonic() > deadline:
             raise ApiError("the federation has not checked it yet; see `federate status`")
         await asyncio.sleep(POLL_SECONDS)
 

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 
 from cluster import settings
 from cluster.api import resources
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.pki import catalogue
 from cluster.pki.authority import load_authority, make_authority
@@ -133,7 +134,7 @@ async def _prepare(run: Run, found: Mapping[str, HostFiles], *, overwrite: bool)
         with run.progress.phase("Compare the inventory with the cluster"):
             for path, content in local_files(run.spec, found, home.pki).items():
                 write_atomically(path, content, mode=0o600)
-            _create_lost_keys(run, dt.datetime.now(dt.UTC))
+            _create_lost_keys(run, utc_now())
             keep_operator_files(run.operator_files, home.files)
             write_for(run, run.spec.api_urls[0])
             await gather_facts(run, run.spec.hosts)
@@ -212,7 +213,7 @@ async def _run_stage(run: Run, stage: Stage) -> None:
         for entry in _LOST:
             write_atomically(pki / f"{entry.path}.crt", signer_pem(pki, entry), mode=0o644)
     if stage is not Stage.TRUST:
-        await asyncio.to_thread(issue_certificates, run.spec, pki, dt.datetime.now(dt.UTC))
+        await asyncio.to_thread(issue_certificates, run.spec, pki, utc_now())
     await write_files(run, run.spec.hosts)
     members = run.spec.with_role(Role.ETCD)
     for host in members:

@@ -6,9 +6,9 @@ a certificate is due, even if the hosts have drifted in other ways.
 """
 
 import asyncio
-import datetime as dt
 from collections.abc import Sequence
 
+from cluster.clock import utc_now
 from inventory.model import HostSpec
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
 from provisioner.actions.write_files import write_files
@@ -49,7 +49,7 @@ async def renew_due(run: Run) -> int:
     """
     failures = await read_host_certificates(run)
     raise_if_foreign(failures)
-    now = dt.datetime.now(dt.UTC)
+    now = utc_now()
     if not pending_certificates(run.spec, run.home.pki, now):
         return 0
     reachable = _reachable_hosts(run)

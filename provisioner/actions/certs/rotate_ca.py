@@ -11,6 +11,7 @@ import contextlib
 import datetime as dt
 from collections.abc import Awaitable, Callable
 
+from cluster.clock import utc_now
 from cluster.pki import catalogue
 from cluster.pki.inspect import inspect_certificate
 from cluster.pki.service_account_key import PUBLIC_FILE, key_ids
@@ -75,7 +76,7 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
     async with locked_hosts(run):
         await gather_facts(run, run.spec.hosts)
         new_rotation = not back and starts_new_rotation(found, stages)
-        await asyncio.to_thread(begin, run.spec, run.home.pki, dt.datetime.now(dt.UTC), new_rotation=new_rotation)
+        await asyncio.to_thread(begin, run.spec, run.home.pki, utc_now(), new_rotation=new_rotation)
         work = _CaRotationSteps(run, back=back, dead=dead)
         with run.progress.phase("Rotate the CAs"), ledger.running(f"rotate to stage {stages[-1]}" if stages else ""):
             await execute_plan(plan, work.steps(stages), ledger, on_entry=log_actions(run))
@@ -129,7 +130,7 @@ class _CaRotationSteps:
 
     async def _issue(self, stage: Stage) -> None:
         write_progress(self._pki, Progress(stage, whole=False, back=self._back))
-        now = dt.datetime.now(dt.UTC)
+        now = utc_now()
         await asyncio.to_thread(settle, self._pki, stage)
         if self._dead and stage in (Stage.START, Stage.TRUST):
             return  # the expired CA cannot sign, and the operator has no access until the new CA does
@@ -140,7 +141,7 @@ class _CaRotationSteps:
         if read_progress(self._pki).stage is not stage or not is_settled(self._pki, stage):
             return False
         blind = self._dead and stage in (Stage.START, Stage.TRUST)
-        return blind or not pending_certificates(self._run.spec, self._pki, dt.datetime.now(dt.UTC))
+        return blind or not pending_certificates(self._run.spec, self._pki, utc_now())
 
     async def _install_files(self) -> None:
         await write_files(self._run, self._run.spec.hosts)

@@ -15,6 +15,7 @@ from cluster.api import resources
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.client.tls import build_context
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.authority import PkiError, load_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
@@ -86,7 +87,7 @@ def _probe(run: Run, which: str, shown: bytes) -> ssl.SSLContext | None:
     authority = load_authority(generation(pki, which, "ca.crt"), generation(pki, which, "ca.key"))
     content = CertificateContent("hanse:rotation", usages=(Usage.CLIENT,))
     try:
-        pair = issue_key_pair(authority, content, now=dt.datetime.now(dt.UTC), lifetime=dt.timedelta(minutes=10))
+        pair = issue_key_pair(authority, content, now=utc_now(), lifetime=dt.timedelta(minutes=10))
     except PkiError:
         return None
     pem, key = pair.certificate_pem, pair.key_pem

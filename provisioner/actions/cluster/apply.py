@@ -10,12 +10,12 @@ of `plan.PHASES`. Each phase checks the actual state, so the next run completes 
 import asyncio
 import contextlib
 import dataclasses
-import datetime as dt
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from provisioner.actions.action_log import admin_client
@@ -85,7 +85,7 @@ async def _plan(run: Run) -> tuple[Change, ...]:
     validate_hosts(run.spec, run.facts, run.skipped_checks)
     await require_log_shipper(run, observed.release)
     # Hosts that already have files can be diffed, if all inputs of the files are known.
-    complete = hosts_with_certificates(run.spec, run.home.pki, dt.datetime.now(dt.UTC))
+    complete = hosts_with_certificates(run.spec, run.home.pki, utc_now())
     unready = needing_files(run.spec, observed)
     if requested := [host for host in unready if observed.of(host).files_hash and host.name in complete]:
         with run.progress.phase("Compare files"):
@@ -151,7 +151,7 @@ async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
             bundle = UNBUILT if dry else await in_background(partial(_build_bundle, run))
         require_prometheus(run, bundle.digest)
         require_bird(run, bundle.digest)
-        now = dt.datetime.now(dt.UTC)
+        now = utc_now()
         observed = Observed(
             release=bundle.digest,
             machines=machines,
@@ -287,7 +287,7 @@ class _Applying:
         run = self._run
         with run.progress.phase(Phase.ISSUE_CERTIFICATES):
             install_own_ca(run)
-            await asyncio.to_thread(issue_certificates, run.spec, run.home.pki, dt.datetime.now(dt.UTC))
+            await asyncio.to_thread(issue_certificates, run.spec, run.home.pki, utc_now())
             keep_zone_keys(run.zone_keys, run.home.pki)
             keep_operator_files(run.operator_files, run.home.files)
             write_for(run, run.spec.api_endpoint)

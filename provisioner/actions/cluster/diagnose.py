@@ -5,7 +5,6 @@ An unreachable host or API does not prevent collecting the rest.
 """
 
 import asyncio
-import datetime as dt
 import inspect
 import io
 import json
@@ -17,6 +16,7 @@ from pathlib import Path
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec
 from provisioner.actions.action_log import admin_client
@@ -136,7 +136,7 @@ def _own_secrets(pki: Path) -> list[str]:
 
 def _write(target: Path, texts: Mapping[str, str]) -> None:
     """Write the archive atomically."""
-    stamp = dt.datetime.now(dt.UTC).timestamp()
+    stamp = utc_now().timestamp()
     partial = target.with_name(f".{target.name}.part")
     descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "wb") as out, tarfile.open(fileobj=out, mode="w:gz") as tar:

@@ -1,12 +1,12 @@
 """Backs up and restores the store file of a federation on a single host, in the format of etcd snapshots."""
 
 import asyncio
-import datetime as dt
 import inspect
 import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from cluster.clock import utc_now
 from cluster.snapshots import store_file
 from cluster.snapshots.keep import Snapshot, file_name
 from cluster.snapshots.seal import PIECE, SnapshotLabel, opened, sealed
@@ -42,7 +42,7 @@ async def back_up_store(run: Run) -> Snapshot:
     with tempfile.TemporaryDirectory(dir=run.home.path) as scratch:
         copy = Path(scratch, "store.db")
         revision = await _download(run.transport(host), copy)
-        taken = dt.datetime.now(dt.UTC)
+        taken = utc_now()
         label = SnapshotLabel(run.spec.name, revision, 0, taken.isoformat(timespec="seconds"))
         partial, target = Path(scratch, "sealed"), run.home.snapshots / file_name(run.spec.name, taken, revision)
         await asyncio.to_thread(_write, partial, sealed(_chunks(copy), ensure_keys(run.home.pki), label))

@@ -8,13 +8,13 @@ of the flags: etcd 3.5, `etcdutl snapshot restore --bump-revision --mark-compact
 
 import asyncio
 import dataclasses
-import datetime as dt
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
+from cluster.clock import utc_now
 from cluster.process.atomic_file import write_atomically
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.seal import SealError, label_of, opened
@@ -109,7 +109,7 @@ def resume_or_start_restore(run: Run, snapshot: Path, *, without: Sequence[str] 
     begun = unfinished_restore(run.home)
     if begun is not None and (begun.snapshot, begun.without) == (snapshot.name, tuple(without)):
         return begun
-    now = dt.datetime.now(dt.UTC).strftime("%Y%m%dT%H%M%SZ")
+    now = utc_now().strftime("%Y%m%dT%H%M%SZ")
     new_id = f"{now}-{hashlib.sha256(snapshot.name.encode()).hexdigest()[:6]}"
     return Restore(new_id, snapshot.name, highest_revision(run.home), tuple(without), salvaged)
 

@@ -7,9 +7,9 @@ lagged) are lost. Source of the flag: etcd 3.5, `etcd --force-new-cluster`.
 """
 
 import asyncio
-import datetime as dt
 from collections.abc import Sequence
 
+from cluster.clock import utc_now
 from cluster.snapshots.keep import Snapshot
 from inventory.model import HostSpec
 from provisioner.actions.etcd.snapshot import fetch_snapshot
@@ -60,7 +60,7 @@ async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snaps
                     objects = await etcd.count_objects(transport, facts.revision, endpoint=endpoint)
                 reported = f"revision {facts.revision}, {objects} objects, {facts.bytes / 1e6:.1f} MB"
                 run.progress.line(f"salvaged {reported}", host.name)
-                return await fetch_snapshot(run, transport, _TAKEN, facts, objects, dt.datetime.now(dt.UTC))
+                return await fetch_snapshot(run, transport, _TAKEN, facts, objects, utc_now())
             finally:
                 await transport.run(["rm", "-rf", _FOLDER, _TAKEN])
 

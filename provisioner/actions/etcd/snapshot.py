@@ -3,6 +3,7 @@
 import asyncio
 import datetime as dt
 
+from cluster.clock import utc_now
 from cluster.snapshots.keep import Snapshot, file_name, snapshots_in, surplus
 from cluster.snapshots.seal import SnapshotLabel, sealed
 from inventory.model import Role
@@ -30,7 +31,7 @@ async def take_snapshot(run: Run, *, keep: int) -> Snapshot:
     reported = f"took revision {facts.revision}, {objects} objects, {facts.bytes / 1e6:.1f} MB"
     run.progress.line(reported, transport.host)
     try:
-        taken = await fetch_snapshot(run, transport, ON_HOST, facts, objects, dt.datetime.now(dt.UTC))
+        taken = await fetch_snapshot(run, transport, ON_HOST, facts, objects, utc_now())
     finally:
         await transport.run(["rm", "-f", ON_HOST])
     prune_local_snapshots(run, keep)

@@ -2,11 +2,11 @@
 
 import asyncio
 import contextlib
-import datetime as dt
 from collections.abc import Awaitable, Callable, Sequence
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec, Provider
 from provisioner.actions.action_log import admin_client, log_actions
@@ -163,10 +163,10 @@ class Joining:
         return self._fit
 
     async def _issue(self) -> None:
-        await asyncio.to_thread(issue_certificates, self._only.spec, self._run.home.pki, dt.datetime.now(dt.UTC))
+        await asyncio.to_thread(issue_certificates, self._only.spec, self._run.home.pki, utc_now())
 
     async def _has_certificates(self) -> bool:
-        ready = hosts_with_certificates(self._only.spec, self._run.home.pki, dt.datetime.now(dt.UTC))
+        ready = hosts_with_certificates(self._only.spec, self._run.home.pki, utc_now())
         return self._host.name in ready
 
     async def _push(self) -> None:

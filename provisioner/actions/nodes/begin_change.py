@@ -2,9 +2,9 @@
 
 import asyncio
 import dataclasses
-import datetime as dt
 from collections.abc import Callable, Sequence
 
+from cluster.clock import utc_now
 from inventory.model import ClusterSpec, HostSpec, Provider
 from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster.cloud import next_placement_record, record_with_endpoints
@@ -154,7 +154,7 @@ async def _with_endpoints(run: Run, plan: Plan, pending: PendingChange) -> tuple
         write_pending(run.home, pending)
         change = dataclasses.replace(_change(run.home, run.spec, change.verb, pending), data=change.data)
         # The remaining masters may now share a DNS name with the new ones.
-        await asyncio.to_thread(issue_certificates, change.after, run.home.pki, dt.datetime.now(dt.UTC))
+        await asyncio.to_thread(issue_certificates, change.after, run.home.pki, utc_now())
     provider = machine_provider(run.home, after) if after.cloud else run.provider
     then = dataclasses.replace(run, spec=change.after, provider=provider)
     return dataclasses.replace(plan, change=change), pending, then

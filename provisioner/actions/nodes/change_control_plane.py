@@ -8,11 +8,11 @@ membership step, the members are queried again and the step is checked for safet
 import asyncio
 import contextlib
 import dataclasses
-import datetime as dt
 from collections.abc import Awaitable, Callable, Sequence
 
 from cluster.client.kubeconfig import ClientConfig, load_kubeconfig
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import log_actions
 from provisioner.actions.etcd.snapshot import take_snapshot
@@ -309,7 +309,7 @@ class _ControlPlaneSteps:
 
     async def _revoke(self, host: HostSpec) -> None:
         async with self._revoking:  # all hosts share one revocation list
-            await asyncio.to_thread(revoke_host, self._pki, host.name, dt.datetime.now(dt.UTC))
+            await asyncio.to_thread(revoke_host, self._pki, host.name, utc_now())
 
     async def _is_revoked(self, host: HostSpec) -> bool:
         return await asyncio.to_thread(is_revoked, self._pki, host.name)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.validity import read_validity
@@ -124,7 +125,7 @@ async def read_status(run: Run) -> ClusterStatus:
     ) and (monitored is None or not monitored.fault)
     kept = None
     if run.spec.with_role(Role.ETCD):
-        kept = freshness(taken, run.spec.etcd.snapshot_interval, dt.datetime.now(dt.UTC))
+        kept = freshness(taken, run.spec.etcd.snapshot_interval, utc_now())
     upgrade = upgrade_state(run.home, read_release_state(run.home), {status.name: status.release for status in hosts})
     reported = run.spec.name, run.spec.kind, run.spec.provider.value
     present = [status.name for status in hosts if status.node == "Ready" and not status.takes_no_pods]
@@ -165,7 +166,7 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
             status.reachable = timed_out
     if host.has(Role.ETCD) and not status.etcd:
         status.etcd = "unhealthy"
-    add_certificate_status(status, run.home.pki / "hosts" / host.name, dt.datetime.now(dt.UTC))
+    add_certificate_status(status, run.home.pki / "hosts" / host.name, utc_now())
     return status
 
 

@@ -1,7 +1,6 @@
 """Read the package index of a Debian mirror and verify it against Debian's archive signing keys."""
 
 import contextlib
-import datetime as dt
 import email.utils
 import functools
 import hashlib
@@ -11,6 +10,7 @@ from pathlib import Path
 
 import pysequoia
 
+from cluster.clock import utc_now
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.debian.mirrors import MIRROR_VARIABLE, SECURITY, Mirror
 from provisioner.bundle.debian.packages import Package, find_packages, parse_stanzas
@@ -100,6 +100,6 @@ class PackageIndex:
             )
         # Not an error: mirrors in isolated networks lag behind, and versions older than the locked ones are never used.
         expiry = release.get("valid-until")
-        if expiry and email.utils.parsedate_to_datetime(expiry) < dt.datetime.now(dt.UTC):
+        if expiry and email.utils.parsedate_to_datetime(expiry) < utc_now():
             self._report(f"warning: the mirror's index of {suite} expired on {expiry}; it may lack recent fixes")
         return release

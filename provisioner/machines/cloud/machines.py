@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, S
 from functools import partial
 from pathlib import Path
 
+from cluster.clock import monotonic
 from inventory.model import HostSpec
 from provisioner.errors import ProvisionError
 from provisioner.journal import Journal, JournalEntry
@@ -328,10 +329,10 @@ class CloudMachines:
 
     async def _observe_until_visible(self, names: Set[str]) -> dict[str, ExistingResource]:
         """Return the existing resources, waiting for any of `names` that a killed run requested to become visible."""
-        deadline = time.monotonic() + self._visibility_timeout
+        deadline = monotonic() + self._visibility_timeout
         requested = self._entries().keys() & names
         while True:
-            is_last = time.monotonic() >= deadline  # a slow observation shows the state at its start
+            is_last = monotonic() >= deadline  # a slow observation shows the state at its start
             existing = await asyncio.to_thread(self._observe)
             if not requested - existing.keys() or is_last:
                 return existing
@@ -391,9 +392,9 @@ class CloudMachines:
 
         Polls first, because recently deleted resources may still be listed.
         """
-        deadline = time.monotonic() + self._visibility_timeout
+        deadline = monotonic() + self._visibility_timeout
         while True:
-            is_last = time.monotonic() >= deadline
+            is_last = monotonic() >= deadline
             existing = await self._observe_until_visible(self._without_attachments(self._entries()))
             known = self._entries().keys()
             owned = {
@@ -445,7 +446,7 @@ class CloudMachines:
     def _remove_when_unused(self, name: str, remove: Callable[[], None], report: Report) -> None:
         """Delete a resource, retrying while other resources depend on it."""
         report(f"remove {name}")
-        deadline, waits = time.monotonic() + DELETE_TIMEOUT, False
+        deadline, waits = monotonic() + DELETE_TIMEOUT, False
         pauses = self._backoff.pauses()
         while True:
             self._reach(f"remove {name}")
@@ -456,7 +457,7 @@ class CloudMachines:
                     raise
                 time.sleep(pause)
             except InUseError as error:
-                if time.monotonic() > deadline:
+                if monotonic() > deadline:
                     raise
                 if not waits:
                     report(f"waiting to remove {name}: {error.why}")
@@ -474,13 +475,13 @@ class CloudMachines:
 
         A machine holds its address and groups until it is terminated. Raises CloudError on timeout.
         """
-        deadline = time.monotonic() + DELETE_TIMEOUT
+        deadline = monotonic() + DELETE_TIMEOUT
         while True:
             existing = await asyncio.to_thread(self._observe)
             slow = [name for name in names if name in existing and not is_acceptable(existing[name].state)]
             if not slow:
                 return existing
-            if time.monotonic() > deadline:
+            if monotonic() > deadline:
                 raise CloudError(
                     f"{', '.join(slow)} did not terminate",
                     why=f"the cloud did not report them as terminated within {DELETE_TIMEOUT:g} s",

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import TypeVar
 
+from cluster.clock import monotonic
 from provisioner.machines.cloud.driver import InUseError, NotYetError, UncertainError
 
 ResultT = TypeVar("ResultT")
@@ -21,8 +22,8 @@ class Backoff:
 
     def pauses(self) -> Iterator[float]:
         """Yield the pause before each repeat. Pauses start short, and end after the timeout."""
-        deadline, repeats = time.monotonic() + self.timeout, 0
-        while repeats < MIN_REPEATS or time.monotonic() < deadline:
+        deadline, repeats = monotonic() + self.timeout, 0
+        while repeats < MIN_REPEATS or monotonic() < deadline:
             yield self.interval / 2 ** max(MIN_REPEATS - repeats, 0)
             repeats += 1
 

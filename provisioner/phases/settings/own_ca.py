@@ -1,9 +1,8 @@
 """Create a cluster with the operator's own CA instead of a generated one."""
 
-import datetime as dt
-
 from cryptography import x509
 
+from cluster.clock import utc_now
 from cluster.pki.authority import Authority, PkiError, load_authority
 from cluster.process.atomic_file import write_atomically
 from inventory.settings.host_file import stored_name
@@ -38,7 +37,7 @@ def check_own_ca(run: Run) -> Authority | None:
     except PkiError as error:
         raise unusable(path, str(error), "Correct control_plane.ca") from error
     certificate = authority.certificate
-    if not certificate.not_valid_before_utc <= dt.datetime.now(dt.UTC) < certificate.not_valid_after_utc:
+    if not certificate.not_valid_before_utc <= utc_now() < certificate.not_valid_after_utc:
         raise unusable(path, "the certificate has expired or is not valid yet", "Specify a valid CA")
     return authority
 

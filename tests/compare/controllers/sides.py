@@ -14,10 +14,8 @@ import logging
 import multiprocessing
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
-from unittest import mock
 
 from cluster.api import resources
-from cluster.apiserver.registry import generic
 from cluster.client.informer import Informer
 from cluster.machinery.objects import Object
 from tests.compare.control_plane import ApiServer, running_api_server
@@ -55,9 +53,8 @@ async def _play(components: Components, history: Scenario) -> Object:
             if all(change.place == resources.EVENTS.qualified for change in api.store.log[seen:]):
                 return
 
-    with mock.patch.object(generic, "datetime", datetime.datetime):  # deletion times are virtual too
-        async with components(api):
-            return await Player(Cluster(MemoryClient(api), api.list, settle), history).play()
+    async with components(api):
+        return await Player(Cluster(MemoryClient(api), api.list, settle), history).play()
 
 
 @contextlib.asynccontextmanager

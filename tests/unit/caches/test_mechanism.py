@@ -2,7 +2,6 @@
 
 import threading
 from dataclasses import dataclass
-from types import SimpleNamespace
 
 import pytest
 
@@ -37,7 +36,7 @@ def test_the_oldest_entries_are_evicted():
 def test_old_entries_expire_while_new_ones_arrive(monkeypatch, options, kept):
     memo = Memo("test", 20 * KIB, **options)
     for period in range(5):
-        monkeypatch.setattr(memo_module, "time", SimpleNamespace(monotonic=lambda now=period * EXPIRY_SECONDS: now))
+        monkeypatch.setattr(memo_module, "monotonic", lambda now=period * EXPIRY_SECONDS: now)
         memo.put(period, 1)
         if period == 0:
             memo.put("used", 1)

@@ -420,7 +420,7 @@ def _admission_policies(_):
 @fills("converted_objects")
 def _conversion(patch):
     clock = Clock()
-    patch.setattr(conversion, "time", SimpleNamespace(monotonic=clock))
+    patch.setattr(conversion, "monotonic", clock)
 
     async def post(_address, review, _seconds):
         objects = [{**obj, "apiVersion": "v2", "at": clock()} for obj in review["request"]["objects"]]
@@ -634,7 +634,7 @@ def _forwarder(patch):
     async def exchange(_resolver, key):
         return forwarding.Reply(0, b"\0\1\0\0", key * 20 + repr(clock()).encode(), (), 30, False)
 
-    patch.setattr(forwarding, "time", SimpleNamespace(monotonic=clock))
+    patch.setattr(forwarding, "monotonic", clock)
     patch.setattr(forwarding, "_exchange", exchange)
     forwarder = forwarding.Forwarder([("127.0.0.1", 1)])
     return Workload(lambda name: forwarder.resolve(name.encode()), clock.advance)
@@ -647,7 +647,7 @@ def _address(name: str) -> str:
 @fills("dns_clients")
 def _dns_clients(patch):
     clock = Clock(0)
-    patch.setattr(access, "time", SimpleNamespace(monotonic=clock))
+    patch.setattr(access, "monotonic", clock)
     patch.setattr(access, "is_own_address", lambda _: clock() > 0)
     clients = access.Access([])
     return Workload(lambda name: clients.may_recurse(_address(name)), clock.advance)

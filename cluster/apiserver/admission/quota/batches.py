@@ -8,13 +8,13 @@ use the remaining quota.
 import asyncio
 import contextlib
 import random
-import time
 from dataclasses import dataclass, field
 
 from cluster.api import quota, resources
 from cluster.api.quota import Usage
 from cluster.apiserver.admission.quota.charges import Demand, room, with_charge
 from cluster.apiserver.requests import ObjectReader, ObjectWriter
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import Conflict, Forbidden, NotFound, TooManyRequests
 
@@ -67,12 +67,12 @@ class QuotaBatches:
         try:
             async with asyncio.timeout(RETRY_SECONDS):
                 while changes := _plan(batch, self._unwritten(namespace, written)):
-                    name, began = changes[0]["metadata"]["name"], time.monotonic()
+                    name, began = changes[0]["metadata"]["name"], monotonic()
                     try:
                         written[name] = await self._write(changes[0])
                     except (Conflict, NotFound):
                         await self._reader.get_current(RESOURCE_QUOTAS, namespace, name)  # updates the cache
-                    last_write = time.monotonic() - began
+                    last_write = monotonic() - began
                 await self._refund(batch, written)
         except Exception as error:  # the requests report it
             busy = TooManyRequests("Operation cannot be fulfilled: the quota changes too often", retry_after=1)

@@ -7,7 +7,6 @@ Source: k8s.io/apiserver, plugin/pkg/authenticator/token/oidc.
 """
 
 import hashlib
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeGuard
@@ -20,6 +19,7 @@ from cluster.apiserver.authentication.oidc.configuration import IssuerSettings
 from cluster.apiserver.authentication.oidc.key_set import IssuerKey, IssuerUnavailable, KeySet
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected
 from cluster.apiserver.requests import UserInfo
+from cluster.clock import unix_time
 from cluster.machinery.memo import MIB, Memo, size_of
 
 NOT_BEFORE_LEEWAY = 300.0
@@ -41,7 +41,7 @@ class _CachedToken:
 class JwtAuthenticator:
     """Authenticates tokens from all issuers of one configuration."""
 
-    def __init__(self, issuers: Sequence[IssuerSettings], *, clock: Callable[[], float] = time.time) -> None:
+    def __init__(self, issuers: Sequence[IssuerSettings], *, clock: Callable[[], float] = unix_time) -> None:
         self._clock = clock
         self._issuers = {settings.url: (settings, KeySet(settings)) for settings in issuers}
         self._cache: Memo[bytes, _CachedToken] = Memo("oidc_tokens", 16 * MIB)

@@ -10,7 +10,6 @@ import asyncio
 import logging
 import os
 import ssl
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -21,6 +20,7 @@ import orjson
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from cluster.apiserver.authentication.oidc.configuration import IssuerSettings
+from cluster.clock import monotonic
 from cluster.net.proxy_connections import connector_through, http_proxy
 from cluster.net.proxy_environment import proxy_for
 from cluster.net.server_verification import verifying_context
@@ -54,7 +54,7 @@ class IssuerUnavailable(Exception):
 class KeySet:
     """The cached signing keys of one issuer."""
 
-    def __init__(self, settings: IssuerSettings, *, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, settings: IssuerSettings, *, clock: Callable[[], float] = monotonic) -> None:
         self._settings = settings
         self._clock = clock
         self._keys: dict[str, IssuerKey] = {}

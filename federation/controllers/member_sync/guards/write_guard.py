@@ -9,10 +9,10 @@ annotation, which overwrites the member and leaves unknown copies there unmanage
 import asyncio
 import contextlib
 import logging
-import time
 from dataclasses import replace
 
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Forbidden
 from federation.api.refs import Ref
@@ -82,7 +82,7 @@ class WriteGuard:
     def wrote(self) -> None:
         if not self._has_written and self._mark is not None:
             self._has_written = True
-            asyncio.get_running_loop().call_later(self._advanced_at + ADVANCE - time.monotonic(), self._wake.set)
+            asyncio.get_running_loop().call_later(self._advanced_at + ADVANCE - monotonic(), self._wake.set)
 
     # Checks.
 
@@ -165,7 +165,7 @@ class WriteGuard:
 
     async def _advance(self, cluster: Object, mark: Mark) -> None:
         """Advance the sequence in the store if there were writes, then copy it to the member."""
-        now = time.monotonic()
+        now = monotonic()
         try:
             if self._has_written and now >= self._advanced_at + ADVANCE - RETRY:
                 cluster = await marks.set_sequence(self._federation, cluster, marks.sequence_of(cluster) + 1)
