@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
-from cluster.version import hanse_version
+from cluster.version import VERSION
 
 Content = dict[str, Any]
 Parsed = TypeVar("Parsed")
@@ -93,7 +93,7 @@ class NewerFormatError(Exception):
 
 def with_version_header(format_: Format, content: Mapping[str, Any]) -> Content:
     """Return the content with the format number and Hanse version added, for writing."""
-    return {"format": format_.number, "hanse": hanse_version(), **content}
+    return {"format": format_.number, "hanse": VERSION, **content}
 
 
 def migrate_to_current(format_: Format, reported: Any, where: str) -> Content:
@@ -123,9 +123,9 @@ def parsed(format_: Format, reported: Any, where: str, parse: Callable[[Content]
     try:
         return parse(content)
     except (ValueError, TypeError, KeyError, AttributeError) as error:
-        writer, current = str(reported.get("hanse") or ""), hanse_version()
-        if _numbers(writer) > _numbers(current):
-            raise NewerFormatError(where, f"Hanse {current} cannot read it ({error})", writer) from error
+        writer = str(reported.get("hanse") or "")
+        if _numbers(writer) > _numbers(VERSION):
+            raise NewerFormatError(where, f"Hanse {VERSION} cannot read it ({error})", writer) from error
         raise
 
 
@@ -167,7 +167,7 @@ def _parse_line(line: str) -> Content:
 
 def _refuse_newer(format_: Format, number: int, reported: Content, where: str) -> None:
     if number > format_.number:
-        why = f"{format_.what} has format {number} there, and Hanse {hanse_version()} reads up to {format_.number}"
+        why = f"{format_.what} has format {number} there, and Hanse {VERSION} reads up to {format_.number}"
         raise NewerFormatError(where, why, str(reported.get("hanse") or ""))
 
 

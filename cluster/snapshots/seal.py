@@ -28,7 +28,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from cluster.stored_formats import SNAPSHOT_LABEL, NewerFormatError, parsed, with_version_header
-from cluster.version import hanse_version
+from cluster.version import VERSION
 
 MAGIC = b"HANSE-SNAPSHOT-3\n"
 PIECE = 1 << 20
@@ -163,7 +163,7 @@ def _format_error(name: str, beginning: bytes) -> SealError | NewerFormatError:
         return SealError(f"{name} is not an encrypted Hanse snapshot")
     if int(known[1]) < _FORMAT:
         return SealError(f"{name} uses a pre-release format that no release can read")
-    why = f"it uses format {int(known[1])}, and Hanse {hanse_version()} reads format {_FORMAT}"
+    why = f"it uses format {int(known[1])}, and Hanse {VERSION} reads format {_FORMAT}"
     return NewerFormatError(name, why, (known[2] or b"").decode())
 
 

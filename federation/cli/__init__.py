@@ -7,6 +7,7 @@ Commands are imported on first use. Add a row to `COMMANDS` for each new command
 import click
 
 from cluster.cli_support.lazy_commands import LazyCommand, LazyGroup
+from cluster.version import VERSION
 
 _CONTROL_PLANE, _MEMBERS, _OBJECTS = (f"federation.cli.{module}" for module in ("control_plane", "members", "objects"))
 _RECOVERY = "federation.cli.recovery"
@@ -47,6 +48,6 @@ COMMANDS = {
 @click.group(
     cls=LazyGroup, lazy=COMMANDS, context_settings={"help_option_names": ["-h", "--help"]}, no_args_is_help=True
 )
-@click.version_option(package_name="hanse", prog_name="federate")
+@click.version_option(VERSION, prog_name="federate")
 def federate() -> None:
     """Manage multiple clusters through one API, with DNS failover."""

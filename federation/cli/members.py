@@ -5,11 +5,11 @@ from pathlib import Path
 
 import click
 
+from cluster.settings import FEDERATION_AGENT_IMAGE
 from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
 from federation.errors import WrongInputError
 from federation.host import cordon as sparing, home as homes, members
 from federation.host.members import InviteResult
-from federation.membership.agent_manifest import own_image
 from federation.membership.member_dns import advice
 from federation.membership.ownership.claim import Claim
 
@@ -61,7 +61,7 @@ def join(
     claim = Claim(take_over=take_over, warn=lambda line: click.echo(f"Warning: {line}", err=True))
     with report_errors(as_json):
         if pull:
-            chosen = own_image() if image is None else image
+            chosen = FEDERATION_AGENT_IMAGE if image is None else image
             home = homes.select_home(federation)
             names = members.member_dns_settings(home, dns_servers) if configure_dns else None
             invited = asyncio.run(members.invite(home, cluster, config, context, chosen, claim=claim))

@@ -4,7 +4,6 @@ Builds the objects that run the agent in a member cluster, for `kubectl apply`. 
 Leaving deletes the Namespace. The cluster-scoped objects follow through owner references that the agent sets.
 """
 
-import importlib.metadata
 import json
 from collections.abc import Sequence
 
@@ -17,17 +16,8 @@ from federation.membership.ownership.mark import ID, NAME
 from federation.membership.tokens import MEMBER_LABEL
 
 AGENT = "federation-agent"
-IMAGE = "hanse.local/federation-agent"
-"""Preloaded on every node that Hanse provisions, tagged with the release version."""
 BOOTSTRAP = "federation-agent-bootstrap"
 """The Secret with the bootstrap token. The agent's certificate is in a separate Secret."""
-
-
-def own_image() -> str:
-    """Return the agent image for the running version."""
-    return f"{IMAGE}:{importlib.metadata.version('hanse')}"
-
-
 _RBAC = "rbac.authorization.k8s.io"
 _MOUNTED = "/etc/federation-agent"
 

@@ -7,12 +7,11 @@ The image is built from the files of the release, so both always have the same v
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from cluster.settings import FEDERATION_AGENT_IMAGE
 from provisioner.bundle.contents import LOADED_LIBRARIES, PYTHON
 from provisioner.bundle.debian_root import DebianRoot
 from provisioner.bundle.images import Image, ImageFile
 
-NAME = "hanse.local/federation-agent"
-"""The tag is Hanse's version. `federate join --pull` expects this image on the nodes of Hanse clusters."""
 MODULES = (
     "_cffi_backend*.so", "_yaml", "aiohappyeyeballs", "aiohttp", "aiosignal", "attr", "attrs", "cryptography",
     "frozenlist", "idna", "jwt", "msgspec", "multidict", "orjson", "propcache", "python_socks", "yaml",
@@ -25,13 +24,13 @@ _CODE = frozenset({".py", ".pyc", ".so"})
 _WHEEL_LIBRARIES = [name for name in LOADED_LIBRARIES if not name.startswith(("libnftables", "libnss"))]
 
 
-def agent_image(root: DebianRoot, site_packages: Sequence[Path], version: str) -> Image:
+def agent_image(root: DebianRoot, site_packages: Sequence[Path]) -> Image:
     """`site_packages` are the directories with the release's Python packages."""
     python, modules = root.program(f"python{PYTHON}"), dict(root.standard_library())
     extensions = (content for name, content in modules.items() if name.endswith(".so"))
     libraries = root.libraries_for([python, *extensions], _WHEEL_LIBRARIES)
     return Image(
-        name=f"{NAME}:{version}",
+        name=FEDERATION_AGENT_IMAGE,
         files=(
             ImageFile("usr/bin/python3", python, 0o755),
             *(ImageFile(f"usr/lib/python{PYTHON}/{name}", content) for name, content in modules.items()),

@@ -18,6 +18,7 @@ from cluster import settings
 from cluster.generated_files import REINSTALL_HINT, missing_generated
 from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import RELEASE, with_version_header
+from cluster.version import VERSION
 from inventory.model import ComponentBuild
 from provisioner.bundle import services
 from provisioner.bundle.architectures import Architecture, local_architecture
@@ -111,7 +112,7 @@ def _add_archive(
     digest = bundle.digest if bundle else hash_of(index.stem, layers.replaced)
     release = {
         "digest": digest,
-        "version": services.version(),
+        "version": VERSION,
         "kubernetes": settings.KUBERNETES_VERSION,
         "architecture": layers.architecture,
         "replaced_packages": layers.replaced,
@@ -149,7 +150,7 @@ def _sources_hash() -> str:
 def _index_path(cache: Path, sources: str, components: Sequence[ComponentBuild]) -> Path:
     """Return the file that describes the release with these inputs. The URL of a build is not an input."""
     builds = [(build.name, build.version, [one.sha256 for one in build.downloads]) for build in components]
-    inputs = hash_of(recipe(), sources, services.version(), hash_files((LOCK_FILE, services.LOCK_FILE)), builds)
+    inputs = hash_of(recipe(), sources, hash_files((LOCK_FILE, services.LOCK_FILE)), builds)
     return cache / "bundles" / f"{inputs}.json"
 
 

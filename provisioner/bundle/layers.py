@@ -122,7 +122,7 @@ class Layers:
 
     def services(self, sources: str) -> Layer:
         """`sources` is a hash of Hanse's own packages."""
-        inputs = (sources, services.version(), self.dependencies.path.name, self._package_inputs)
+        inputs = (sources, self.dependencies.path.name, self._package_inputs)
         return self._layer("services", inputs, self._build_services, "Compiling the services")
 
     @property
@@ -170,7 +170,7 @@ class Layers:
             services.copy_services(package, own)
         compile_modules(self.compiler, own)
         services.write_launchers(tree / "bin", runtime.runtime_path(self.runtime_key))
-        image = agent_image.agent_image(self._root, (self.dependencies.tree / "site-packages", own), services.version())
+        image = agent_image.agent_image(self._root, (self.dependencies.tree / "site-packages", own))
         _write_files(tree, {"images/federation-agent.tar": image_archive((image,))})
 
     def _layer(

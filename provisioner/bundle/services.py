@@ -4,7 +4,6 @@ The services in a release: Hanse's own Python packages, their dependencies, and 
 A launcher imports from its own release, so a running service keeps its modules when `current` changes.
 """
 
-import importlib.metadata
 import shutil
 import subprocess
 import sys
@@ -96,10 +95,6 @@ def write_launchers(target: Path, runtime: str) -> None:
         path = target / name
         path.write_text(_LAUNCHER.format(runtime=runtime, ca_files=ca_files, module=module))
         path.chmod(0o755)
-
-
-def version() -> str:
-    return importlib.metadata.version("hanse")
 
 
 def _uv() -> str:

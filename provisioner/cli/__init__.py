@@ -9,6 +9,7 @@ import click
 from cluster.cli_support.lazy_commands import LazyCommand, LazyGroup
 from cluster.cli_support.operator_files import run_command
 from cluster.process.environment import set_up_process
+from cluster.version import VERSION
 
 _CLUSTER = "provisioner.cli.cluster"
 COMMANDS = {
@@ -54,7 +55,7 @@ COMMANDS = {
 
 
 @click.group(cls=LazyGroup, lazy=COMMANDS, context_settings={"help_option_names": ["-h", "--help"]})
-@click.version_option(package_name="hanse", prog_name="provision")
+@click.version_option(VERSION, prog_name="provision")
 def provision() -> None:
     """Provision and maintain Kubernetes clusters on machines reachable over SSH."""
 

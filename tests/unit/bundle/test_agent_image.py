@@ -6,7 +6,7 @@ from fnmatch import fnmatch
 
 import pytest
 
-from federation.membership import agent_manifest
+from cluster.settings import FEDERATION_AGENT_IMAGE
 from provisioner.bundle import agent_image
 from provisioner.bundle.agent_image import MODULES
 
@@ -32,8 +32,9 @@ def test_the_agent_imports_no_package_that_its_image_lacks() -> None:
     assert {name for name in needed if not any(fnmatch(name, pattern) for pattern in MODULES)} == set()
 
 
-def test_agent_manifest_names_the_image_of_the_release() -> None:
-    assert agent_manifest.IMAGE == agent_image.NAME
+def test_image_keeps_the_name_that_earlier_releases_have() -> None:
+    """A cluster that was not upgraded has only this image, and the Deployments of existing agents refer to it."""
+    assert FEDERATION_AGENT_IMAGE == "hanse.local/federation-agent:0.1.0"
 
 
 @pytest.fixture

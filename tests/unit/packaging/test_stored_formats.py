@@ -5,9 +5,6 @@ read it, and is never reported as corrupt.
 
 import json
 import pathlib
-import shutil
-import subprocess
-import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -73,7 +70,7 @@ def test_every_file_records_format_and_writer_version(home: ClusterHome, tmp_pat
         text = (tmp_path / name).read_text()
         reported = json.loads(text.splitlines()[0] if name.endswith(("journal", "ledger")) else text)
         assert isinstance(reported["format"], int), name
-        assert reported["hanse"] == version.hanse_version(), name
+        assert reported["hanse"] == version.VERSION, name
     written = {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()}
     assert written == files
 
@@ -140,20 +137,6 @@ def test_entry_appended_after_truncated_line_is_not_lost(home: ClusterHome) -> N
     home.journal.write_text('{"kind": "bridge", "name": "b0", "before": ""}\n{"kind": "nft_t')
     Journal(home.journal).record_creation("machine", "m1")
     assert Journal(home.journal).entries() == [JournalEntry("bridge", "b0"), JournalEntry("machine", "m1")]
-
-
-def test_version_is_read_from_release_on_host(tmp_path: pathlib.Path) -> None:
-    """Hosts label snapshots with the version, although Hanse is not installed there as a package."""
-    package = tmp_path / "site-packages" / "cluster"
-    package.mkdir(parents=True)
-    shutil.copy(version.__file__, package / "version.py")
-    script = (
-        f"import sys; sys.path[:0] = [{str(package.parent)!r}]; from cluster.version import *; print(hanse_version())"
-    )
-    argv = [sys.executable, "-IS", "-c", script]
-    assert subprocess.run(argv, capture_output=True, text=True, check=True).stdout == "\n"
-    (tmp_path / "release.json").write_text('{"version": "1.2.3"}')
-    assert subprocess.run(argv, capture_output=True, text=True, check=True).stdout == "1.2.3\n"
 
 
 def test_host_file_records_use_current_format() -> None:
