@@ -2,8 +2,8 @@
 The formats of the state files that later Hanse versions must be able to read, and their migrations.
 
 Each file records its format number and the Hanse version that wrote it; a file without them has format 1. To change a
-file's meaning, add a migration from the previous format to its Format here. An older version rejects a newer file and
-names a version that can read it.
+file's fields or meaning, add a migration from the previous format to its Format here, and run
+`python -m tests.released.stored_fields`. An older version rejects a newer file and names a version that can read it.
 
 This excludes third-party formats (kubeconfigs, keys, encryption configuration), caches, and the embedded store, which
 is versioned separately.
@@ -60,9 +60,20 @@ def _for_amd64(content: Content) -> Content:
     return {"architecture": "amd64", "replaced_packages": {}, **content}
 
 
+def _fields_added(content: Content) -> Content:
+    """The next format only adds fields, whose defaults apply to older files. Older versions cannot read the fields."""
+    return content
+
+
 HOME = Format("the layout of $HANSE_HOME")
-CLUSTER = Format("a cluster's inventory")
-CHANGE = Format("a pending change")
+CLUSTER = Format("a cluster's inventory", (_fields_added,))
+CHANGE = Format("a pending change", (_fields_added,))
+MOVE = Format("a restore on new hosts", (_fields_added,))
+RESTORE = Format("an etcd restore")
+JOINING = Format("the list of joining hosts")
+ADOPTION = Format("the stage of an adoption")
+CA_ROTATION = Format("the stage of a CA rotation")
+CLAIMED_VOLUMES = Format("the list of claimed disks")
 JOURNAL = Format("a cluster's journal")
 LEDGER = Format("a cluster's ledger")
 HOST_FILES = Format("the record of files on a host")

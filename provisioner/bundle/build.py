@@ -17,7 +17,7 @@ from pathlib import Path
 from cluster import settings
 from cluster.generated_files import REINSTALL_HINT, missing_generated
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import RELEASE, with_version_header
+from cluster.stored_formats import RELEASE, Content, with_version_header
 from cluster.version import VERSION
 from inventory.model import ComponentBuild
 from provisioner.bundle import services
@@ -103,6 +103,18 @@ def remove_remains(cache: Path) -> None:
         shutil.rmtree(scratch)
 
 
+def release_metadata(digest: str, architecture: Architecture, replaced: dict[str, dict[str, str]]) -> Content:
+    """Return the content of an archive's release.json. `replaced` has the packages that differ from the lock file."""
+    content = {
+        "digest": digest,
+        "version": VERSION,
+        "kubernetes": settings.KUBERNETES_VERSION,
+        "architecture": architecture,
+        "replaced_packages": replaced,
+    }
+    return with_version_header(RELEASE, content)
+
+
 def _add_archive(
     bundle: Bundle | None, index: Path, layers: Layers, sources: str, components: Sequence[ComponentBuild]
 ) -> Bundle:
@@ -110,19 +122,13 @@ def _add_archive(
     parts = [layers.runtime, layers.programs(components), layers.dependencies, layers.services(sources)]
     packages = layers.versions | {build.name: build.version for build in components}
     digest = bundle.digest if bundle else hash_of(index.stem, layers.replaced)
-    release = {
-        "digest": digest,
-        "version": VERSION,
-        "kubernetes": settings.KUBERNETES_VERSION,
-        "architecture": layers.architecture,
-        "replaced_packages": layers.replaced,
-    }
+    release = release_metadata(digest, layers.architecture, layers.replaced)
     bundle = bundle or Bundle(digest, index.parent, versions=versions_in(release, packages))
     index.parent.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=index.parents[1], prefix=_SCRATCH) as scratch:
         tree, metadata, archive = (Path(scratch, name) for name in ("tree", "metadata", "archive"))
         tree.mkdir()
-        (tree / "release.json").write_text(json.dumps(with_version_header(RELEASE, release)) + "\n")
+        (tree / "release.json").write_text(json.dumps(release) + "\n")
         (tree / "packages.json").write_text(json.dumps(packages, indent=1, sort_keys=True) + "\n")
         if layers.compiler is None:
             (tree / UNCOMPILED).touch()

@@ -60,8 +60,12 @@ def import_bundle(source: Path, cache: Path) -> Bundle:
         for archive in Path(scratch).iterdir():
             archive.replace(directory / archive.name)
     bundle = Bundle(extracted.digest, directory, checksums, versions[0])
-    write_stored(directory / f"{bundle.digest}.json", BUNDLE, bundle.to_record(), mode=0o644)
+    record_import(bundle)
     return bundle
+
+
+def record_import(bundle: Bundle) -> None:
+    write_stored(bundle.directory / f"{bundle.digest}.json", BUNDLE, bundle.to_record(), mode=0o644)
 
 
 def imported(cache: Path, digest: str) -> Bundle | None:

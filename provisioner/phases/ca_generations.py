@@ -18,7 +18,7 @@ from pathlib import Path
 from cluster.pki import catalogue, service_account_key
 from cluster.pki.authority import make_authority
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import CHANGE
+from cluster.stored_formats import CA_ROTATION
 from inventory.model import ClusterSpec
 from provisioner.phases.issue_certificates import authority_name
 from provisioner.state_files import read_stored, write_stored
@@ -58,7 +58,7 @@ def read_progress(pki: Path) -> Progress:
     """Return the rotation state, or START if none is in progress. Raises ProvisionError if the file is corrupt."""
     known = read_stored(
         pki / FOLDER / "stage.json",
-        CHANGE,
+        CA_ROTATION,
         lambda reported: Progress(Stage(reported["stage"]), bool(reported["whole"]), bool(reported["back"])),
         next_step="Restore it from a backup of the cluster's directory; the CA files are intact.",
     )
@@ -66,7 +66,7 @@ def read_progress(pki: Path) -> Progress:
 
 
 def write_progress(pki: Path, progress: Progress) -> None:
-    write_stored(pki / FOLDER / "stage.json", CHANGE, asdict(progress))
+    write_stored(pki / FOLDER / "stage.json", CA_ROTATION, asdict(progress))
 
 
 def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, new_rotation: bool = False) -> None:
@@ -94,7 +94,7 @@ def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, new_rotation: bool 
         private, public = service_account_key.make_service_account_key()
         write_atomically(folder / "new" / service_account_key.PRIVATE_FILE, private, mode=0o600)
         write_atomically(folder / "new" / service_account_key.PUBLIC_FILE, public, mode=0o644)
-        write_stored(folder / "stage.json", CHANGE, asdict(Progress(Stage.START, whole=False)))
+        write_stored(folder / "stage.json", CA_ROTATION, asdict(Progress(Stage.START, whole=False)))
         if new_rotation:  # if interrupted here, no rotation exists and the active files are intact
             os.rename(pki / FOLDER, pki / f".{FOLDER}.former")
         os.rename(folder, pki / FOLDER)

@@ -167,7 +167,7 @@ async def configure_hosts(
         inputs = wanted_inputs(run, release, installed)
         recorded = read_recorded(run.home)
         recorded |= {host.name: (inputs[host.name], run.facts_of(host).files_hash) for host in installed}
-        write_stored(_record(run.home), INSTALLED_FILES, {"hosts": recorded})
+        write_recorded(run.home, recorded)
     raise_failed(results)
     return results
 
@@ -213,11 +213,15 @@ def read_recorded(home: ClusterHome) -> dict[str, tuple[str, str]]:
         return {}
 
 
+def write_recorded(home: ClusterHome, recorded: dict[str, tuple[str, str]]) -> None:
+    write_stored(_record(home), INSTALLED_FILES, {"hosts": recorded})
+
+
 def forget_configured(home: ClusterHome, host: str) -> None:
     """Delete the record of a host that was removed."""
     recorded = read_recorded(home)
     if recorded.pop(host, None) is not None:
-        write_stored(_record(home), INSTALLED_FILES, {"hosts": recorded})
+        write_recorded(home, recorded)
 
 
 def _record(home: ClusterHome) -> Path:

@@ -19,7 +19,7 @@ from cluster.pki import catalogue
 from cluster.pki.authority import load_authority, make_authority
 from cluster.pki.issue import issue_key_pair
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import CHANGE
+from cluster.stored_formats import ADOPTION
 from inventory.model import HostSpec, Role
 from inventory.settings.service_accounts import with_earlier_issuers
 from provisioner.actions.action_log import admin_client
@@ -94,7 +94,7 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> 
     """Adopt the cluster, or resume. The caller holds the local lock. Raises ProvisionError."""
     home = run.home
     stage = read_stored(
-        home.adoption, CHANGE, lambda content: Stage(content["stage"]), next_step=f"Delete {home.path} and run again."
+        home.adoption, ADOPTION, lambda content: Stage(content["stage"]), next_step=f"Delete {home.path} and run again."
     )
     with run.progress.phase("Read the state from the hosts"):
         # `locked_hosts` checks the ownership of the hosts before any of them is changed.
@@ -113,7 +113,7 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> 
         with Ledger(home.ledger, "adopt").running(f"adopt {run.spec.name}"):
             await gather_facts(run, run.spec.hosts)
             for one in list(_STAGES)[list(_STAGES).index(stage) :]:
-                write_stored(home.adoption, CHANGE, {"stage": one})
+                record_stage(home, one)
                 with run.progress.phase(_STAGES[one]):
                     await _run_stage(run, one)
                 reach(f"after adopt/{one}")
@@ -126,10 +126,14 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> 
     home.adoption.unlink()
 
 
+def record_stage(home: ClusterHome, stage: Stage) -> None:
+    write_stored(home.adoption, ADOPTION, {"stage": stage})
+
+
 async def _prepare(run: Run, found: Mapping[str, HostFiles], *, overwrite: bool) -> None:
     """Build the local state and check it against the cluster. Changes no host, and keeps no keys on failure."""
     home = run.home
-    write_stored(home.adoption, CHANGE, {"stage": Stage.START})
+    record_stage(home, Stage.START)
     try:
         with run.progress.phase("Compare the inventory with the cluster"):
             for path, content in local_files(run.spec, found, home.pki).items():

@@ -3,11 +3,12 @@
 import asyncio
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
+from pathlib import Path
 
 from cluster.api import resources
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
-from cluster.stored_formats import CHANGE, Content
+from cluster.stored_formats import CLAIMED_VOLUMES, Content
 from provisioner.actions.action_log import admin_client
 from provisioner.machines.cloud.driver import Volume
 from provisioner.machines.cloud.machines import CloudMachines
@@ -56,9 +57,15 @@ async def find_claimed(run: Run) -> Mapping[str, Claimed] | None:
         async with asyncio.timeout(API_TIMEOUT), admin_client(run) as client:
             found = claimed((await client.list(resources.named("persistentvolumes"))).get("items") or [])
     except (ApiError, TimeoutError, OSError):
-        return read_stored(note, CHANGE, _parse_recorded_claims, next_step="Remove the file; all disks are then kept.")
-    write_stored(note, CHANGE, {"volumes": {name: asdict(one) for name, one in found.items()}})
+        return read_stored(
+            note, CLAIMED_VOLUMES, _parse_recorded_claims, next_step="Remove the file; all disks are then kept."
+        )
+    record_claims(note, found)
     return found
+
+
+def record_claims(path: Path, claims: Mapping[str, Claimed]) -> None:
+    write_stored(path, CLAIMED_VOLUMES, {"volumes": {disk: asdict(claim) for disk, claim in claims.items()}})
 
 
 def _parse_recorded_claims(reported: Content) -> dict[str, Claimed]:

@@ -18,7 +18,7 @@ from cluster.clock import utc_now
 from cluster.process.atomic_file import write_atomically
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.seal import SealError, label_of, opened
-from cluster.stored_formats import CHANGE
+from cluster.stored_formats import RESTORE
 from inventory.model import HostSpec, Role, url_host
 from provisioner.actions.action_log import log_actions
 from provisioner.actions.etcd.plan_restore import plan_restore
@@ -91,11 +91,15 @@ def bump(snapshot_revision: int, floor: int) -> int:
 def unfinished_restore(home: ClusterHome) -> Restore | None:
     """Return the restore that an earlier run started but did not finish, if any."""
     return read_stored(
-        home.path / "restoring.json",
-        CHANGE,
+        _restore_file(home),
+        RESTORE,
         lambda reported: Restore(**{**reported, "without": tuple(reported.get("without", ()))}),
         next_step="Restore the file, or remove it and start the restore again.",
     )
+
+
+def record_restore(home: ClusterHome, restore: Restore) -> None:
+    write_stored(_restore_file(home), RESTORE, dataclasses.asdict(restore))
 
 
 def resume_or_start_restore(run: Run, snapshot: Path, *, without: Sequence[str] = (), salvaged: str = "") -> Restore:
@@ -147,7 +151,7 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     hosts = [host for host in run.spec.hosts if release or host.has(Role.ETCD) or host.serves_api]
     await connect_hosts(run, hosts, booting=False)
     restore = await _with_live_revision_floor(run, restore)
-    write_stored(_note(run), CHANGE, dataclasses.asdict(restore))
+    record_restore(run.home, restore)
     steps = _RestoreSteps(run, snapshot, key, restore).steps() | (Releasing(run, release).steps() if release else {})
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, hosts):
@@ -155,7 +159,7 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
             await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
     if release:
         await asyncio.to_thread(keep_release, run.home, release)
-    _note(run).unlink()
+    _restore_file(run.home).unlink()
     return plan
 
 
@@ -188,8 +192,8 @@ def check_snapshot(home: ClusterHome, snapshot: Path) -> None:
         )
 
 
-def _note(run: Run) -> Path:
-    return run.home.path / "restoring.json"
+def _restore_file(home: ClusterHome) -> Path:
+    return home.path / "restoring.json"
 
 
 class _RestoreSteps:

@@ -16,7 +16,7 @@ from typing import Any
 
 from cluster.api import resources
 from cluster.machinery.status_errors import NotFound
-from cluster.stored_formats import CHANGE, Content
+from cluster.stored_formats import MOVE, Content
 from inventory.model import Provider, Role
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.apply import apply_cluster
@@ -133,7 +133,7 @@ def note_move(home: ClusterHome, move: Move, inventory: Path | InventoryFile | N
         "before": dataclasses.asdict(move.before),
         "after": dataclasses.asdict(move.after),
     }
-    write_stored(_note(home), CHANGE, note)
+    write_stored(_note(home), MOVE, note)
 
 
 async def leave_old_hosts(old: Run, move: Move, inventory: Path | InventoryFile | None) -> None:
@@ -225,7 +225,7 @@ def _note(home: ClusterHome) -> Path:
 def _read_note(home: ClusterHome) -> Mapping[str, Any] | None:
     return read_stored(
         _note(home),
-        CHANGE,
+        MOVE,
         _parse_note,
         next_step="Restore the file, or remove it and start the restore again.",
     )

@@ -8,7 +8,7 @@ repeated `nodes add` resume instead of adding more hosts.
 from collections.abc import Sequence
 from pathlib import Path
 
-from cluster.stored_formats import CHANGE
+from cluster.stored_formats import JOINING
 from inventory.model import ClusterSpec, HostSpec
 from provisioner.errors import ProvisionError
 from provisioner.state import ClusterHome
@@ -17,7 +17,7 @@ from provisioner.state_files import read_stored, write_stored
 
 def begin_joining(home: ClusterHome, command: Sequence[str], names: Sequence[str]) -> None:
     """Record the command line and the names of the hosts being added."""
-    write_stored(_path(home), CHANGE, {"command": " ".join(command), "coming": list(names)})
+    write_stored(_path(home), JOINING, {"command": " ".join(command), "coming": list(names)})
 
 
 def end_joining(home: ClusterHome) -> None:
@@ -29,7 +29,7 @@ def unfinished_joining(home: ClusterHome) -> tuple[str, set[str]] | None:
     """Return the command and host names of an unfinished addition, if any."""
     return read_stored(
         _path(home),
-        CHANGE,
+        JOINING,
         lambda reported: (str(reported["command"]), set(reported["coming"])),
         next_step=f"Run `provision cluster {home.name}`, which finishes adding the hosts.",
     )

@@ -103,7 +103,7 @@ def test_unknown_field_from_newer_version_is_not_corruption(home: ClusterHome) -
 
 def test_newer_format_error_without_writer_version() -> None:
     with pytest.raises(NewerFormatError, match="Use the version that wrote it, or a newer one"):
-        stored_formats.migrate_to_current(stored_formats.CLUSTER, {"format": 2}, "x")
+        stored_formats.migrate_to_current(stored_formats.CLUSTER, {"format": 99}, "x")
 
 
 def test_older_format_passes_through_all_later_migrations() -> None:

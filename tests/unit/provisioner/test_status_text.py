@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster.stored_formats import CHANGE
+from provisioner.actions.etcd.restore import Restore, record_restore
 from provisioner.actions.nodes.joining import begin_joining
 from provisioner.actions.pending_change import PendingChange, write_pending
 from provisioner.actions.status.read import ClusterStatus, HostStatus
@@ -20,7 +20,6 @@ from provisioner.phases.ca_generations import Progress, Stage, write_progress
 from provisioner.phases.encryption_keys import make_key, write_keys
 from provisioner.releases import begin_upgrade, earlier_release, end_upgrade, keep_release, read_release_state
 from provisioner.state import ClusterHome, ClusterRecord
-from provisioner.state_files import write_stored
 
 RECORD = ClusterRecord(provider="local", nodes=3, subnet="10.89.0.0/24")
 BEGAN = dt.datetime(2026, 1, 2, 3, 4, tzinfo=dt.UTC)
@@ -52,8 +51,7 @@ def test_unfinished_operations_are_listed_with_their_resume_command(tmp_path: pa
     home.write_record(RECORD)
     assert said(home) == []
 
-    restore = {"id": "x", "snapshot": "s.db", "floor": 1, "without": ["c-3"], "salvaged": ""}
-    write_stored(home.path / "restoring.json", CHANGE, restore)
+    record_restore(home, Restore("x", "s.db", floor=1, without=("c-3",)))
     write_pending(home, PendingChange("provision nodes replace c c-2", (), ("c-2",), (), RECORD))
     begin_joining(home, ["provision", "nodes", "add", "c"], ["c-5", "c-4"])
     write_progress(home.pki, Progress(Stage.TRUST, whole=False))
