@@ -67,10 +67,11 @@ fmt: $(STAMP)  ## Format the code and apply automatic fixes
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-lint: $(STAMP)  ## Lint Python, JavaScript and playbooks, and check the import contracts
+lint: $(STAMP)  ## Lint Python, JavaScript and playbooks, and check for dead code and forbidden imports
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	PYTHONPATH=. $(BIN)/lint-imports
+	$(BIN)/vulture
 	$(BIN)/python -m tests.structure
 	$(BIN)/python -m tests.lint_javascript
 	PATH="$(abspath $(BIN)):$$PATH" ANSIBLE_CONFIG=playbooks/ansible.cfg ANSIBLE_LIBRARY=playbooks/library \

@@ -460,8 +460,3 @@ def parse_taints(text: str) -> tuple[Mapping[str, str], ...]:
             raise SettingsError(f"--register-with-taints: {part!r} is not key[=value]:Effect with a known effect")
         taints.append({"key": key, **({"value": value} if value else {}), "effect": effect})
     return tuple(taints)
-
-
-def parse_quantities(text: str) -> dict[str, str]:
-    """Parse a --system-reserved value such as `cpu=200m,memory=150Mi`."""
-    return parse_labels(text)

@@ -182,40 +182,6 @@ def validate_annotations(annotations: Any, path: str) -> list[FieldError]:
     return errors
 
 
-def validate_label_selector(label_selector: Any, path: str) -> list[FieldError]:
-    """Validate a LabelSelector object."""
-    if not label_selector:
-        return []
-    errors = validate_labels(label_selector.get("matchLabels"), f"{path}.matchLabels")
-    for index, expression in enumerate(label_selector.get("matchExpressions") or ()):
-        errors += _validate_expression(expression, f"{path}.matchExpressions[{index}]")
-    return errors
-
-
-def _validate_expression(expression: Object, path: str) -> list[FieldError]:
-    errors = []
-    operator, values = expression.get("operator", ""), expression.get("values") or []
-    if operator in ("In", "NotIn"):
-        if not values:
-            errors.append(
-                field_errors.required(f"{path}.values", "must be specified when `operator` is 'In' or 'NotIn'")
-            )
-    elif operator in ("Exists", "DoesNotExist"):
-        if values:
-            errors.append(
-                field_errors.forbidden(
-                    f"{path}.values", "may not be specified when `operator` is 'Exists' or 'DoesNotExist'"
-                )
-            )
-    else:
-        errors.append(field_errors.invalid(f"{path}.operator", operator, "not a valid selector operator"))
-    key = expression.get("key", "")
-    errors += [field_errors.invalid(f"{path}.key", key, error) for error in names.qualified_name(key)]
-    for index, value in enumerate(values):
-        errors += [field_errors.invalid(f"{path}.values[{index}]", value, f) for f in names.label_value(value)]
-    return errors
-
-
 def _is_int64(text: str) -> bool:
     return _INTEGER.fullmatch(text) is not None and len(text) < 21 and -(2**63) <= int(text) < 2**63
 

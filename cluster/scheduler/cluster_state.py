@@ -6,7 +6,7 @@ to the next Pod. No I/O.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from cluster.machinery.memo import KIB, Memo
 from cluster.machinery.objects import Key, Object
@@ -291,11 +291,6 @@ class ClusterState:
         return [pod for uid, pod in expected.items() if uid != but and pod.priority >= priority]
 
     # --- change log ---
-
-    def bound_pods(self) -> Iterable[tuple[NodeInfo, PodInfo]]:
-        for info in self.ready.values():
-            for pod in info.pods.values():
-                yield info, pod
 
     def _record_change_by_name(self, name: str) -> None:
         info = self.nodes.get(name)

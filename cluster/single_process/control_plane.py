@@ -77,8 +77,6 @@ class ControlPlane:
 
     url: str
     kubeconfig: Path
-    run_parts: Callable[[], Awaitable[None]]
-    """Runs the controllers, the scheduler and the hollow nodes until cancelled."""
 
 
 @contextlib.asynccontextmanager
@@ -126,7 +124,7 @@ async def running(wanted: Settings, *, with_parts: bool = False) -> AsyncIterato
                     await until_ready(admin, enabled)
                 kubeconfig = (wanted.kubeconfig_out or directory / "kubeconfig").absolute()
                 write_atomically(kubeconfig, _kubeconfig(url, identity))
-                yield ControlPlane(url, kubeconfig, lambda: _run_parts(url, identity, wanted))
+                yield ControlPlane(url, kubeconfig)
         finally:
             await server.backend.close()
 
@@ -241,11 +239,6 @@ async def _running_parts(url: str, identity: Identity, wanted: Settings) -> Asyn
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-
-
-async def _run_parts(url: str, identity: Identity, wanted: Settings) -> None:
-    async with _running_parts(url, identity, wanted):
-        await asyncio.Event().wait()
 
 
 async def keep_running(name: str, part: Callable[[], Awaitable[None]]) -> None:

@@ -17,10 +17,6 @@ from cluster.machinery.objects import Object
 _METADATA = b',"metadata":{'
 
 
-class OwnerReference(msgspec.Struct, frozen=True):
-    uid: str = ""
-
-
 class Metadata(msgspec.Struct, frozen=True):
     """The metadata fields needed for selectors and lookups."""
 

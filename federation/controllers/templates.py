@@ -100,17 +100,11 @@ class Templates:
 
     @property
     def synced(self) -> bool:
-        """Whether all kinds served at startup have synced. See `knows` for kinds added later."""
+        """Whether all kinds served at startup have synced."""
         return self._synced.is_set()
 
     async def wait_synced(self) -> None:
         await self._synced.wait()
-
-    def knows(self, group: str, kind: str) -> bool:
-        """
-        Return whether the kind is propagated and synced. Only then does a cache miss mean that an object is absent.
-        """
-        return GroupKind(group, kind) in self._kinds
 
     def get(self, ref: Ref) -> Object | None:
         """Return the template, or None if it does not exist or is not propagated."""

@@ -15,7 +15,7 @@ from federation.placement.rollout.state import Rollout, rollout_of, stored_form
 
 BACKGROUND, FOREGROUND, ORPHAN = "Background", "Foreground", "Orphan"
 """Deletion propagation of a tombstone. With Orphan, the copy stays in the member as an unmanaged object."""
-DELETED, MISSING, NOT_SELECTED, EVICTED, LEFT = "Deleted", "Missing", "NotSelected", "Evicted", "Left"
+DELETED, MISSING, NOT_SELECTED, EVICTED = "Deleted", "Missing", "NotSelected", "Evicted"
 """Tombstone reasons. Missing and NotSelected are not observed user requests and count for the deletion guard."""
 NOT_READY = "it is not ready"
 """Prefix of the reason that select.py gives for a member that is not ready."""

@@ -26,9 +26,6 @@ from inventory.validate import validate
 FIRST_HOST = 11
 """Host number of the first machine's address: dev-1 is .11."""
 
-MAX_MACHINES = 200
-"""Fits in a /24 together with the gateway and the virtual IP, with a margin."""
-
 LAST_POOL_HOST, POOL_SLOTS = 199, 100
 """Pool members get .199 down to .100. The manual suggests the addresses from .200 for Services."""
 

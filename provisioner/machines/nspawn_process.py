@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from cluster.clock import monotonic
-from provisioner.errors import HostUnfitError, ProvisionError
+from provisioner.errors import ProvisionError
 
 _CGROUPS = Path("/sys/fs/cgroup")
 
@@ -203,12 +203,3 @@ def end_machine(name: str, root: Path) -> None:
 
 def _processes() -> Iterator[Path]:
     return (path for path in Path("/proc").iterdir() if path.name.isdigit())
-
-
-def check_started(name: str, root: Path, log: Path) -> None:
-    """Raise HostUnfitError with the end of the console output if the machine exited right after its start."""
-    if not supervisors(name):
-        output = " / ".join(log.read_text(errors="replace").strip().splitlines()[-3:])
-        raise HostUnfitError(
-            f"machine {name} did not start", why=output or "no output", next_step=f"Read {log}, then run again."
-        )

@@ -43,7 +43,6 @@ class FakeRuntime:
     containers: dict[str, Container] = field(default_factory=dict)
     specs: dict[str, ContainerSpec] = field(default_factory=dict)
     network_ready: bool = True
-    pod_cidr: str = ""
     exec_result: ExecResult = field(default_factory=lambda: ExecResult(b"", b"", 0))
     _numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -67,9 +66,6 @@ class FakeRuntime:
     async def status(self) -> RuntimeStatus:
         network = RuntimeCondition("NetworkReady", self.network_ready, "" if self.network_ready else "NoCni", "")
         return RuntimeStatus((RuntimeCondition("RuntimeReady", True, "", ""), network))
-
-    async def set_pod_cidr(self, cidr: str) -> None:
-        self.pod_cidr = cidr
 
     async def run_sandbox(self, spec: SandboxSpec) -> str:
         number = next(self._numbers)

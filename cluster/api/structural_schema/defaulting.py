@@ -31,11 +31,6 @@ def keywords_of(schema: Schema) -> set[str]:
     return set(schema).union(*(keywords_of(part) for part in parts if isinstance(part, dict)))
 
 
-def has_defaults(schema: Schema) -> bool:
-    """Return whether the schema or any subschema has a default."""
-    return "default" in keywords_of(schema)
-
-
 def _is_refused_null(schema: Schema, value: Any) -> bool:
     return value is None and not schema.get("nullable")
 

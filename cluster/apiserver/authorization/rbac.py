@@ -166,11 +166,6 @@ class RbacAuthorizer:
                 errors.append(grant.error)
         return rules, errors
 
-    def rules_of_reference(self, role_ref: Object, namespace: str) -> tuple[PolicyRule, ...] | None:
-        """Return the rules of a `roleRef`, or None if the role does not exist."""
-        role = self._role(role_ref, namespace)
-        return None if role is None else rules_of(role)
-
     def _evaluate(self, a: Attributes) -> Decision:
         errors: list[str] = []
         for grant in self._grants(a.user, a.namespace):

@@ -17,7 +17,8 @@ from cluster.apiserver.worker_processes.channel import Channel
 log = logging.getLogger(__name__)
 
 REPORT_SECONDS = 0.25
-METRICS, INDICATORS = PAGES = "/metrics", "/metrics/slis"
+METRICS = "/metrics"
+PAGES = (METRICS, "/metrics/slis")
 """The pages that are summed over all workers."""
 
 

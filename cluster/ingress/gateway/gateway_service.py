@@ -24,7 +24,6 @@ from cluster.ingress.node_endpoints import slice_name
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.net.families import family_of
 
-FIRST_PORT = GATEWAY_PORTS.start
 GATEWAY_LABEL = f"{GROUP}/gateway-name"
 _LONGEST_NAME = 63
 

@@ -97,11 +97,6 @@ class CriRuntime:
     async def status(self) -> RuntimeStatus:
         return read_status(await self._call(_RUNTIME + "Status", cri.StatusRequest(), cri.StatusResponse))
 
-    async def set_pod_cidr(self, cidr: str) -> None:
-        config = cri.RuntimeConfig(network_config=cri.NetworkConfig(pod_cidr=cidr))
-        request = cri.UpdateRuntimeConfigRequest(runtime_config=config)
-        await self._call(_RUNTIME + "UpdateRuntimeConfig", request, cri.UpdateRuntimeConfigResponse)
-
     async def run_sandbox(self, spec: SandboxSpec) -> str:
         request = cri.RunPodSandboxRequest(config=sandbox_config(spec), runtime_handler=spec.runtime_handler)
         response = await self._call(_RUNTIME + "RunPodSandbox", request, cri.RunPodSandboxResponse, 4 * 60)

@@ -6,7 +6,7 @@ Shared by all syncs in a process. Each change is read once and dispatched to the
 
 import logging
 import math
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from typing import Protocol
 
 from cluster.api.resources import Resource
@@ -66,8 +66,6 @@ class Sources:
         self._overrides = (overrides, cluster_overrides)
         self._listeners: dict[str, Listener] = {}
         self._policies: list[OverridePolicy] | None = None
-        self._kinds: dict[str, set[tuple[str, str]]] | None = None
-        """Cache for `kinds_for`. Reset to None when Placements change."""
         self._outliving: set[Ref] = set()
         """Namespaced objects with tombstones in a ClusterPlacement. There are few, and the lookup is frequent."""
         self._edited: dict[Ref, float] = {}
@@ -127,16 +125,6 @@ class Sources:
                 if references_cluster(placement, cluster):
                     yield ref_of_template(placement)
 
-    def kinds_for(self, cluster: str) -> Collection[tuple[str, str]]:
-        """Return the (group, kind) of those objects. Computed for all members together, since each sync needs it."""
-        if self._kinds is None:
-            self._kinds = {}
-            for placement in (*self.cluster_placements.list(), *self.placements.list()):
-                ref = ref_of_template(placement)
-                for name in clusters_of(placement):
-                    self._kinds.setdefault(name, set()).add((ref.group, ref.kind))
-        return self._kinds.get(cluster, ())
-
     def overrides_for(self, template: Object) -> tuple[OverridePolicy, ...]:
         if self._policies is None:
             self._policies = [override_policy_of(one) for informer in self._overrides for one in informer.list()]
@@ -168,7 +156,6 @@ class Sources:
             del self._edited[oldest]
 
     def _placement_added(self, placement: Object) -> None:
-        self._kinds = None
         ref = ref_of_template(placement)
         if ref.namespace and not placement["metadata"].get("namespace"):
             self._outliving.add(ref)
@@ -177,13 +164,11 @@ class Sources:
 
     def _placement_changed(self, old: Object, new: Object) -> None:
         if not json_equal(old["spec"], new["spec"]) or old["metadata"]["uid"] != new["metadata"]["uid"]:
-            self._kinds = None
             ref = ref_of_template(new)
             # A joining member changes thousands of Placements. A user's edit must not queue behind them.
             self._notify(ref, clusters_of(old) | clusters_of(new), urgent=self.is_recently_edited(ref))
 
     def _placement_gone(self, placement: Object) -> None:
-        self._kinds = None
         ref = ref_of_template(placement)
         if not placement["metadata"].get("namespace"):
             self._outliving.discard(ref)

@@ -7,7 +7,7 @@ interrupted run has changed no workload and can be repeated.
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from itertools import groupby
 from typing import TypeVar
@@ -28,7 +28,7 @@ from federation.membership.retention.marks import DEFINITION, NAMESPACE
 from federation.membership.retention.protect import remove_copy
 from federation.migration.recovery.compare import Comparison
 from federation.migration.recovery.content import differs
-from federation.migration.recovery.survey import Survey, survey
+from federation.migration.recovery.survey import Survey
 from federation.placement.dependencies import rank
 from federation.placement.record import NOT_SELECTED
 from federation.placement.rollout.state import COMPLETE, rollout_of
@@ -49,13 +49,6 @@ class Contradiction(Exception):
     def __init__(self, refs: Sequence[Ref]) -> None:
         super().__init__(", ".join(map(str, refs)))
         self.refs = refs
-
-
-async def recover(federation: ApiClient, members: Mapping[str, ApiClient], choice: str) -> Survey:
-    """Survey the members and execute ADOPT or OVERWRITE. Raises Contradiction or ApiError."""
-    found = await survey(federation, members)
-    await (adopt if choice == ADOPT else overwrite)(federation, found)
-    return found
 
 
 async def adopt(federation: ApiClient, found: Survey, *, prefer: Sequence[str] = ()) -> None:

@@ -113,14 +113,6 @@ def test_label_errors_name_invalid_key_and_value() -> None:
     assert faults[1].message.endswith("must be no more than 63 bytes")
 
 
-def test_expression_without_values_is_a_required_value() -> None:
-    faults = labels.validate_label_selector({"matchExpressions": [{"key": "a", "operator": "In"}]}, "spec.selector")
-
-    assert str(faults[0]) == (
-        "spec.selector.matchExpressions[0].values: Required value: must be specified when `operator` is 'In' or 'NotIn'"
-    )
-
-
 def test_annotations_have_total_size_limit() -> None:
     faults = labels.validate_annotations({"a": "x" * (256 * 1024)}, "metadata.annotations")
 

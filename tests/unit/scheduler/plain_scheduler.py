@@ -72,7 +72,7 @@ class Plain:
             least = min(domains.values(), default=0) if len(domains) >= spread.min_domains else 0
             if domains[value] + spread.selector.matches(pod.labels) - least > spread.max_skew:
                 return (SKEWED,)
-        bound = [(info, p) for info, p in self.state.bound_pods() if p.uid not in gone]
+        bound = [(info, p) for info, p in _bound_pods(self.state) if p.uid not in gone]
 
         def around(term, other_node):
             value = node.labels.get(term.topology_key)
@@ -115,7 +115,7 @@ class Plain:
     def _affinity(self, pod: PodInfo, node: NodeInfo) -> int:
         total = 0
         own = (*pod.shape.preferred_affinity, *pod.shape.preferred_anti_affinity)
-        for info, other in self.state.bound_pods():
+        for info, other in _bound_pods(self.state):
             foreign = (*other.shape.affinity, *other.shape.preferred_affinity, *other.shape.preferred_anti_affinity)
             for term, about in (*((t, other) for t in own), *((t, pod) for t in foreign)):
                 value = node.labels.get(term.topology_key)
@@ -142,3 +142,7 @@ class Plain:
                     total += domains[node.labels[spread.topology_key]] * math.log(size + 2) + spread.max_skew - 1
             found[node.name] = math.floor(total + 0.5)
         return found
+
+
+def _bound_pods(state):
+    return [(node, pod) for node in state.ready.values() for pod in node.pods.values()]

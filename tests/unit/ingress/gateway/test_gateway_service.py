@@ -1,8 +1,7 @@
 """The LoadBalancer Services of Gateways and their target ports."""
 
-from cluster.api.ingress_names import GATEWAY_SERVICE_LABEL
+from cluster.api.ingress_names import GATEWAY_PORTS, GATEWAY_SERVICE_LABEL
 from cluster.ingress.gateway.gateway_service import (
-    FIRST_PORT,
     bindings,
     claimed_ports,
     desired_services,
@@ -42,15 +41,15 @@ def test_each_gateway_gets_unique_stable_ports() -> None:
     cluster = Cluster(gateway("a", 80, 443) + gateway("b", 80))
     first = desired_services(cluster.translated().gateways, {})
     assert places(first) == {
-        "a-hanse": {80: FIRST_PORT, 443: FIRST_PORT + 1},
-        "b-hanse": {80: FIRST_PORT + 2},
+        "a-hanse": {80: GATEWAY_PORTS.start, 443: GATEWAY_PORTS.start + 1},
+        "b-hanse": {80: GATEWAY_PORTS.start + 2},
     }
     cluster.apply(gateway("0x", 80) + gateway("a", 443, 8080))
     again = desired_services(cluster.translated().gateways, bindings(first))
     assert places(again) == {
-        "gateway-0x-hanse": {80: FIRST_PORT + 3},
-        "a-hanse": {443: FIRST_PORT + 1, 8080: FIRST_PORT + 4},
-        "b-hanse": {80: FIRST_PORT + 2},
+        "gateway-0x-hanse": {80: GATEWAY_PORTS.start + 3},
+        "a-hanse": {443: GATEWAY_PORTS.start + 1, 8080: GATEWAY_PORTS.start + 4},
+        "b-hanse": {80: GATEWAY_PORTS.start + 2},
     }
     assert [differs(have, wanted) for have, wanted in zip(first, again[1:], strict=True)] == [True, False]
 
@@ -59,7 +58,7 @@ def test_gateway_binding_comes_from_its_service() -> None:
     cluster = Cluster(gateway("a", 80))
     (service,) = desired_services(cluster.translated().gateways, {})
     assert bindings([served(service, "192.0.2.7")]) == {
-        Key("shop", "a"): ServiceBinding(("192.0.2.7",), {80: FIRST_PORT})
+        Key("shop", "a"): ServiceBinding(("192.0.2.7",), {80: GATEWAY_PORTS.start})
     }
     service["metadata"]["labels"].pop(GATEWAY_SERVICE_LABEL)
     assert bindings([service]) == {}
@@ -97,7 +96,7 @@ def test_node_slice_has_the_service_ports() -> None:
     second = slice_of_node(service, "node-1", "2001:db8::1", ready=True)
     assert (second["addressType"], second["endpoints"][0]["addresses"]) == ("IPv6", ["2001:db8::1"])
     assert second["metadata"]["name"] != found["metadata"]["name"]
-    assert found["ports"] == [{"name": "port-80", "port": FIRST_PORT, "protocol": "TCP"}]
+    assert found["ports"] == [{"name": "port-80", "port": GATEWAY_PORTS.start, "protocol": "TCP"}]
     assert found["endpoints"][0]["nodeName"] == "node-1"
 
 
@@ -106,17 +105,24 @@ def test_only_services_of_existing_gateways_with_their_own_ports_are_believed() 
     gateways = [one.gateway for one in translated]
     first, second = desired_services(translated, {})
     assert verified_services([first, second], gateways) == [first, second]
-    for target in (10256, "http", FIRST_PORT):
+    for target in (10256, "http", GATEWAY_PORTS.start):
         second["spec"]["ports"][0]["targetPort"] = target
-        assert places(verified_services([second, first], gateways)) == {"a-hanse": {80: FIRST_PORT}, "b-hanse": {}}
+        assert places(verified_services([second, first], gateways)) == {
+            "a-hanse": {80: GATEWAY_PORTS.start},
+            "b-hanse": {},
+        }
     first["metadata"]["ownerReferences"][0]["uid"] = "invented"
     assert verified_services([first], gateways) == []
-    assert places(desired_services(translated[:1], {}, claimed_ports([first]))) == {"a-hanse": {80: FIRST_PORT + 1}}
+    assert places(desired_services(translated[:1], {}, claimed_ports([first]))) == {
+        "a-hanse": {80: GATEWAY_PORTS.start + 1}
+    }
 
 
 def test_namespace_gets_a_limited_number_of_ports() -> None:
     present = {
-        Key("shop", "old"): ServiceBinding((), {port: FIRST_PORT + port for port in range(MAX_GATEWAY_PORTS - 1)})
+        Key("shop", "old"): ServiceBinding(
+            (), {port: GATEWAY_PORTS.start + port for port in range(MAX_GATEWAY_PORTS - 1)}
+        )
     }
     (service,) = desired_services(Cluster(gateway("a", 80, 443)).translated().gateways, present)
     assert [port["port"] for port in service["spec"]["ports"]] == [80]
