@@ -50,9 +50,9 @@ def dotted(path: Path) -> str:
     return text
 
 
-def not_allowed(value: str, pattern: str, words: str = "") -> str:
-    """Return the message for a value that does not match `pattern`, preferring the readable hint in `words`."""
-    return f'"{value}" is not allowed; {f"expected {words}" if words else f"it must match {pattern}"}'
+def not_allowed(value: str, pattern: str, pattern_help: str = "") -> str:
+    """Return the message for a value that does not match `pattern`, preferring the readable hint in `pattern_help`."""
+    return f'"{value}" is not allowed; {f"expected {pattern_help}" if pattern_help else f"it must match {pattern}"}'
 
 
 def did_you_mean(given: str, known: Iterable[str]) -> str:

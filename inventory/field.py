@@ -16,14 +16,14 @@ class Field:
     Also text (a string that may have line breaks), values (names mapped to strings, numbers or booleans) and map (names
     mapped to sections). For values and map, `choices` and `pattern` apply to the names.
     """
-    meaning: str
+    description: str
     default: Any = None
     """None if the field has no default or is required."""
     required: bool = False
     choices: tuple[str, ...] = ()
     """Allowed values of a string, or of each list item."""
     pattern: str = ""
-    words: str = ""
+    pattern_help: str = ""
     """A readable explanation of `pattern`."""
     minimum: int | None = None
     maximum: int | None = None

@@ -92,4 +92,4 @@ def _field(field: Field) -> dict[str, Any]:
         schema["maximum"] = field.maximum
     if field.default is not None:
         schema["default"] = field.default
-    return {"description": field.meaning, **schema}
+    return {"description": field.description, **schema}

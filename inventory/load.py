@@ -152,7 +152,7 @@ class _Checker:
             elif value.get(key) is not None:
                 checked[key] = self._value(value[key], field, (*path, key))
             elif field.required:
-                self.faults.append(FieldError(path, f'"{key}" is missing: {field.meaning}'))
+                self.faults.append(FieldError(path, f'"{key}" is missing: {field.description}'))
         return checked
 
     def _value(self, value: Any, field: Field, path: Path) -> Any:
@@ -192,7 +192,7 @@ class _Checker:
                 checked[key] = self.section({} if item is None else item, field.section or {}, here)
             else:
                 text = str(item).lower() if isinstance(item, bool | int | float) else item
-                checked[key] = self._plain(text, Field(kind="string", meaning=""), here)
+                checked[key] = self._plain(text, Field(kind="string", description=""), here)
         return checked
 
     def _plain(self, value: Any, field: Field, path: Path) -> Any:
@@ -228,7 +228,7 @@ class _Checker:
             hint = did_you_mean(value, field.choices) or f"; allowed values are {', '.join(field.choices)}"
             self.faults.append(FieldError(path, f'unknown value "{value}"{hint}'))
         elif field.pattern and not re.fullmatch(field.pattern, value):
-            self.faults.append(FieldError(path, not_allowed(value, field.pattern, field.words)))
+            self.faults.append(FieldError(path, not_allowed(value, field.pattern, field.pattern_help)))
 
     def _address(self, value: str, path: Path) -> int:
         """Validate an IP address and return its version, or 0 if it is invalid."""

@@ -7,30 +7,32 @@ from inventory.field import Field
 from inventory.settings.fields import LABELS_AND_TAINTS
 
 POOL: Final[Mapping[str, Field]] = {
-    "nodes": Field(kind="integer", default=1, minimum=0, maximum=1000, meaning="Number of nodes."),
+    "nodes": Field(kind="integer", default=1, minimum=0, maximum=1000, description="Number of nodes."),
     "instance_type": Field(
         kind="string",
         pattern=r"[A-Za-z0-9][-A-Za-z0-9.]{0,61}[A-Za-z0-9](,[A-Za-z0-9][-A-Za-z0-9.]{0,61}[A-Za-z0-9])*",
-        words="instance types separated by commas, such as m7i.large,m6i.large",
-        meaning="Instance type, optionally followed by comma-separated fallbacks. Defaults to the cluster's.",
+        pattern_help="instance types separated by commas, such as m7i.large,m6i.large",
+        description="Instance type, optionally followed by comma-separated fallbacks. Defaults to the cluster's.",
     ),
     "architecture": Field(
-        kind="string", choices=("amd64", "arm64"), meaning="CPU architecture. Defaults to that of the instance type."
+        kind="string",
+        choices=("amd64", "arm64"),
+        description="CPU architecture. Defaults to that of the instance type.",
     ),
     "image": Field(
         kind="string",
         pattern=r"[A-Za-z0-9][-A-Za-z0-9._]*",
-        words="an image name or ID, such as debian-13",
-        meaning="Name or ID of the operating system image. Defaults to the cluster's.",
+        pattern_help="an image name or ID, such as debian-13",
+        description="Name or ID of the operating system image. Defaults to the cluster's.",
     ),
     "zones": Field(
         kind="words",
         pattern=r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?",
-        words="a zone name, such as eu-west-1a",
-        meaning="Zones to spread the nodes over. Defaults to the cluster's zones.",
+        pattern_help="a zone name, such as eu-west-1a",
+        description="Zones to spread the nodes over. Defaults to the cluster's zones.",
     ),
-    "spot": Field(kind="boolean", default=False, meaning="Whether to use spot instances. AWS only."),
-    "disk_gib": Field(kind="integer", minimum=20, maximum=16384, meaning="Size of the root disk in GiB. AWS only."),
+    "spot": Field(kind="boolean", default=False, description="Whether to use spot instances. AWS only."),
+    "disk_gib": Field(kind="integer", minimum=20, maximum=16384, description="Size of the root disk in GiB. AWS only."),
     **LABELS_AND_TAINTS,
 }
 
@@ -38,6 +40,7 @@ POOLS: Final = Field(
     kind="map",
     section=POOL,
     pattern=r"[a-z]([-a-z0-9]{0,18}[a-z0-9])?",
-    words="up to 20 lower-case letters, digits and hyphens, starting with a letter",
-    meaning="Node pools by name, for local or cloud machines. An inventory with `pools` has no other key than `name`.",
+    pattern_help="up to 20 lower-case letters, digits and hyphens, starting with a letter",
+    description="Node pools by name, for local or cloud machines. An inventory with `pools` has no other key "
+    "than `name`.",
 )

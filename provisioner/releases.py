@@ -146,14 +146,19 @@ def bundle_of(
     report: Report,
     components: Sequence[ComponentBuild] = (),
     *,
-    made_with: str = "",
+    initial_release: str = "",
     architectures: Collection[Architecture] = (),
 ) -> Bundle: ...
 
 
 @overload
 def bundle_of(
-    home: ClusterHome, report: Report, components: Sequence[ComponentBuild] = (), *, made_with: str = "", build: bool
+    home: ClusterHome,
+    report: Report,
+    components: Sequence[ComponentBuild] = (),
+    *,
+    initial_release: str = "",
+    build: bool,
 ) -> Bundle | None: ...
 
 
@@ -162,7 +167,7 @@ def bundle_of(
     report: Report,
     components: Sequence[ComponentBuild] = (),
     *,
-    made_with: str = "",
+    initial_release: str = "",
     architectures: Collection[Architecture] = (),
     build: bool = True,
 ) -> Bundle | None:
@@ -172,13 +177,13 @@ def bundle_of(
     Args:
         report: Called for slow steps, and if the recorded release differs from the installed one.
         components: The inventory's upstream builds.
-        made_with: The digest of an imported release to use for a new cluster.
+        initial_release: The digest of an imported release to use for a new cluster.
         architectures: The architectures to build for.
         build: If false, return None instead of building.
     """
     recorded = recorded_bundle(home)
-    if recorded is None and made_with:
-        return find_bundle(home, made_with, {})
+    if recorded is None and initial_release:
+        return find_bundle(home, initial_release, {})
     if recorded is None and build:
         return ensure_bundle(home.cache, report, architectures, components)
     installed = built_bundle(home.cache, components)

@@ -28,7 +28,7 @@ class Run:
     facts: dict[str, HostFacts] = field(default_factory=dict)
     etcd_releases: Mapping[str, str] = field(default_factory=dict)
     """Host name -> release that its etcd member runs, if it differs from the host's."""
-    made_with: str = ""
+    initial_release: str = ""
     """The release digest for a new cluster; empty for the installed release."""
     skipped_checks: frozenset[str] = frozenset()
     """IDs of the preflight checks to skip."""

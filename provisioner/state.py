@@ -135,11 +135,11 @@ class ClusterHome:
         return f"provision {'federation ' if self.kind == FEDERATION else ''}{verb} {self.name}"
 
     @property
-    def converging(self) -> str:
+    def reconcile_command(self) -> str:
         """The command that reconciles this cluster and completes unfinished work."""
         return f"provision {'federation init' if self.kind == FEDERATION else 'cluster'} {self.name}"
 
-    def worked_on_by(self) -> str:
+    def lock_holder(self) -> str:
         """
         Return the lock holder, e.g. `12345 (provision upgrade)`, or "" if there is none or it cannot be determined.
         """

@@ -9,20 +9,21 @@ from inventory.hardening_model import HardeningSettings, Profile
 HARDENING: Final = Field(
     kind="section",
     shorthand="profile",
-    meaning="Security settings. `hardening: cis` is short for `hardening: {profile: cis}`.",
+    description="Security settings. `hardening: cis` is short for `hardening: {profile: cis}`.",
     section={
         "profile": Field(
             kind="string",
             choices=tuple(profile.value for profile in Profile),
-            meaning="The set of security settings. New clusters default to standard, and older ones to none.",
+            description="The set of security settings. New clusters default to standard, and older ones to none.",
         ),
         "deny_external_ips": Field(
             kind="boolean",
-            meaning="Reject Services that add `externalIPs`. On by default, unless the profile is none.",
+            description="Reject Services that add `externalIPs`. On by default, unless the profile is none.",
         ),
         "reserve_ingress_hosts": Field(
             kind="boolean",
-            meaning="Reserve an Ingress host for the namespace that used it first. On by default, unless the profile "
+            description="Reserve an Ingress host for the namespace that used it first. On by default, unless "
+            "the profile "
             "is none.",
         ),
     },

@@ -170,7 +170,7 @@ def new_run(
         provider=machine_provider(home, cluster.record),
         access=access,
         progress=progress,
-        made_with=cluster.record.release,
+        initial_release=cluster.record.release,
         skipped_checks=frozenset(how.skipped),
         zone_keys=zone_keys,
     )

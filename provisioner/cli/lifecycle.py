@@ -228,7 +228,7 @@ def _remaining_snapshots_note(home: ClusterHome) -> str:
     if not home.has_snapshots():
         return ""
     return (
-        f" {_snapshots(home)} and their keys remain in {home.path}. To restore, run `{home.converging}`, then "
+        f" {_snapshots(home)} and their keys remain in {home.path}. To restore, run `{home.reconcile_command}`, then "
         f"`{home.command('etcd restore')}`. To delete them, run `{home.command('destroy')} --purge`."
     )
 

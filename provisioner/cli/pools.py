@@ -227,6 +227,6 @@ def _require_pools_possible(work: CommandContext) -> None:
         raise InventoryError(
             f"cluster {home.name} is not running",
             why=f"it is partially {'destroyed' if record.destroying else 'created'}",
-            next_step=f"Run `{home.command('destroy') if record.destroying else home.converging}` first.",
+            next_step=f"Run `{home.command('destroy') if record.destroying else home.reconcile_command}` first.",
         )
     require_no_pending_change(home)

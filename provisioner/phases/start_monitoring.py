@@ -26,7 +26,8 @@ def require_prometheus(run: Run, release: str) -> None:
             raise ProvisionError(
                 f"release {release} has no Prometheus",
                 why="it predates `--monitoring`",
-                next_step=f"Run `{run.home.command('upgrade')}` first, or `{run.home.converging} --no-monitoring`.",
+                next_step=f"Run `{run.home.command('upgrade')}` first, or `{run.home.reconcile_command} "
+                f"--no-monitoring`.",
             )
 
 

@@ -149,7 +149,10 @@ def _block(name: str, words: list[str], commands: str, about: str) -> Block:
         purpose = Purpose(words[0]) if words else Purpose.DO
         timeout = int(words[1]) if len(words) > 1 else GATE_TIMEOUT
     except ValueError:
-        raise InvalidRunbookError(f"{name}: a block `sh {' '.join(words)}` has an unknown purpose") from None
+        raise InvalidRunbookError(
+            f"{name}: unknown block type `sh {' '.join(words)}`; expected one of {', '.join(Purpose)} after `sh`,"
+            " and optionally a timeout in seconds"
+        ) from None
     return Block(purpose, commands, about, timeout if purpose is Purpose.GATE else 0)
 
 

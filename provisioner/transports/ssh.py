@@ -70,7 +70,7 @@ class SshTransport:
         return bool(self._ended)
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = True) -> CommandResult:
-        """Run the command once, regardless of `once`. `ReconnectingTransport` does the retries."""
+        """Run the command without retries. `ReconnectingTransport` does the retries."""
         given = base64.b64encode(stdin).decode()
         response = await self._request({"op": "run", "argv": list(argv), "stdin": given})
         return CommandResult(response["exit"], response["out"], response["err"])

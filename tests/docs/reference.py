@@ -93,8 +93,8 @@ def commands_reference(program: click.Group, name: str) -> str:
 def _limits(field: Field) -> str:
     if field.choices:
         return f"one of {', '.join(f'`{choice}`' for choice in field.choices)}"
-    if field.words:
-        return field.words
+    if field.pattern_help:
+        return field.pattern_help
     if field.minimum is not None or field.maximum is not None:
         return f"{field.minimum} to {field.maximum}"
     return ""
@@ -125,7 +125,7 @@ def fields_reference() -> str:
         lines += ["| Field | Type | Default | Description |", "|---|---|---|---|"]
         for name, field in fields.items():
             kind = ", ".join(part for part in (TYPE_NAMES.get(field.kind, field.kind), _limits(field)) if part)
-            lines.append(_row(f"`{name}`", kind, _default(field), field.meaning))
+            lines.append(_row(f"`{name}`", kind, _default(field), field.description))
     return "\n".join(lines).strip()
 
 

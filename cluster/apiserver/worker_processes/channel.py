@@ -38,7 +38,7 @@ class Channel(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
-    def tell(self, topic: str, *arguments: Any) -> None:
+    def notify(self, topic: str, *arguments: Any) -> None:
         """Send a notice. It is dropped if the other process has exited."""
         self._send(_NOTICE, 0, topic, arguments)
 

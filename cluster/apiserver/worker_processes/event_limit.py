@@ -18,7 +18,7 @@ def plugin_for(worker: Worker) -> type[Plugin]:
     class SharedEventRateLimit(EventRateLimit):
         def __init__(self, plugin_context: PluginContext) -> None:
             super().__init__(plugin_context)
-            worker.answer(NAME, self._count)
+            worker.register(NAME, self._count)
 
         async def validate(self, request: AdmissionRequest) -> None:
             if worker.index == 0:

@@ -26,7 +26,7 @@ def share(api: MetricsApi, worker: Worker) -> None:
         points = api.source.points.items()
         return monotonic(), {name: one.usage_only() if one.changed >= since else None for name, one in points}
 
-    worker.answer(_TOPIC, changes)
+    worker.register(_TOPIC, changes)
 
 
 class _Copy:

@@ -121,8 +121,8 @@ class WorkerProcess(Role):
         return self._worker.stop.is_set()
 
     def in_every_process(self, await_revision: AwaitRevision) -> AwaitRevision:
-        self._worker.answer("revision", await_revision)
-        return lambda revision: self._worker.ask_all("revision", revision)
+        self._worker.register("revision", await_revision)
+        return lambda revision: self._worker.call_all("revision", revision)
 
     def replaced_plugins(self) -> Mapping[str, type[Plugin]]:
         return {event_limit.NAME: event_limit.plugin_for(self._worker)}

@@ -127,14 +127,14 @@ class Supervisor:
     def _on_ready(self, child: Child) -> None:
         child.state, child.was_ready = State.READY, True
         if self._started:
-            child.channel.tell("started")
+            child.channel.notify("started")
         elif not self._stopping and sum(one.was_ready for one in self._children.values()) == self._count:
             self._open_port()
             if self._failed:
                 return
             self._started = True
             for one in self._children.values():
-                one.channel.tell("started")
+                one.channel.notify("started")
             systemd.notify_ready()
 
     # Failures.
@@ -191,7 +191,7 @@ class Supervisor:
         systemd.notify_stopping()
         for child in self._children.values():
             if child.was_ready:
-                child.channel.tell("stop")
+                child.channel.notify("stop")
             else:
                 child.kill()
 

@@ -55,24 +55,24 @@ class Worker:
         self._report_regularly()
 
     def report_ready(self) -> None:
-        self._channel.tell("ready")
+        self._channel.notify("ready")
 
     # Calls between workers. They raise NoAnswer.
 
-    def answer(self, topic: str, handler: Callable[..., Awaitable[Any]]) -> None:
+    def register(self, topic: str, handler: Callable[..., Awaitable[Any]]) -> None:
         self._channel.on_call[topic] = handler
 
     async def ask_first(self, topic: str, *arguments: Any) -> Any:
         """Return the result of worker 0's handler."""
         return await self._channel.call("first", topic, *arguments)
 
-    async def ask_all(self, topic: str, *arguments: Any) -> None:
+    async def call_all(self, topic: str, *arguments: Any) -> None:
         """Wait until the handler has run in every worker that is ready and responsive."""
         await self._channel.call("all", topic, *arguments)
 
     def summed(self, path: str, own: Callable[[], Awaitable[str]]) -> Callable[[], Awaitable[str]]:
         """Return a function that renders a metrics page for all workers. `own` renders it for this one."""
-        self.answer(path, own)
+        self.register(path, own)
 
         async def render() -> str:
             return str(await self._channel.call("page", path, await own()))
@@ -99,14 +99,14 @@ class Worker:
 
         self._handshakes = Handshakes(server, context, handshake_seconds, on_handshake)
         self._loop.add_reader(self._assignment.connections, self._receive, self._handshakes)
-        self._channel.tell("listening")
+        self._channel.notify("listening")
 
     def close(self) -> None:
         """Take no more connections."""
         self._loop.remove_reader(self._assignment.connections)
         if self._handshakes is not None:
             self._handshakes.close()
-        self._channel.tell("closed")
+        self._channel.notify("closed")
 
     async def disconnect(self) -> None:
         """Disconnect the clients that remain after the drain."""
@@ -143,4 +143,4 @@ class Worker:
     def _report(self) -> None:
         self._report_due = False
         shaking = 0 if self._handshakes is None else self._handshakes.unfinished
-        self._channel.tell("report", self._received, shaking + len(self._established))
+        self._channel.notify("report", self._received, shaking + len(self._established))

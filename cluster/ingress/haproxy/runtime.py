@@ -145,7 +145,7 @@ class RuntimeSocket:
     async def set_certificate(self, path: Path, pem: str) -> None:
         lines = "\n".join(line for line in pem.splitlines() if line.strip())
         if len(lines) > PAYLOAD:
-            raise RuntimeRefused(f"{path} is too large for a runtime command")
+            raise RuntimeRefused(f"{path} exceeds the size limit of HAProxy's runtime API")
         message = await self.query(f"set ssl cert {path} <<\n{lines}\n")
         if "Transaction" not in message:
             raise RuntimeRefused(f"set ssl cert {path}: {message.strip()}")

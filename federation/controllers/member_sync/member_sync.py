@@ -151,7 +151,7 @@ class MemberSync:
             self._guard.cluster_changed(cluster)
 
     def store_listed(self) -> None:
-        self._guard.doubt()
+        self._guard.request_check()
 
     def everything_changed(self) -> None:
         self._resync_requested.set()

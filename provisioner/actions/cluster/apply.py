@@ -185,13 +185,17 @@ def _dry_run_notice(run: Run, running: Sequence[HostSpec]) -> str:
 
 def _find_bundle(run: Run) -> Bundle | None:
     """Return the cluster's release. For a new cluster, return the requested release, or else the installed one."""
-    return bundle_of(run.home, run.progress.line, run.spec.components, made_with=run.made_with, build=False)
+    return bundle_of(run.home, run.progress.line, run.spec.components, initial_release=run.initial_release, build=False)
 
 
 def _build_bundle(run: Run) -> Bundle:
     architectures = architectures_of(run, run.spec.hosts)
     return bundle_of(
-        run.home, run.progress.line, run.spec.components, made_with=run.made_with, architectures=architectures
+        run.home,
+        run.progress.line,
+        run.spec.components,
+        initial_release=run.initial_release,
+        architectures=architectures,
     )
 
 

@@ -19,7 +19,7 @@ async def write_grafana_files(run: Run, folder: Path, days: int) -> None:
         raise ProvisionError(
             f"monitoring is not enabled for cluster {home.name}",
             why="Grafana needs the cluster's Prometheus",
-            next_step=f"Run `{home.converging} --monitoring` first.",
+            next_step=f"Run `{home.reconcile_command} --monitoring` first.",
         )
     try:
         async with ApiClient.from_kubeconfig(home.kubeconfig) as api:

@@ -131,7 +131,7 @@ class _RollOut:
                 return ProvisionError(
                     f"the new settings failed, and {host.name} is not healthy with the previous ones either",
                     why=f"{why}; then {second.what}: {second.why}",
-                    next_step=f"Run `{self._before.home.converging}` without --inventory to restore all hosts.",
+                    next_step=f"Run `{self._before.home.reconcile_command}` without --inventory to restore all hosts.",
                     host=hosts[-1].name,
                 )
         return ProvisionError(

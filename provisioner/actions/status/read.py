@@ -131,7 +131,7 @@ async def read_status(run: Run) -> ClusterStatus:
     present = [status.name for status in hosts if status.node == "Ready" and not status.takes_no_pods]
     open_work = unfinished_work(run.home, upgrade=upgrade, present=present)
     return ClusterStatus(
-        *reported, healthy, members, list(hosts), monitored, kept, upgrade, open_work, run.home.worked_on_by()
+        *reported, healthy, members, list(hosts), monitored, kept, upgrade, open_work, run.home.lock_holder()
     )
 
 

@@ -114,7 +114,7 @@ def _minute(run: RecordedRun) -> str:
 def _command(home: ClusterHome, verb: str) -> str:
     """Return the command for a run that did not record its command line."""
     if verb == "converge":
-        return home.converging
+        return home.reconcile_command
     return home.command({"rotate-key": "secrets rotate-key"}.get(verb, verb))
 
 

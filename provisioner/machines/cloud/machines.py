@@ -364,7 +364,7 @@ class CloudMachines:
         return ProvisionError(
             f"{', '.join(name.partition('/')[2] for name in names)} did not start",
             why=why,
-            next_step=f"Check them in the cloud console, then run `{self._home.converging}` again.",
+            next_step=f"Check them in the cloud console, then run `{self._home.reconcile_command}` again.",
         )
 
     async def remove(self, hosts: Sequence[HostSpec], report: Report) -> None:

@@ -81,7 +81,7 @@ def test_runbook_is_parsed() -> None:
         ("NAME\n", "name\n", "'name' is not a valid variable"),
         ("It was there.", "", "there is no text under ## Meaning"),
         ("## Impact", "## Effect", "there is no text under ## Impact"),
-        ("```sh gate 1", "```sh gates 1", "has an unknown purpose"),
+        ("```sh gate 1", "```sh gates 1", "unknown block type"),
         ("```sh\necho", "```text\necho", "has no commands"),
         ("$PLACE/$NAME || {", "$PLACE/$FILE || {", "$FILE, which is not listed under `Needs:`"),
         ("`tests/unit/provisioner/test_runbooks.py::test_nothing`", "none", "no test is named"),

@@ -67,7 +67,7 @@ class WriteGuard:
 
     # Events.
 
-    def doubt(self) -> None:
+    def request_check(self) -> None:
         """Check the store before the next write. An agent keeps running while the store is replaced."""
         self._doubts += 1
         self._wake.set()
@@ -75,7 +75,7 @@ class WriteGuard:
     def cluster_changed(self, cluster: Object) -> None:
         stored = marks.sequence_of(cluster)
         if self.hold is None and (marks.is_behind(cluster, self._mark) or self._is_new(cluster)):
-            self.doubt()
+            self.request_check()
         elif self.hold is not None or (self._mark is not None and stored > self._mark.sequence):
             self._wake.set()
 
@@ -132,7 +132,7 @@ class WriteGuard:
                 return
             cluster = await self._read_cluster()
             if marks.is_behind(cluster, mark):
-                self.doubt()
+                self.request_check()
                 return
         self._allow(doubts)
         if mark is not None and (cluster.get("status") or {}).get("phase") != LEAVING:
@@ -152,7 +152,7 @@ class WriteGuard:
         """Return whether the store knows all of the member's copies. If not, block writes, also across restarts."""
         copies, complete = await self._context.served.survey()
         if copies := newer_copies(copies, self._context.sources):
-            self.doubt()
+            self.request_check()
             await asyncio.sleep(CATCH_UP)
         newer = [ref for ref, _ in newer_copies(copies, self._context.sources)]
         if not newer:
