@@ -1,17 +1,14 @@
 """Check with promtool that each Prometheus alert fires in one scenario and not in another."""
 
-import fcntl
-import os
 import pathlib
 import subprocess
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-import pytest
 import yaml
 
 import playbooks
-from provisioner.bundle.debian.fetch import unpack_packages
+from tests.integration.prometheus_programs import promtool as promtool
 
 ALERTS = pathlib.Path(playbooks.__path__[0]) / "roles" / "monitoring" / "files" / "alerts.yml"
 STATE = 'job="kube-state-metrics"'
@@ -180,19 +177,6 @@ STORIES = {
         {"job": "kubelet", "metrics_path": "/metrics", "namespace": "a", "persistentvolumeclaim": "b"},
     ),
 }
-
-
-@pytest.fixture(scope="module")
-def promtool(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """Unpack Debian's promtool, which releases do not include."""
-    home = pathlib.Path(os.environ.get("HANSE_TEST_HOME", "/var/tmp/hanse-test-home"))
-    folder = home / "cache" / "promtool"
-    folder.parent.mkdir(parents=True, exist_ok=True)
-    with folder.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # another worker may be writing the program
-        if not (folder / "usr/bin/promtool").exists():
-            unpack_packages({"bookworm": ("prometheus",)}, tmp_path_factory.mktemp("apt"), folder)
-    return str(folder / "usr/bin/promtool")
 
 
 def rules() -> dict[str, Any]:

@@ -2,9 +2,6 @@
 
 import asyncio
 import contextlib
-import os
-import shutil
-import sys
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,9 +18,8 @@ from cluster.controller_manager.manager import run_controllers
 from cluster.single_process.control_plane import Settings, running
 from cluster.single_process.hollow_nodes import HollowNodes
 from tests.fakes.kubelet_metrics import FakeKubelet
+from tests.kubectl import KUBECTL, needs_kubectl
 from tests.waiting import until
-
-KUBECTL = shutil.which("kubectl", path=os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", "")]))
 
 
 @dataclass
@@ -98,7 +94,7 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> ManagerSettings:
     )
 
 
-@pytest.mark.skipif(KUBECTL is None, reason="kubectl is not installed")
+@needs_kubectl
 async def test_replicas_follow_the_load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with measured(tmp_path, quick(monkeypatch)) as plane:
         plane.load["web"] = 0.25

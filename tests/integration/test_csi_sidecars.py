@@ -12,7 +12,7 @@ from typing import Any
 
 from cluster.testing import ControlPlane, control_plane
 from tests.fakes.protobuf_encoder import envelope
-from tests.integration.test_single_process import call
+from tests.integration.single_process import call
 from tests.waiting import eventually
 
 DRIVER = "disks.example.com"

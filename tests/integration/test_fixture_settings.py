@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from cluster.testing import ControlPlane, StartError, control_plane
-from tests.integration.test_single_process import KUBECTL, call, deployment, kubectl
+from tests.integration.single_process import call, deployment, kubectl
+from tests.kubectl import KUBECTL
 from tests.waiting import eventually
 
 VERSION = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cluster.testing import ControlPlane, control_plane
-from tests.integration.test_single_process import call, deployment, kubectl
+from tests.integration.single_process import call, deployment, kubectl
 from tests.waiting import eventually
 
 CORE, JOBS = "/api/v1/namespaces/default", "/apis/batch/v1/namespaces/default/jobs"

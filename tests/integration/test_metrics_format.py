@@ -13,7 +13,7 @@ from cluster.kubelet.node import certificates
 from cluster.log_shipper import series as logs
 from cluster.scheduler import scheduler
 from tests.integration.conftest import Api
-from tests.integration.test_alerts import promtool as promtool
+from tests.integration.prometheus_programs import promtool as promtool
 
 LOADED = (certificates, controller, dns, ingress, logs, proxy, request_metrics, scheduler, series)
 """Modules that register metrics on import."""

@@ -2,31 +2,23 @@
 
 import asyncio
 import contextlib
-import datetime as dt
 import pathlib
 import ssl
-from collections.abc import AsyncIterator
-from urllib.parse import quote
 
 import aiohttp
 import pytest
 
-import playbooks
 from cluster.api.resources import SERVICES
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.autoscaling.replicas import MetricError
 from cluster.controller_manager.autoscaling.sources import MetricSources
 from cluster.machinery.kubeconfig.client_config import ClientConfig
 from cluster.machinery.labels import Selector
-from cluster.pki.authority import Authority, make_authority
-from cluster.pki.catalogue import CERTIFICATES, ClusterFacts, HostFacts
-from cluster.pki.issue import issue_key_pair
 from tests.integration.conftest import TOKEN, Api, release_program, serving
+from tests.integration.prometheus_programs import flags, prometheus, value_of, write_pki
 from tests.ports import free_ports
 from tests.waiting import until, until_equal
 
-TEMPLATES = pathlib.Path(playbooks.__path__[0]) / "roles" / "monitoring" / "templates"
-HOST = HostFacts("m1", ("127.0.0.1",), is_control_plane=True, monitors=True)
 CONFIG = """
 global: {{scrape_interval: 1s, scrape_timeout: 1s}}
 scrape_configs:
@@ -36,61 +28,6 @@ scrape_configs:
     # As if it were a Pod that tells its own.
     static_configs: [{{targets: ["127.0.0.1:{port}"], labels: {{namespace: shop, pod: web-1, service: web}}}}]
 """
-
-
-def write_pki(pki: pathlib.Path) -> None:
-    """Write the certificates of a master with monitoring enabled."""
-    now = dt.datetime.now(dt.UTC)
-    authorities: dict[str, Authority] = {}
-    for name in ("ca", "front-proxy-ca"):
-        authorities[name] = made = make_authority(name, now=now)
-        (pki / f"{name}.crt").write_bytes(made.certificate_pem)
-    for entry in CERTIFICATES:
-        if entry.name in ("prometheus", "prometheus-server", "front-proxy-client", "apiserver-kubelet-client"):
-            pair = issue_key_pair(authorities[entry.authority], entry.content(HOST, ClusterFacts()), now=now)
-            (pki / f"{entry.path}.crt").write_bytes(pair.certificate_pem)
-            (pki / f"{entry.path}.key").write_bytes(pair.key_pem)
-
-
-def flags(pki: pathlib.Path, port: int, prometheus_port: int) -> tuple[str, ...]:
-    """Return the flags for an API server that proxies Prometheus."""
-    return (
-        f"--secure-port={port}",
-        f"--client-ca-file={pki}/ca.crt",
-        f"--kubelet-certificate-authority={pki}/ca.crt",
-        f"--proxy-client-cert-file={pki}/front-proxy-client.crt",
-        f"--proxy-client-key-file={pki}/front-proxy-client.key",
-        f"--prometheus-url=https://127.0.0.1:{prometheus_port}",
-    )
-
-
-@contextlib.asynccontextmanager
-async def prometheus(home: pathlib.Path, port: int, config: str) -> AsyncIterator[None]:
-    (home / "prometheus.yml").write_text(config)
-    (home / "web.yml").write_text((TEMPLATES / "web.yml.j2").read_text().replace("/etc/kubernetes/pki", str(home)))
-    with (home / "prometheus.log").open("wb") as log:
-        process = await asyncio.create_subprocess_exec(
-            release_program("prometheus"),
-            f"--config.file={home}/prometheus.yml",
-            f"--web.config.file={home}/web.yml",
-            f"--web.listen-address=127.0.0.1:{port}",
-            f"--web.external-url=https://127.0.0.1:{port}/prometheus",
-            f"--storage.tsdb.path={home}/data",
-            stdout=log,
-            stderr=log,
-        )
-    try:
-        yield
-    finally:
-        process.terminate()
-        await process.wait()
-
-
-async def value_of(api: Api, query: str) -> str:
-    """Return the value of a query's first series, or "" if there is none."""
-    status, response = await api.call("GET", f"/prometheus/api/v1/query?query={quote(query)}")
-    found = response["data"]["result"] if status == 200 else ()
-    return str(found[0]["value"][1]) if found else ""
 
 
 async def test_prometheus_scrapes_the_api_server_and_is_proxied_by_it(etcd_url: str, tmp_path: pathlib.Path) -> None:

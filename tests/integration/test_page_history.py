@@ -10,8 +10,7 @@ import pytest
 from tests.integration.conftest import TOKEN, release_program, serving
 from tests.integration.federation import chromium
 from tests.integration.federation.chromium import NEEDS_CHROMIUM
-from tests.integration.test_alerts import promtool as promtool
-from tests.integration.test_monitoring import flags, prometheus, value_of, write_pki
+from tests.integration.prometheus_programs import flags, prometheus, promtool as promtool, value_of, write_pki
 from tests.integration.web_page import press_button, shows, sign_in
 from tests.ports import free_ports
 

@@ -4,8 +4,8 @@ import time
 from typing import Any
 
 from cluster.testing import ControlPlane
-from tests.integration.test_scheduler import PODS, cluster, node_of, patch, pod
-from tests.integration.test_single_process import call
+from tests.integration.scheduled_pods import PODS, cluster, node_of, patch, pod
+from tests.integration.single_process import call
 from tests.waiting import eventually
 
 CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"

@@ -10,8 +10,8 @@ import yaml
 
 import playbooks
 from cluster.cli_support.grafana import render
-from tests.integration.test_alerts import promtool as promtool
-from tests.unit.playbooks.test_monitoring_files import WRITES, rendered
+from tests.integration.prometheus_programs import promtool as promtool
+from tests.unit.playbooks.monitoring_templates import WRITES, rendered
 
 RECORDS = pathlib.Path(playbooks.__path__[0]) / "roles" / "monitoring" / "files" / "records.yml"
 STATE = 'job="kube-state-metrics",namespace="a"'

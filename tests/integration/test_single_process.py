@@ -3,46 +3,23 @@
 import contextlib
 import json
 import os
-import shutil
 import signal
-import ssl
 import subprocess
 import sys
 import tempfile
 import tomllib
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import psutil
 import pytest
 
 from cluster.testing import ControlPlane, EndedError, control_plane
+from tests.integration.single_process import call, deployment, kubectl
+from tests.kubectl import KUBECTL
 from tests.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
-KUBECTL = shutil.which("kubectl", path=os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", "")]))
-
-
-def call(plane: ControlPlane, path: str, body: Any = None, method: str = "") -> Any:
-    """Send a request and return the decoded response."""
-    request = urllib.request.Request(
-        plane.url + path,
-        None if body is None else json.dumps(body).encode(),
-        {"Authorization": f"Bearer {plane.token}", "Content-Type": "application/json"},
-        method=method or ("GET" if body is None else "POST"),
-    )
-    context = ssl.create_default_context(cafile=plane.ca_file)
-    with urllib.request.urlopen(request, context=context, timeout=60) as response:
-        raw = response.read()
-    return json.loads(raw) if raw.startswith(b"{") else raw
-
-
-def deployment(name: str, replicas: int) -> dict[str, Any]:
-    template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "c", "image": "web:1"}]}}
-    spec = {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template}
-    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec}
 
 
 def test_deployment_runs_on_hollow_nodes_and_is_deleted() -> None:
@@ -74,13 +51,6 @@ def started(data: Path, *flags: str, end: int = signal.SIGTERM) -> Iterator[None
             process.send_signal(end)
             ended = process.wait(20)
     assert ended == (0 if end == signal.SIGTERM else -end)
-
-
-def kubectl(kubeconfig: Path, *words: str) -> str:
-    assert KUBECTL is not None
-    done = subprocess.run([KUBECTL, f"--kubeconfig={kubeconfig}", *words], capture_output=True, text=True, timeout=30)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
 
 
 def test_restart_preserves_objects_and_identity(tmp_path: Path) -> None:

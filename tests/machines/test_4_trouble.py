@@ -5,8 +5,6 @@ Two plain machines represent existing hosts, on which the cluster must leave not
 both, and sudo requires a password.
 """
 
-import asyncio
-import contextlib
 import dataclasses
 import datetime as dt
 import os
@@ -17,21 +15,18 @@ from collections.abc import Iterator
 
 import pytest
 
-from inventory.sources.nspawn import local_cluster
 from provisioner.actions.describe import describe_record
 from provisioner.machines import nspawn
-from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.nspawn_process import inits
-from provisioner.machines.subnets import choose_subnet
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.state import ClusterHome
 from tests.machines.bastion_hosts import USER, Password, create_sudo_user, password_in, unpack_sudo
 from tests.machines.conftest import BIN, Done, Operator, ansible_of, run
+from tests.machines.existing_hosts import OTHER, hosts as hosts, person as person, static
 from tests.machines.listeners import Listeners
 from tests.machines.plain_hosts import Hosts
 from tests.waiting import eventually
 
-OTHER = "other"
 SNAPSHOT = r"""
 ip -br link | sed 's/[@ ].*//'; ip -4 -br address show host0 | awk '{print $3, $4}'
 awk '$2 !~ "^(/tmp|/var/tmp|/run/cred)" {print "mount", $2}' /proc/mounts
@@ -69,47 +64,6 @@ KEPT_BY_THE_SYSTEM = (
 """Files that Debian writes on its own, or keeps after a user is removed."""
 
 
-@pytest.fixture(scope="module")
-def person(operator: Operator) -> Iterator[Operator]:
-    """A second operator on this machine, who shares only the cache with the main one."""
-    home = operator.home.with_name(f"{operator.home.name}-trouble")
-    home.mkdir(parents=True, exist_ok=True)
-    (operator.home / "cache").mkdir(exist_ok=True)
-    with contextlib.suppress(FileExistsError):
-        (home / "cache").symlink_to(operator.home / "cache")
-    other = dataclasses.replace(operator, home=home)
-    remove_remains(other)
-    yield other
-    remove_remains(other)
-    shutil.rmtree(home)
-
-
-def remove_remains(person: Operator) -> None:
-    """Remove the test clusters, including those left by an interrupted test run."""
-    person.provision("destroy", OTHER, "--forget-unreachable")
-    plain = ClusterHome(person.home, "plain")
-    asyncio.run(NspawnMachines(plain, "10.89.255.0/24").destroy(print))  # uses the journal; the subnet is ignored
-    plain.remove()
-
-
-@pytest.fixture(scope="module")
-def hosts(person: Operator) -> Iterator[Hosts]:
-    home = ClusterHome(person.home, "plain")
-    subnet = choose_subnet(("10.96.0.0/16", "10.244.0.0/16"))
-    spec = local_cluster("plain", 2, subnet, str(home.ssh_key))
-    machines = NspawnMachines(home, subnet, share_releases=False)
-    try:
-        asyncio.run(machines.create(spec.hosts, print))
-        made = Hosts(spec, machines, home)
-        for number in range(2):
-            made.await_boot(number)
-            # Set a restrictive umask, as hardening guides recommend. Services must still be able to read their files.
-            made.sh(number, "echo 'session optional pam_umask.so umask=077' >> /etc/pam.d/common-session")
-        yield made
-    finally:
-        asyncio.run(machines.destroy(print))
-
-
 @pytest.fixture
 def inventory(hosts: Hosts, tmp_path: pathlib.Path) -> str:
     return hosts.write_inventory(tmp_path / "hosts.yaml")
@@ -131,10 +85,6 @@ def roundabout(hosts: Hosts, password: Password, tmp_path: pathlib.Path) -> str:
     """An inventory that reaches the same hosts through a bastion and sudo."""
     how = f", user: {USER}, become: true, bastion: '{USER}@{hosts.spec.hosts[1].address}:22'"
     return hosts.write_inventory(tmp_path / "roundabout.yaml", how=how)
-
-
-def static(person: Operator, inventory: str, *more: str) -> Done:
-    return person.provision("cluster", OTHER, "--provider", "static", "--inventory", inventory, *more)
 
 
 def assert_error(done: Done, code: int, *message: str) -> None:

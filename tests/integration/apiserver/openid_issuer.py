@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import jwt
+import yaml
 from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from jwt.algorithms import ECAlgorithm, RSAAlgorithm
@@ -68,3 +69,14 @@ async def issuer(directory: Path) -> AsyncIterator[Issuer]:
     finally:
         listener.close()
         await server.shutdown(0)
+
+
+def config(directory: Path, given: Issuer, **change: Any) -> str:
+    authenticator: dict[str, Any] = {
+        "issuer": {"url": given.url, "audiences": ["apiserver"], "certificateAuthority": given.authority_pem.decode()},
+        "claimMappings": {"username": {"claim": "sub", "prefix": "oidc:"}},
+    }
+    head = {"kind": "AuthenticationConfiguration", "apiVersion": "apiserver.config.k8s.io/v1"}
+    path = directory / "authentication.yaml"
+    path.write_text(yaml.safe_dump({**head, "jwt": [authenticator | change]}))
+    return f"--authentication-config={path}"

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.integration.apiserver.test_audit import events, flags
+from tests.integration.apiserver.audit_log import events, flags
 from tests.integration.conftest import serving
 
 HEAD = {"kind": "AdmissionConfiguration", "apiVersion": "apiserver.config.k8s.io/v1"}

@@ -14,7 +14,7 @@ import pytest
 
 from cluster.apiserver.aggregation import remote
 from tests.fakes.extension_server import Certificates, ExtensionServer, api_service, service_objects
-from tests.integration.apiserver.test_http_proxies import own_address
+from tests.integration.apiserver.host_address import own_address
 from tests.integration.conftest import Api, serving
 from tests.waiting import TIMEOUT, until
 

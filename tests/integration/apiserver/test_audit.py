@@ -2,30 +2,16 @@
 
 import asyncio
 import base64
-import json
 from pathlib import Path
 from typing import Any
 
 from cluster.store.encoding import Entry
+from tests.integration.apiserver.audit_log import HEAD, events, flags
 from tests.integration.apiserver.kubeconfig_webhook import webhook
 from tests.integration.conftest import Api, serving
 from tests.waiting import until
 
-HEAD = "apiVersion: audit.k8s.io/v1\nkind: Policy\n"
 EVERYTHING = f"{HEAD}rules:\n- level: RequestResponse\n"
-
-
-def flags(directory: Path, policy: str, *more: str) -> list[str]:
-    path = directory / "policy.yaml"
-    path.write_text(policy)
-    return [f"--audit-policy-file={path}", f"--audit-log-path={directory / 'audit.log'}", *more]
-
-
-def events(directory: Path, **wanted: str) -> list[dict[str, Any]]:
-    """Return the logged events that have these top-level values."""
-    lines = (directory / "audit.log").read_text().splitlines()
-    found = [json.loads(line) for line in lines]
-    return [event for event in found if all(event.get(key) == value for key, value in wanted.items())]
 
 
 def config_map(name: str) -> dict[str, Any]:

@@ -16,12 +16,11 @@ from cluster.apiserver.fast_path import connection
 from cluster.apiserver.fast_path.reads import FastReads
 from cluster.pki.service_account_key import make_service_account_key
 from cluster.store.cacher import Cacher, CatchUpCallback
+from tests.integration.apiserver.config_maps import fill
 from tests.integration.apiserver.raw_connection import BYPASS_FAST_PATH, RawConnection, leave, request, wire
 from tests.integration.conftest import TOKEN, Api, server_options
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT, until
-
-PATH = "/api/v1/namespaces/{}/configmaps"
 
 
 @pytest.fixture
@@ -38,22 +37,6 @@ def fast_path_calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     monkeypatch.setattr(FastReads, "body_parts", noting)
     return paths
-
-
-async def fill(api: Api, namespace: str, number: int, size: int = 10) -> str:
-    await api.namespace(namespace)
-    path = PATH.format(namespace)
-    for at in range(number):
-        labels = {"half": "even" if at % 2 == 0 else "odd"}
-        obj = {
-            "apiVersion": "v1",
-            "kind": "ConfigMap",
-            "metadata": {"name": f"c{at}", "labels": labels},
-            "data": {"text": "x" * size},
-        }
-        assert (await api.call("POST", path, obj))[0] == 201
-    await api.server.cache.catch_up()
-    return path
 
 
 def without_date(head: bytes) -> bytes:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from cluster.apiserver.app import Apiserver
+from tests.integration.apiserver.crd_versions import CRDS, version
 from tests.integration.apiserver.webhook_server import ReviewResponse, WebhookServer, webhook_server
 from tests.integration.conftest import server_options
 from tests.ports import free_port
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
     from tests.integration.conftest import Api
 
 MERGE, APPLY = "application/merge-patch+json", "application/apply-patch+yaml"
-CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
 
@@ -35,20 +35,6 @@ def one(obj: dict[str, Any], asked: dict[str, Any]) -> dict[str, Any]:
     else:
         spec["hostPort"] = f"{spec.pop('host', '')}:{spec.pop('port', '')}"
     return {**obj, "apiVersion": wanted, "spec": spec}
-
-
-def version(name: str, *fields: str, storage: bool) -> dict[str, Any]:
-    spec = {"type": "object", "properties": {one: {"type": "string"} for one in fields}}
-    properties = {"spec": spec, "status": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    return {
-        "name": name,
-        "served": True,
-        "storage": storage,
-        "schema": {"openAPIV3Schema": {"type": "object", "properties": properties}},
-        "subresources": {"status": {}},
-        "selectableFields": [{"jsonPath": f".spec.{fields[0]}"}],
-        "additionalPrinterColumns": [{"name": "First", "type": "string", "jsonPath": f".spec.{fields[0]}"}],
-    }
 
 
 def definition(group: str, hook: WebhookServer, stored: str = "v1") -> dict[str, Any]:

@@ -2,12 +2,10 @@
 
 import asyncio
 import contextlib
-import os
 import shutil
 import signal
 import sys
 import time
-from collections.abc import AsyncIterator
 from pathlib import Path
 
 import aiohttp
@@ -17,21 +15,9 @@ from cluster.apiserver.flags.options import Options
 from cluster.store.object_store import ObjectStore
 from tests.integration.conftest import server_options
 from tests.integration.etcd.older import older_etcd
-from tests.integration.etcd.trio import CONFIG_MAPS, Etcd, Traffic, client, serving, three_members
+from tests.integration.etcd.trio import CONFIG_MAPS, Etcd, Traffic, client, etcd as etcd, serving
 from tests.long_runs import long_run
 from tests.waiting import TIMEOUT, until_equal
-
-
-@pytest.fixture
-async def etcd() -> AsyncIterator[Etcd]:
-    """Run etcd on tmpfs, because these tests are about member failures, not disks."""
-    directory = Path("/dev/shm" if os.access("/dev/shm", os.W_OK) else "/tmp") / f"etcd-faults-{os.getpid()}"
-    await asyncio.to_thread(directory.mkdir, exist_ok=True)
-    try:
-        async with three_members(directory) as members:
-            yield members
-    finally:
-        await asyncio.to_thread(shutil.rmtree, directory)
 
 
 async def test_each_member_can_crash_and_restart_during_writes_and_a_watch(etcd: Etcd, tmp_path: Path) -> None:

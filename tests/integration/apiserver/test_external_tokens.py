@@ -17,7 +17,7 @@ from cluster.apiserver.authentication.oidc import key_set
 from cluster.apiserver.requests import WEBSOCKET_TOKEN_PREFIX
 from cluster.pki.service_account_key import make_service_account_key
 from tests.integration.apiserver.kubeconfig_webhook import new_authority, webhook
-from tests.integration.apiserver.openid_issuer import Issuer, issuer
+from tests.integration.apiserver.openid_issuer import Issuer, config, issuer
 from tests.integration.conftest import TOKEN, Api, serving
 
 SELF = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
@@ -28,17 +28,6 @@ async def authenticated_name(api: Api, token: str) -> str:
     review = {"kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1"}
     status, response = await api.call("POST", SELF, review, Authorization=f"Bearer {token}")
     return response["status"]["userInfo"]["username"] if status == 201 else str(status)
-
-
-def config(directory: Path, given: Issuer, **change: Any) -> str:
-    authenticator: dict[str, Any] = {
-        "issuer": {"url": given.url, "audiences": ["apiserver"], "certificateAuthority": given.authority_pem.decode()},
-        "claimMappings": {"username": {"claim": "sub", "prefix": "oidc:"}},
-    }
-    head = {"kind": "AuthenticationConfiguration", "apiVersion": "apiserver.config.k8s.io/v1"}
-    path = directory / "authentication.yaml"
-    path.write_text(yaml.safe_dump({**head, "jwt": [authenticator | change]}))
-    return f"--authentication-config={path}"
 
 
 def encoded(value: Any) -> str:

@@ -8,12 +8,11 @@ import pytest
 from cluster.apiserver.authentication.oidc import authenticator
 from cluster.apiserver.request_handler import RequestHandler
 from cluster.store.cacher import Cacher
+from tests.integration.apiserver.audit_log import HEAD, events, flags
+from tests.integration.apiserver.config_maps import fill
 from tests.integration.apiserver.kubeconfig_webhook import webhook
-from tests.integration.apiserver.openid_issuer import issuer
+from tests.integration.apiserver.openid_issuer import config, issuer
 from tests.integration.apiserver.raw_connection import BYPASS_FAST_PATH, request, wire
-from tests.integration.apiserver.test_audit import HEAD, events, flags
-from tests.integration.apiserver.test_connections import fill
-from tests.integration.apiserver.test_external_tokens import config
 from tests.integration.conftest import TOKEN, serving
 from tests.waiting import until
 

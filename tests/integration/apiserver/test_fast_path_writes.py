@@ -8,8 +8,8 @@ import pytest
 
 from cluster.apiserver.fast_path import connection, writes
 from cluster.apiserver.fast_path.writes import FastWrites, WriteRequest
+from tests.integration.apiserver.config_maps import PATH, fill
 from tests.integration.apiserver.raw_connection import BYPASS_FAST_PATH, RawConnection, RawResponse, wire
-from tests.integration.apiserver.test_connections import PATH, fill
 from tests.integration.conftest import TOKEN, Api
 from tests.waiting import TIMEOUT
 

@@ -1,7 +1,6 @@
 """Tests the Pod, Service and Node proxy subresources with a real apiserver and a backend on this host."""
 
 import asyncio
-import socket
 import uuid
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
@@ -11,22 +10,13 @@ import aiohttp
 import pytest
 from aiohttp import web
 
+from tests.integration.apiserver.host_address import own_address
 from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
 
 PAGE = b'<html><body background="/b.png"><a href="/next?x=1">n</a> <a href="far">f</a> &amp; <img src="//o/i"></body>'
-
-
-def own_address() -> str:
-    """Return a non-loopback address of this host, without sending a packet."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.connect(("192.0.2.1", 9))
-        except OSError:
-            pytest.skip("this host has loopback addresses only, and proxies do not go there")
-        return str(probe.getsockname()[0])
 
 
 @dataclass

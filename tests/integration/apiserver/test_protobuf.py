@@ -7,7 +7,7 @@ import aiohttp
 
 from cluster.machinery import protobuf
 from cluster.machinery.decode import PROTOBUF
-from tests.integration.apiserver.test_conversion_webhooks import CRDS, version
+from tests.integration.apiserver.crd_versions import CRDS, version
 from tests.integration.badinput.kinds import collection, valid_objects
 from tests.integration.conftest import Api
 from tests.waiting import TIMEOUT, until

@@ -15,13 +15,10 @@ from cluster.apiserver.flags.options import Options
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.phases.revoke_certificates import is_revoked, revoke_host
-from tests.integration.apiserver.test_etcd_faults import etcd
 from tests.integration.conftest import etcd_program, server_options
-from tests.integration.etcd.trio import Etcd, Traffic, client, serving
+from tests.integration.etcd.trio import Etcd, Traffic, client, etcd as etcd, serving
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT
-
-__all__ = ["etcd"]
 
 
 def following(options: Options, file: Path, *members: str) -> Options:

@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import json
+import os
+import shutil
 import signal
 import ssl
 import time
@@ -12,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
+import pytest
 
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags.options import Options
@@ -189,3 +192,15 @@ class Traffic:
             stored = {item["metadata"]["name"] for item in (await response.json())["items"]}
         assert self.acknowledged <= stored, "acknowledged writes are lost"
         assert {name for name in stored if name.startswith("n")} == set(self.seen), "the watch has a gap"
+
+
+@pytest.fixture
+async def etcd() -> AsyncIterator[Etcd]:
+    """Run etcd on tmpfs, because these tests are about member failures, not disks."""
+    directory = Path("/dev/shm" if os.access("/dev/shm", os.W_OK) else "/tmp") / f"etcd-faults-{os.getpid()}"
+    await asyncio.to_thread(directory.mkdir, exist_ok=True)
+    try:
+        async with three_members(directory) as members:
+            yield members
+    finally:
+        await asyncio.to_thread(shutil.rmtree, directory)

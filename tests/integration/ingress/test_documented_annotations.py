@@ -26,7 +26,8 @@ from cluster.machinery.objects import Object
 from cluster.pki.authority import make_authority
 from tests.fakes.ingress_objects import ADA, SECRETS, ingress, merged
 from tests.integration.ingress.conftest import IPV4, Front, pods, running_haproxy
-from tests.integration.ingress.test_nginx_behavior import NOW, OWN, NameServer, send
+from tests.integration.ingress.name_server import NameServer
+from tests.integration.ingress.raw_requests import NOW, OWN, send
 from tests.ports import free_port
 
 LOGIN = {"Authorization": aiohttp.encode_basic_auth("ada@example.com", "secret")}

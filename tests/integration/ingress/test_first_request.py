@@ -21,7 +21,7 @@ from cluster.machinery.objects import Key, Object
 from tests.fakes.ingress_objects import ingress
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 from tests.integration.ingress.conftest import IPV4, haproxy_program, pods
-from tests.integration.ingress.test_nginx_behavior import NameServer
+from tests.integration.ingress.name_server import NameServer
 from tests.ports import free_ports
 from tests.waiting import until, until_equal
 

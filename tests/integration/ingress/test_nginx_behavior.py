@@ -1,22 +1,16 @@
 """Requests through a real HAProxy: path normalization, ingress-nginx annotations and isolation between namespaces."""
 
 import asyncio
-import datetime as dt
 import random
 import ssl
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import aiohttp
-import dns.message
-import dns.rdatatype
-import dns.rrset
 import pytest
 from aiohttp import web
-from multidict import CIMultiDictProxy
-from yarl import URL
 
 from cluster.ingress.haproxy import manager
 from cluster.ingress.ingresses import read_host
@@ -36,40 +30,16 @@ from cluster.ingress.routes import (
     Traffic,
     in_order,
 )
-from cluster.ingress.service import fallback_certificate
 from cluster.machinery.objects import Object
 from cluster.pki.authority import Authority, make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from tests.fakes.generated_ingresses import generated_ingress
 from tests.fakes.ingress_objects import ingress, merged
 from tests.integration.ingress.conftest import IPV4, Front, Pod, pods, running_haproxy
+from tests.integration.ingress.name_server import NameServer
+from tests.integration.ingress.raw_requests import NOW, OWN, seen, send
 from tests.ports import free_port
 from tests.unit.ingress.gateway.cluster import Cluster
-
-NOW = dt.datetime.now(dt.UTC)
-OWN = fallback_certificate(NOW)
-
-
-@dataclass
-class Response:
-    status: int
-    headers: CIMultiDictProxy[str]
-    text: str
-
-
-async def send(front: Front, url: str, method: str = "GET", data: object = None, **headers: str) -> Response:
-    """Send a request for `HOST/PATH` without normalizing the path."""
-    host, _, path = url.partition("/")
-    target = URL(f"http://{IPV4}:{front.port}/{path}", encoded=True)
-    given = {"Host": host, "Connection": "close", **headers}
-    async with front.session.request(method, target, headers=given, data=data, allow_redirects=False) as response:
-        return Response(response.status, response.headers, await response.text())
-
-
-async def seen(front: Front, *urls: str) -> list[str | int]:
-    """Return what the Pod received for each URL, or the status if it is not 200."""
-    responses = [await send(front, url) for url in urls]
-    return [each.text if each.status == 200 else each.status for each in responses]
 
 
 async def echo(request: web.BaseRequest) -> web.Response:
@@ -245,21 +215,6 @@ async def test_error_without_a_line_number_is_traced_to_its_route(
     async with pods("web") as (pod,):
         assert await serve(front, pod, ingress("shop/a", "a"), ingress("team/b", "b"), ingress("shop/c", "c")) == ["b"]
         assert await seen(front, "a/", "b/", "c/") == ["/", 503, "/"]
-
-
-class NameServer(asyncio.DatagramProtocol):
-    """Resolves `N.test` to 127.0.0.N."""
-
-    def connection_made(self, transport: Any) -> None:
-        self.transport = transport
-
-    def datagram_received(self, data: bytes, client: Any) -> None:
-        query = dns.message.from_wire(data)
-        response, question = dns.message.make_response(query), query.question[0]
-        if question.rdtype == dns.rdatatype.A:
-            address = f"127.0.0.{question.name.labels[0].decode()}"
-            response.answer.append(dns.rrset.from_text(question.name, 60, "IN", "A", address))
-        self.transport.sendto(response.to_wire(), client)
 
 
 async def test_authentication_server_is_checked_after_its_name_is_resolved(

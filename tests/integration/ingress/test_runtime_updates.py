@@ -30,7 +30,7 @@ from cluster.ingress.routes import (
 from cluster.ingress.service import fallback_certificate
 from tests.fakes.ingress_requests import Request, find
 from tests.integration.ingress.conftest import IPV4, Front, running_haproxy
-from tests.integration.ingress.test_nginx_behavior import NOW, seen
+from tests.integration.ingress.raw_requests import NOW, seen
 from tests.ports import free_port
 
 STATUSES = range(410, 420)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from cluster.ingress.certificates import BadCertificate, certificate_in, read_certificate
-from tests.unit.ingress.test_certificates import data
+from tests.unit.ingress.tls_secrets import data
 
 
 def test_unsupported_curve_is_rejected(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from cluster.ingress.routes import (
     Traffic,
 )
 from tests.fakes.ingress_requests import Request, find
-from tests.unit.ingress.test_ingresses import ingress, path, service, translated
+from tests.unit.ingress.translation import ingress, path, service, translated
 
 NO_SECRET: dict[str, bytes] = {}
 

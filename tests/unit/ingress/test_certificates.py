@@ -1,6 +1,5 @@
 """A Secret's certificate is either served unchanged or rejected with a reason, without affecting others."""
 
-import base64
 import datetime as dt
 
 import pytest
@@ -8,6 +7,7 @@ import pytest
 from cluster.ingress.certificates import BadCertificate, certificate_in, read_certificate
 from cluster.pki.authority import make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
+from tests.unit.ingress.tls_secrets import data
 
 NOW = dt.datetime.now(dt.UTC)
 
@@ -15,10 +15,6 @@ NOW = dt.datetime.now(dt.UTC)
 def pair(name: str) -> tuple[bytes, bytes]:
     made = issue_key_pair(make_authority("test", now=NOW), CertificateContent(name, usages=(Usage.SERVER,)), now=NOW)
     return made.certificate_pem, made.key_pem
-
-
-def data(certificate: bytes, key: bytes) -> dict[str, str]:
-    return {"tls.crt": base64.b64encode(certificate).decode(), "tls.key": base64.b64encode(key).decode()}
 
 
 def test_text_around_certificate_may_have_any_encoding() -> None:

@@ -27,7 +27,7 @@ from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object
 from cluster.settings import WEB_DEMO_IMAGE
 from tests.fakes.fake_runtime import FakeRuntime
-from tests.unit.process.test_file_trees import DEPTH, nest
+from tests.unit.process.deep_trees import DEPTH, nest
 
 FACTS = PodFacts((), (), "n", {})
 IMAGE = Image("sha256:1", ("web:1",), ("web@sha256:2",), 10)

@@ -7,21 +7,7 @@ import pytest
 from hypothesis import given, strategies as st
 
 from cluster.process.file_trees import OPEN_LEVELS, open_regular, remove_tree, walk
-
-DEPTH = 2500
-"""Above Python's recursion limit, and with a path longer than Linux accepts."""
-
-
-def nest(root: Path, depth: int = DEPTH) -> None:
-    """Create nested directories with a file of 8 KiB in the deepest."""
-    here = os.open(root, os.O_RDONLY)
-    for _ in range(depth):
-        os.mkdir("d", dir_fd=here)
-        parent, here = here, os.open("d", os.O_RDONLY, dir_fd=here)
-        os.close(parent)
-    with os.fdopen(os.open("file", os.O_WRONLY | os.O_CREAT, dir_fd=here), "wb") as file:
-        file.write(b"x" * 8192)
-    os.close(here)
+from tests.unit.process.deep_trees import DEPTH, nest
 
 
 def descriptors() -> int:

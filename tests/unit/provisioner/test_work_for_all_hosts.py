@@ -22,8 +22,8 @@ from provisioner.preflight.model import Examined, Fleet, Result, Subject
 from provisioner.run import Run
 from provisioner.state import ClusterHome
 from provisioner.transports import host_keys
-from tests.unit.provisioner.test_killed_cloud_runs import SETTINGS, MemoryCloud
-from tests.unit.provisioner.test_work_per_host import record_calls, run_of
+from tests.unit.provisioner.counted_work import record_calls, run_of
+from tests.unit.provisioner.memory_cloud import SETTINGS, MemoryCloud
 
 POD_NETWORK = "10.244.0.0/16"
 

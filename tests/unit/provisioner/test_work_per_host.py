@@ -1,7 +1,6 @@
 """The work for one host does not grow with the cluster. These tests count work and measure no time."""
 
 import asyncio
-import dataclasses
 import json
 import re
 from collections.abc import Sequence
@@ -12,45 +11,16 @@ import pytest
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from inventory import ansible_export, topology
-from inventory.model import HostSpec, MonitoringSettings
-from inventory.sources.nspawn import local_cluster
+from inventory import ansible_export
+from inventory.model import HostSpec
 from provisioner.actions.upgrade import steps
 from provisioner.ansible_runs import PLAYBOOKS, Ansible, HostResult
 from provisioner.bundle.model import Bundle
-from provisioner.facts.host_facts import HostFacts
-from provisioner.machines.existing import ExistingMachines
 from provisioner.phases import configure_hosts
 from provisioner.phases.join_nodes import label_nodes, missing_labels, wait_nodes_ready
-from provisioner.progress import JsonProgress
 from provisioner.run import Run
-from provisioner.state import ClusterHome
-from provisioner.transports.login import SshAccess
 from tests.fakes.memory_api import MemoryApi, MemoryClient
-
-
-def run_of(folder: Path, count: int) -> Run:
-    home = ClusterHome(folder, "dev")
-    spec = dataclasses.replace(local_cluster("dev", count, "10.89.0.0/24", "/key"), monitoring=MonitoringSettings())
-    return Run(
-        spec=topology.with_monitoring(topology.with_ingress(spec, True)),
-        home=home,
-        provider=ExistingMachines(),
-        access=SshAccess(known_hosts=home.known_hosts),
-        progress=JsonProgress(),
-        facts={host.name: HostFacts(files_hash="files") for host in spec.hosts},
-    )
-
-
-def record_calls(monkeypatch: pytest.MonkeyPatch, module: object, name: str) -> list[tuple[Any, ...]]:
-    calls, original = [], getattr(module, name)
-
-    def recorded(*arguments: Any) -> Any:
-        calls.append(arguments)
-        return original(*arguments)
-
-    monkeypatch.setattr(module, name, recorded)
-    return calls
+from tests.unit.provisioner.counted_work import record_calls, run_of
 
 
 def test_variables_of_a_worker_do_not_depend_on_other_workers(tmp_path: Path) -> None:

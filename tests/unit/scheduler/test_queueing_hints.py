@@ -9,7 +9,7 @@ from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.cycle import Cycle, Unschedulable
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.queueing_hints import Change, ClusterEvent, Hints
-from tests.unit.scheduler.test_scheduling_scenarios import node_of, pod_of
+from tests.unit.scheduler.scenario_objects import node_of, pod_of
 
 APART = {
     "affinity": {

@@ -9,18 +9,9 @@ from cluster.net.families import IPV4, IPV6
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
 from tests.fakes.memory_api import MemoryApi, MemoryClient
+from tests.unit.controller_manager.endpoints.address_pools import assigned, pool, service
 
 SHARED = {"metallb.io/allow-shared-ip": "web"}
-
-
-def service(name: str, port: int = 80, annotations: dict[str, str] | None = None, **spec: Any) -> Object:
-    metadata = {"name": name, "namespace": "default", "annotations": annotations or {}}
-    return {"metadata": metadata, "spec": {"type": "LoadBalancer", "ports": [{"port": port}], **spec}}
-
-
-def pool(*texts: str) -> Object:
-    metadata = {"name": "office", "namespace": "kube-system", "labels": {"hanse.io/address-pool": ""}}
-    return {"metadata": metadata, "data": {f"part-{n}": text for n, text in enumerate(texts)}}
 
 
 def test_pool_accepts_addresses_cidrs_and_ranges() -> None:
@@ -131,11 +122,6 @@ def test_exhausted_second_family_does_not_block_the_first() -> None:
         [["192.0.2.1", "fd00::50"], ["192.0.2.2"], []],
         [["192.0.2.2", "fd00::50"], []],
     ]
-
-
-def assigned(api: MemoryApi) -> dict[str, str]:
-    balancers = {one["metadata"]["name"]: one["status"]["loadBalancer"] for one in api.list(resources.SERVICES)}
-    return {name: one["ingress"][0]["ip"] for name, one in balancers.items() if one.get("ingress")}
 
 
 def test_range_may_have_spaces_around_its_dash() -> None:

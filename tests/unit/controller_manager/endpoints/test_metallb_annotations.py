@@ -10,7 +10,7 @@ from cluster.controller_manager.endpoints.previous_addresses import MEMORY, prev
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
 from tests.fakes.memory_api import MemoryApi, MemoryClient
-from tests.unit.controller_manager.endpoints.test_load_balancer import assigned, pool, service
+from tests.unit.controller_manager.endpoints.address_pools import assigned, pool, service
 
 FAILED = "SyncLoadBalancerFailed"
 

@@ -20,7 +20,8 @@ from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
 from tests.fakes.memory_api import Faults, MemoryApi, MemoryClient
 from tests.long_runs import LONG
-from tests.unit.controller_manager.volumes.test_local_volumes import add_node, ask, claim, events, volume_of
+from tests.unit.controller_manager.volumes.binding import events
+from tests.unit.controller_manager.volumes.local_claims import add_node, ask, claim, volume_of
 
 CONTROLLERS = "persistentvolume-binder-controller,local-volume-controller,volume-snapshot-controller"
 ADDON = Path(__file__).parents[4] / "playbooks" / "addons" / "volume-snapshots.yaml"

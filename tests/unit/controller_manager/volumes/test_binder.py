@@ -13,39 +13,13 @@ from cluster.machinery.objects import Object
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
 from tests.fakes.memory_api import Faults, MemoryApi
-
-BINDER = "persistentvolume-binder-controller"
-
-
-def claim(name: str = "data", size: str = "1Gi", **spec: Any) -> Object:
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
-    return {"metadata": {"name": name, "namespace": "default"}, "spec": wanted}
-
-
-def volume(name: str, size: str = "1Gi", **spec: Any) -> Object:
-    offered = {
-        "capacity": {"storage": size},
-        "accessModes": ["ReadWriteOnce"],
-        "persistentVolumeReclaimPolicy": "Retain",
-        "nfs": {"server": "files.example.com", "path": "/"},
-        **spec,
-    }
-    return {"metadata": {"name": name}, "spec": offered}
+from tests.unit.controller_manager.volumes.binding import BINDER, claim, events, phases, volume
 
 
 def storage_class(name: str, provisioner: str = "disks.example.com", *, default: bool = False, **more: Any) -> Object:
     noted = {annotations.DEFAULT_CLASS: "true"} if default else {}
     late = {"volumeBindingMode": "Immediate", "reclaimPolicy": "Delete"}
     return {"metadata": {"name": name, "annotations": noted}, "provisioner": provisioner, **late, **more}
-
-
-def events(api: MemoryApi) -> dict[str, str]:
-    """Messages by their reason."""
-    return {event["reason"]: event["message"] for event in api.list(resources.EVENTS)}
-
-
-def phases(api: MemoryApi) -> dict[str, str]:
-    return {o["metadata"]["name"]: o["status"]["phase"] for kind in (CLAIMS, VOLUMES) for o in api.list(kind)}
 
 
 def pairs(api: MemoryApi) -> dict[str, str]:

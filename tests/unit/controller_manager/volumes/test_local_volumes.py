@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Sequence
-from typing import Any
 from unittest import mock
 
 import pytest
@@ -20,51 +19,13 @@ from cluster.machinery.status_errors import ServiceUnavailable
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
 from tests.fakes.memory_api import Faults, MemoryApi
+from tests.unit.controller_manager.volumes.binding import events
+from tests.unit.controller_manager.volumes.local_claims import add_node, ask, claim, select, volume_of
 
 CONTROLLERS = (
     "persistentvolume-binder-controller,local-volume-controller,persistentvolumeclaim-protection-controller,"
     "persistentvolume-protection-controller"
 )
-GUARDS = {"persistentvolumeclaims": "kubernetes.io/pvc-protection", "persistentvolumes": "kubernetes.io/pv-protection"}
-
-
-async def add_node(api: MemoryApi, name: str, *, port: int = 10250) -> None:
-    labels = {"kubernetes.io/hostname": f"host-{name}"}
-    node = await api.create(resources.NODES, {"metadata": {"name": name, "labels": labels}})
-    node["status"] = {
-        "conditions": [{"type": "Ready", "status": "True"}],
-        "allocatable": {"ephemeral-storage": "100Gi"},
-        "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
-    }
-    await api.update(resources.NODES, node, "status")
-
-
-async def ask(api: MemoryApi, name: str, node: str, size: str = "1Gi", **spec: Any) -> None:
-    """Create a claim with `node` as its selected Node."""
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
-    metadata = {"name": name, "namespace": "default", "finalizers": [GUARDS["persistentvolumeclaims"]]}
-    await api.create(CLAIMS, {"metadata": metadata, "spec": {"storageClassName": "local", **wanted}})
-    await select(api, name, node)
-
-
-async def select(api: MemoryApi, name: str, node: str) -> None:
-    await api.patch(CLAIMS, "default", name, {"metadata": {"annotations": {annotations.SELECTED_NODE: node}}})
-
-
-def claim(api: MemoryApi, name: str) -> Object:
-    found = api.get(CLAIMS, "default", name)
-    assert found is not None
-    return found
-
-
-def volume_of(api: MemoryApi, name: str) -> Object:
-    found = api.get(VOLUMES, "", claim(api, name)["spec"]["volumeName"])
-    assert found is not None
-    return found
-
-
-def events(api: MemoryApi) -> dict[str, str]:
-    return {event["reason"]: event["message"] for event in api.list(resources.EVENTS)}
 
 
 async def story(api: MemoryApi) -> None:

@@ -9,7 +9,7 @@ from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
 from tests.fakes.memory_api import MemoryApi
-from tests.unit.controller_manager.volumes.test_binder import BINDER, claim, events, phases, volume
+from tests.unit.controller_manager.volumes.binding import BINDER, claim, events, phases, volume
 
 RECYCLE = {"persistentVolumeReclaimPolicy": "Recycle"}
 

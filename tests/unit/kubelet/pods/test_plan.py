@@ -1,51 +1,20 @@
 """The plan for one pod sync."""
 
 from dataclasses import replace
-from typing import Any
 
 from cluster.kubelet.backoff import BackOff
 from cluster.kubelet.pods.accessors import container_hash, crash_key
-from cluster.kubelet.pods.plan import Observation, PodPlan, ProbeResults, observe, plan_pod
+from cluster.kubelet.pods.plan import Observation, PodPlan, ProbeResults, observe
 from cluster.kubelet.pods.replacements import has_misleading_exit
-from cluster.kubelet.runtime.interface import HASH_ANNOTATION, Container, ContainerState, Sandbox
+from cluster.kubelet.runtime.interface import HASH_ANNOTATION, ContainerState
 from cluster.machinery.objects import Object
-
-NOW = 1_000_000.0
-
-
-def pod(*names: str, init: tuple[Object, ...] = (), **spec: Any) -> Object:
-    containers = [{"name": name, "image": "i"} for name in names or ("main",)]
-    return {
-        "metadata": {"name": "p", "namespace": "ns", "uid": "u"},
-        "spec": {"containers": containers, "initContainers": list(init), **spec},
-    }
-
-
-def sandbox(**changes: Any) -> Sandbox:
-    given: dict[str, Any] = {"ready": True, "attempt": 0, "ips": ("10.0.0.1",), **changes}
-    return Sandbox(id="s", name="p", namespace="ns", uid="u", created_at=1, **given)
-
-
-def run(name: str, state: ContainerState = ContainerState.RUNNING, code: int = 0, **changes: Any) -> Container:
-    given: dict[str, Any] = {"attempt": 0, "sandbox_id": "s", "finished_at": int(NOW * 1e9), **changes}
-    return Container(id=f"{name}-id", name=name, state=state, exit_code=code, created_at=5, **given)
-
-
-def plan(
-    p: Object,
-    *runs: Container,
-    sandboxes: tuple[Sandbox, ...] = (sandbox(),),
-    backoff: BackOff | None = None,
-    probes: ProbeResults | None = None,
-) -> PodPlan:
-    return plan_pod(p, observe(sandboxes, runs), probes or ProbeResults(), backoff or BackOff(), NOW)
+from tests.unit.kubelet.pods.plan_inputs import EXITED, NOW, plan, pod, run, sandbox
 
 
 def started(result: PodPlan) -> list[tuple[str, int]]:
     return [(s.container.name, s.attempt) for s in result.start]
 
 
-EXITED = ContainerState.EXITED
 SIDECAR: Object = {"name": "side", "image": "i", "restartPolicy": "Always"}
 
 

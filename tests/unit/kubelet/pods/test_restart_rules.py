@@ -6,7 +6,7 @@ import pytest
 
 from cluster.kubelet.pods.accessors import app_containers, init_containers, restarts
 from cluster.machinery.objects import Object
-from tests.unit.kubelet.pods.test_plan import EXITED, plan, pod, run
+from tests.unit.kubelet.pods.plan_inputs import EXITED, plan, pod, run
 
 
 def rule(*values: int, action: str = "Restart", operator: str = "In") -> Object:

@@ -7,41 +7,11 @@ import pytest
 
 from cluster.kubelet.configuration import KubeletSettings, SettingsError, from_configuration
 from cluster.kubelet.resources.cpu_manager import CpuManager, ResourcesRefused, StateUnusable
-from cluster.kubelet.resources.cpu_topology import Cpu, cpu_list
+from cluster.kubelet.resources.cpu_topology import cpu_list
 from cluster.kubelet.resources.exclusive_resources import ExclusiveResources, cpu_manager, memory_manager
 from cluster.kubelet.resources.memory_manager import MemoryManager
 from cluster.kubelet.resources.numa_hints import Hint
-from cluster.machinery.objects import Object
-
-# Two sockets with their memory, each of two cores with two threads: 0 and 4 are one core.
-TOPOLOGY = {n: Cpu(n, n % 4, n % 4 // 2, n % 4 // 2) for n in range(8)}
-GI = 1 << 30
-
-
-def container(name: str, cpu: str, memory: str = "1Gi", **more: Any) -> Object:
-    amounts = {"cpu": cpu, "memory": memory}
-    return {"name": name, "resources": {"requests": amounts, "limits": amounts}, **more}
-
-
-def pod(uid: str, *containers: Object, init: tuple[Object, ...] = (), quality: str = "Guaranteed") -> Object:
-    spec = {"containers": list(containers), "initContainers": list(init)}
-    return {"metadata": {"uid": uid, "name": uid, "namespace": "n"}, "spec": spec, "status": {"qosClass": quality}}
-
-
-def cpus(folder: Path, **options: bool) -> CpuManager:
-    return CpuManager(TOPOLOGY, frozenset({0}), folder / "cpu_manager_state", **options)
-
-
-def exclusive(
-    folder: Path, policy: str = "none", scope: str = "container", active: set[str] | None = None, **options: bool
-) -> ExclusiveResources:
-    memory = MemoryManager({0: 4 * GI, 1: 4 * GI}, folder / "memory_manager_state")
-    return ExclusiveResources((cpus(folder, **options), memory), policy, scope, lambda: active)
-
-
-def admit(given: ExclusiveResources, wanted: Object) -> None:
-    for _ in given.place(wanted):
-        pass
+from tests.unit.kubelet.resources.numa_node import GI, TOPOLOGY, admit, container, cpus, exclusive, pod
 
 
 def test_guaranteed_pods_with_integer_cpus_get_exclusive_cpus(tmp_path: Path) -> None:

@@ -10,8 +10,8 @@ import pytest
 
 from cluster.kubelet.generated import pod_resources_pb2 as api
 from cluster.kubelet.server.pod_resources import PodResourcesServer
-from tests.unit.kubelet.resources import test_device_plugins as devices, test_dynamic_resources as dynamic
-from tests.unit.kubelet.resources.test_exclusive_resources import GI, admit, container, exclusive, pod
+from tests.unit.kubelet.resources import device_plugin as devices, dra_driver as dynamic
+from tests.unit.kubelet.resources.numa_node import GI, admit, container, exclusive, pod
 from tests.waiting import until
 
 

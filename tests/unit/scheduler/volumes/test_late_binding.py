@@ -9,34 +9,14 @@ import pytest
 
 from cluster.api import resources
 from cluster.machinery.objects import Object
-from cluster.scheduler.scheduler import Scheduler
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed
-from tests.fakes.memory_api import Change, Faults, MemoryApi, MemoryClient
+from tests.fakes.memory_api import Change, Faults, MemoryApi
+from tests.unit.scheduler.volumes.running_scheduler import CLAIMS, LITTLE, VOLUMES, make_claim, make_pod, scheduler_of
 
-CLAIMS = resources.named("persistentvolumeclaims")
-VOLUMES = resources.named("persistentvolumes")
 STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
 EVENTS = resources.named("events")
 SELECTED = "volume.kubernetes.io/selected-node"
-LITTLE = 5.0
-"""Seconds for the scheduler to become idle."""
-
-
-@contextlib.asynccontextmanager
-async def scheduler_of(api: MemoryApi, faults: Faults | None = None) -> AsyncIterator[MemoryClient]:
-    """Run a scheduler until the block exits."""
-    client = MemoryClient(api, faults, user="system:kube-scheduler")
-    running = asyncio.ensure_future(Scheduler(client).run())  # type: ignore[arg-type]
-    await asyncio.sleep(LITTLE)
-    try:
-        yield client
-        assert not running.done(), running.exception()
-        assert not client.refused
-    finally:
-        running.cancel()
-        with contextlib.suppress(asyncio.CancelledError):
-            await running
 
 
 @contextlib.asynccontextmanager
@@ -58,18 +38,6 @@ async def cluster_of(*nodes: str) -> MemoryApi:
         late = {"provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"}
         await api.create(STORAGE_CLASSES, {"metadata": {"name": name}, **late})
     return api
-
-
-async def make_claim(api: MemoryApi, name: str, class_name: str, **spec: Any) -> None:
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, **spec}
-    metadata = {"name": name, "namespace": "default"}
-    await api.create(CLAIMS, {"metadata": metadata, "spec": {"storageClassName": class_name, **wanted}})
-
-
-async def make_pod(api: MemoryApi, name: str, *claims: str) -> None:
-    volumes = [{"name": claim, "persistentVolumeClaim": {"claimName": claim}} for claim in claims]
-    spec = {"containers": [{"name": "main", "image": "v1"}], "volumes": volumes, "schedulerName": "default-scheduler"}
-    await api.create(resources.PODS, {"metadata": {"name": name, "namespace": "default"}, "spec": spec})
 
 
 async def make_volume(api: MemoryApi, name: str, class_name: str, node: str, **spec: Any) -> None:

@@ -6,7 +6,7 @@ from cluster.api import resources
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed
 from tests.fakes.memory_api import MemoryApi
-from tests.unit.scheduler.volumes.test_late_binding import CLAIMS, VOLUMES, make_claim, make_pod, scheduler_of
+from tests.unit.scheduler.volumes.running_scheduler import CLAIMS, VOLUMES, make_claim, make_pod, scheduler_of
 
 CONTROLLERS = "persistentvolume-binder-controller,local-volume-controller"
 NODES = ("a", "b", "c")
