@@ -12,7 +12,7 @@ from tests.kill_points.site import Site
 from tests.long_runs import long_run
 from tests.machines.conftest import run
 from tests.machines.instances import booted
-from tests.machines.test_8_clouds import (
+from tests.machines.simulated_clouds import (
     Aws,
     aws as aws,
     cloud as cloud,

@@ -2,16 +2,13 @@
 
 import contextlib
 import copy
-import dataclasses
 import ipaddress
 import json
 import os
 import pathlib
-import shutil
 import subprocess
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -20,143 +17,33 @@ import pytest
 
 from cluster.settings import REGION_LABEL, ZONE_LABEL
 from federation.trial import APPLICATION
-from provisioner.machines.subnets import choose_subnet
 from tests.clouds.commands import documented
-from tests.hetzner_server import SCARCE as SCARCE_AT_HETZNER, Project, hetzner_server
 from tests.long_runs import long_run
-from tests.machines.balancers import balanced, forwarded, of_aws, of_hetzner
-from tests.machines.conftest import BIN, WEB, Done, Operator, address_of, run
-from tests.machines.instances import Instances, Look, at_aws, at_hetzner, booted
+from tests.machines.balancers import balanced, forwarded, of_hetzner
+from tests.machines.conftest import BIN, WEB, Operator, address_of, run
+from tests.machines.instances import at_aws, booted
 from tests.machines.other_releases import other_release
-from tests.machines.test_8_os_update import ARCHIVE, ONLY_THAT_ARCHIVE
+from tests.machines.package_archive import ARCHIVE, ONLY_THAT_ARCHIVE
+from tests.machines.simulated_clouds import (
+    REGION,
+    Aws,
+    Hetzner,
+    aws as aws,
+    cloud as cloud,
+    doing,
+    hetzner as hetzner,
+    instances_of,
+    left,
+    options,
+    person as person,
+)
 from tests.machines.writes import writing
-from tests.moto_server import moto_server, simulate
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(2700)
 NAME = "clouded"
-REGION = "eu-central-1"
 OTHER = {"site-packages/cluster/other.txt": "other\n"}
-IMAGE = "ami-1ecc1e67"  # an image that moto has
-SCARCE_AT_AWS = "x1e.xlarge"  # a type for which the simulation has no capacity
 SHUTDOWN = "node.cloudprovider.kubernetes.io/shutdown"
-
-
-@pytest.fixture
-def person(operator: Operator) -> Operator:
-    """An operator with empty cloud accounts."""
-    home = operator.home.with_name(f"{operator.home.name}-cloud")
-    shutil.rmtree(home, ignore_errors=True)  # left by an interrupted run, whose simulated account no longer exists
-    home.mkdir()
-    (home / "cache").symlink_to(operator.home / "cache")
-    return dataclasses.replace(operator, home=home)
-
-
-class Aws:
-    options = ("--provider=aws", f"--image={IMAGE}")
-    substituted = f"--instance-type={SCARCE_AT_AWS},t3.medium"
-    """An unavailable instance type, followed by a fallback."""
-
-    page, listening = "aws", staticmethod(of_aws)
-
-    def __init__(self) -> None:
-        self.look, self._ec2 = at_aws(), boto3.client("ec2")
-
-    def be_strict(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        """Subject commands to the operator's policy. This process has already loaded its credentials."""
-        simulate(os.environ["AWS_ENDPOINT_URL"], pending_looks=10)
-        monkeypatch.setenv("AWS_ACCESS_KEY_ID", "operator")
-
-    def public_addresses(self) -> dict[str, str]:
-        private = {name: one.address for name, one in self.look().items()}
-        listed = self._ec2.describe_addresses()["Addresses"]
-        return {one["PublicIp"]: private[one["InstanceId"]] for one in listed if one.get("InstanceId") in private}
-
-    def running(self) -> set[str]:
-        """Return the IDs of the running instances."""
-        return {name for name, one in self.look().items() if one.has_power}
-
-    def lose_all(self) -> None:
-        boto3.client("ec2").terminate_instances(InstanceIds=sorted(self.running()))
-
-    def left(self) -> Any:
-        """Return the resources that remain in the account."""
-        return left(REGION)
-
-
-class Hetzner:
-    options = ("--provider=hetzner",)
-    substituted = f"--instance-type={SCARCE_AT_HETZNER},cx-small"
-
-    def __init__(self, project: Project) -> None:
-        self.project, self.look = project, at_hetzner(project)
-        self.page, self.listening = "hetzner", of_hetzner(project)
-
-    def be_strict(self, _monkeypatch: pytest.MonkeyPatch) -> None:
-        self.project.is_slow, self.project.addresses = True, ipaddress.ip_network("127.77.0.0/24").hosts()
-
-    def public_addresses(self) -> dict[str, str]:
-        with self.project.lock:
-            servers = self.project.of("servers").values()
-            return {one["public_net"]["ipv4"]["ip"]: part["ip"] for one in servers for part in one["private_net"]}
-
-    def running(self) -> set[str]:
-        return {name for name, one in self.look().items() if one.has_power}
-
-    def lose_all(self) -> None:
-        with self.project.lock:
-            self.project.of("servers").clear()
-
-    def left(self) -> Any:
-        return self.project.made()
-
-
-@pytest.fixture
-def aws(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    """Run the AWS simulation and yield its URL."""
-    with moto_server(tmp_path / "log") as url:
-        given = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "made-up", "AWS_SECRET_ACCESS_KEY": "made-up"}
-        for name, value in (given | {"AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": REGION}).items():
-            monkeypatch.setenv(name, value)
-        yield url
-
-
-@pytest.fixture
-def hetzner(monkeypatch: pytest.MonkeyPatch) -> Iterator[Hetzner]:
-    with hetzner_server() as (endpoint, project):
-        monkeypatch.setenv("HCLOUD_ENDPOINT", endpoint)
-        monkeypatch.setenv("HCLOUD_TOKEN", "made-up")
-        yield Hetzner(project)
-
-
-@pytest.fixture(params=["aws", "hetzner"])
-def cloud(request: pytest.FixtureRequest) -> Aws | Hetzner:
-    existing = request.getfixturevalue(request.param)
-    return existing if isinstance(existing, Hetzner) else Aws()
-
-
-def instances_of(person: Operator, name: str, check: Look, *, folder: str = "clusters", asked: str = "") -> Instances:
-    """Return the machines of one cluster or federation."""
-    network = choose_subnet(("10.96.0.0/16", "10.244.0.0/16"))
-    key = person.home / folder / name / "ssh" / "id_ed25519"
-    cache = person.home.resolve() / "cache"
-    return Instances(person.home / f"instances-{os.getpid()}-{name}", cache, network, key, check, asked=asked)
-
-
-def options(hosts: Instances) -> list[str]:
-    return ["--ssh-via=private", f"--network={hosts.network}"]
-
-
-def doing(person: Operator, hosts: Instances) -> Callable[..., Done]:
-    """Return a function that runs a command and asserts that it succeeds."""
-
-    def must(*words: str) -> Done:
-        done = person.provision(*words, timeout=1200)
-        assert done.code == 0, f"{done.err}\n{done.out}\n{hosts.failures}"
-        print(f"{' '.join(words[:2])}: {done.seconds:.0f} s")
-        return done
-
-    return must
 
 
 @long_run
@@ -411,13 +298,6 @@ def test_a_federation_in_a_cloud_has_members_in_two_regions(person: Operator) ->
         for name in ("east", "west"):
             must(str(BIN / "provision"), "destroy", name, "--purge")
         assert {region: left(region) for region in regions.values()} == dict.fromkeys(regions.values(), ([], []))
-
-
-def left(region: str) -> tuple[list[str], list[str]]:
-    """Return the networks and disks that remain in a region."""
-    ec2 = boto3.client("ec2", region_name=region)
-    vpcs = ec2.describe_vpcs(Filters=[{"Name": "is-default", "Values": ["false"]}])["Vpcs"]
-    return [one["VpcId"] for one in vpcs], [one["VolumeId"] for one in ec2.describe_volumes()["Volumes"]]
 
 
 def nodes(person: Operator) -> list[Any]:

@@ -11,8 +11,8 @@ import pytest
 
 from tests.machines.conftest import Operator, operator as operator
 from tests.machines.existing_hosts import OTHER, hosts as hosts, person as person, static
+from tests.machines.package_archive import ONLY_THAT_ARCHIVE
 from tests.machines.plain_hosts import Hosts
-from tests.machines.test_8_os_update import ONLY_THAT_ARCHIVE
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(1200)
