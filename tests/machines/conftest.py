@@ -91,12 +91,44 @@ def run(
     return Done(done.returncode, done.stdout, done.stderr, time.monotonic() - started)
 
 
+class KubectlUser:
+    """A base class for anything that runs kubectl with its `kubeconfig`."""
+
+    kubeconfig: pathlib.Path
+    kubectl_binary = str(BIN / "kubectl")
+    kubectl_timeout: float = 300
+
+    @property
+    def kubectl_env(self) -> dict[str, str]:
+        return {}
+
+    def try_kubectl(self, *args: str, stdin: str = "", timeout: float | None = None) -> Done:
+        argv = [self.kubectl_binary, f"--kubeconfig={self.kubeconfig}", *args]
+        return run(argv, stdin=stdin, timeout=timeout or self.kubectl_timeout, env=self.kubectl_env)
+
+    def kubectl(self, *args: str, stdin: str = "", timeout: float | None = None) -> str:
+        done = self.try_kubectl(*args, stdin=stdin, timeout=timeout)
+        assert done.code == 0, f"kubectl {' '.join(args)} ended with {done.code}: {done.err}{done.out}"
+        return done.out
+
+    def get(self, *args: str) -> Any:
+        return json.loads(self.kubectl("get", *args, "-o", "json"))
+
+
 @dataclasses.dataclass
-class Operator:
+class Kubectl(KubectlUser):
+    """kubectl for any kubeconfig."""
+
+    kubeconfig: pathlib.Path
+
+
+@dataclasses.dataclass
+class Operator(KubectlUser):
     """An operator with their own $HANSE_HOME and kubectl."""
 
     home: pathlib.Path
     kubectl_binary: str
+    kubectl_timeout = 120
 
     @property
     def env(self) -> dict[str, str]:
@@ -111,17 +143,9 @@ class Operator:
         env = {**self.env, "LC_ALL": "C"}
         return run([str(BIN / "provision"), *args], env=env, timeout=timeout, umask=0o077)
 
-    def try_kubectl(self, *args: str, stdin: str = "", timeout: float = 120) -> Done:
-        argv = [self.kubectl_binary, f"--kubeconfig={self.kubeconfig}", *args]
-        return run(argv, stdin=stdin, timeout=timeout, env={"HOME": str(self.home)})
-
-    def kubectl(self, *args: str, stdin: str = "", timeout: float = 120) -> str:
-        done = self.try_kubectl(*args, stdin=stdin, timeout=timeout)
-        assert done.code == 0, f"kubectl {' '.join(args)} ended with {done.code}: {done.err}{done.out}"
-        return done.out
-
-    def get(self, *args: str) -> Any:
-        return json.loads(self.kubectl("get", *args, "-o", "json"))
+    @property
+    def kubectl_env(self) -> dict[str, str]:
+        return {"HOME": str(self.home)}
 
     def create_namespace(self, name: str) -> None:
         """Create a Namespace, and wait for the objects that controllers add to it and that Pods need."""

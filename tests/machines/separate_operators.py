@@ -11,13 +11,13 @@ from inventory.sources.nspawn import local_cluster
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
-from tests.machines.conftest import BIN, Done, Operator, run
+from tests.machines.conftest import BIN, Done, KubectlUser, Operator, run
 from tests.machines.other_releases import other_release
 from tests.machines.plain_hosts import Hosts
 
 
 @dataclasses.dataclass
-class Person:
+class Person(KubectlUser):
     """An operator of one cluster."""
 
     home: pathlib.Path
@@ -33,14 +33,13 @@ class Person:
         assert done.code == 0, done.err + done.out
         return done.out
 
-    def try_kubectl(self, *arguments: str, kubeconfig: pathlib.Path | None = None) -> Done:
-        path = kubeconfig or self.home / "clusters" / self.cluster / "kubeconfig"
-        return run([str(BIN / "kubectl"), f"--kubeconfig={path}", *arguments], env={"HOME": str(self.home)})
+    @property
+    def kubeconfig(self) -> pathlib.Path:
+        return self.home / "clusters" / self.cluster / "kubeconfig"
 
-    def kubectl(self, *arguments: str) -> str:
-        done = self.try_kubectl(*arguments)
-        assert done.code == 0, done.err
-        return done.out
+    @property
+    def kubectl_env(self) -> dict[str, str]:
+        return {"HOME": str(self.home)}
 
     def import_release(self, folder: pathlib.Path, path: str, content: str) -> str:
         """Import a release with one more file, and return its digest."""

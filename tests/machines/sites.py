@@ -14,13 +14,13 @@ from provisioner.machines.base_image import REQUIRED_PACKAGES, BaseImage
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
-from tests.machines.conftest import Operator, run
+from tests.machines.conftest import KubectlUser, Operator
 from tests.machines.plain_hosts import Hosts
 from tests.waiting import eventually
 
 
 @dataclasses.dataclass
-class Site:
+class Site(KubectlUser):
     """An operator with plain hosts and a directory for the inventory and its files."""
 
     name: str
@@ -45,17 +45,9 @@ class Site:
         assert done.code == code, done.err + done.out
         return done.out + done.err
 
-    def try_kubectl(self, *arguments, stdin=""):
-        kubeconfig = self.operator.home / "clusters" / self.name / "kubeconfig"
-        return run([self.operator.kubectl_binary, f"--kubeconfig={kubeconfig}", *arguments], stdin=stdin)
-
-    def kubectl(self, *arguments, stdin=""):
-        done = self.try_kubectl(*arguments, stdin=stdin)
-        assert done.code == 0, done.err
-        return done.out
-
-    def get(self, *arguments):
-        return json.loads(self.kubectl("get", *arguments, "-o", "json"))
+    @property
+    def kubeconfig(self):
+        return self.operator.home / "clusters" / self.name / "kubeconfig"
 
     def create_pod(self, image, pull="Never", node="n1", **spec):
         name = f"pod-{uuid.uuid4().hex[:8]}"

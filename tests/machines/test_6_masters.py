@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from tests.machines.conftest import BIN, Done, Operator, long_run, run
+from tests.machines.conftest import BIN, Done, KubectlUser, Operator, long_run, run
 from tests.machines.writes import writing
 from tests.waiting import eventually
 
@@ -23,7 +23,7 @@ NAME = "masters"
 
 
 @dataclasses.dataclass
-class Masters:
+class Masters(KubectlUser):
     """The operator and the cluster of these tests."""
 
     person: Operator
@@ -34,14 +34,6 @@ class Masters:
 
     def provision(self, *args: str) -> Done:
         return self.person.provision(*args)
-
-    def try_kubectl(self, *args: str) -> Done:
-        return run([self.person.kubectl_binary, f"--kubeconfig={self.kubeconfig}", *args])
-
-    def kubectl(self, *args: str) -> str:
-        done = self.try_kubectl(*args)
-        assert done.code == 0, done.err
-        return done.out
 
     def node(self, name: str) -> Any:
         return json.loads(self.kubectl("get", "node", name, "-o", "json"))

@@ -20,7 +20,7 @@ from federation.trial import APPLICATION
 from tests.clouds.commands import documented
 from tests.long_runs import long_run
 from tests.machines.balancers import balanced, forwarded, of_hetzner
-from tests.machines.conftest import BIN, WEB, Operator, address_of, run
+from tests.machines.conftest import BIN, WEB, Kubectl, Operator, address_of, run
 from tests.machines.instances import at_aws, booted
 from tests.machines.other_releases import other_release
 from tests.machines.package_archive import ARCHIVE, ONLY_THAT_ARCHIVE
@@ -120,10 +120,7 @@ def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(pers
     router = str(ipaddress.ip_network(hosts.network)[1])
     must = doing(person, hosts)
 
-    def kubectl(*words: str) -> str:
-        done = run([person.kubectl_binary, f"--kubeconfig={person.home / 'clusters' / NAME / 'kubeconfig'}", *words])
-        assert done.code == 0, done.err
-        return done.out
+    kubectl = Kubectl(person.home / "clusters" / NAME / "kubeconfig").kubectl
 
     def found() -> dict[str, Any]:
         return {node["metadata"]["name"]: node for node in nodes(person)}

@@ -74,20 +74,22 @@ def releases(three: Operator) -> set[str]:
     return {host["release"] for host in told["hosts"]}
 
 
-def kubectl(three: Operator, *arguments: str) -> list[str]:
+def kubectl_command(three: Operator, *arguments: str) -> list[str]:
     return [three.kubectl_binary, f"--kubeconfig={three.home / 'clusters' / THREE / 'kubeconfig'}", *arguments]
 
 
 def test_snapshot_verify_and_restore_work_without_etcdutl(three: Operator) -> None:
     assert etcd_versions(three) == [OLDER] * 3
-    subprocess.run(kubectl(three, "create", "configmap", "kept"), check=True)
-    before = json.loads(subprocess.check_output(kubectl(three, "get", "configmap", "kept", "-o", "json")))
+    subprocess.run(kubectl_command(three, "create", "configmap", "kept"), check=True)
+    before = json.loads(subprocess.check_output(kubectl_command(three, "get", "configmap", "kept", "-o", "json")))
     for command in (("snapshot",), ("snapshots", "--verify"), ("restore",)):
         done = three.provision("etcd", command[0], THREE, *command[1:])
         assert done.code == 0, done.err + done.out
 
-    subprocess.run(kubectl(three, "create", "configmap", "later"), check=True)
-    after = json.loads(subprocess.check_output(kubectl(three, "get", "configmap", "kept", "later", "-o", "json")))
+    subprocess.run(kubectl_command(three, "create", "configmap", "later"), check=True)
+    after = json.loads(
+        subprocess.check_output(kubectl_command(three, "get", "configmap", "kept", "later", "-o", "json"))
+    )
     assert after["items"][0]["metadata"]["uid"] == before["metadata"]["uid"]
     revision = int(before["metadata"]["resourceVersion"])
     assert int(after["items"][1]["metadata"]["resourceVersion"]) > revision + 1_000_000_000
@@ -117,7 +119,7 @@ def test_etcd_is_upgraded_last_and_a_watch_continues(three: Operator, older: str
 
     with writing(three.home / "clusters" / THREE / "kubeconfig") as writes:
         watch = subprocess.Popen(
-            kubectl(three, "get", "configmaps", "-n", writes.namespace, "--watch", "-o", "name"),
+            kubectl_command(three, "get", "configmaps", "-n", writes.namespace, "--watch", "-o", "name"),
             stdout=subprocess.PIPE, text=True,
         )  # fmt: skip
         eventually(lambda: writes.since(1), "writes")
@@ -148,6 +150,6 @@ def test_downgrade_requires_a_restore_with_the_earlier_release(three: Operator, 
 
     assert done.code == 0, done.err + done.out
     assert (releases(three), etcd_versions(three)) == ({older}, [OLDER] * 3)
-    subprocess.run(kubectl(three, "get", "configmap", "kept"), check=True)
+    subprocess.run(kubectl_command(three, "get", "configmap", "kept"), check=True)
     again = three.provision("cluster", THREE, "--no-merge")
     assert "Nothing to do" in again.out, again.err + again.out

@@ -11,7 +11,7 @@ from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
 from tests.machines.cdi_plugin import RESOURCE, SPECIFICATION, cdi_plugin
-from tests.machines.conftest import WEB, run
+from tests.machines.conftest import WEB, Kubectl, run
 from tests.machines.plain_hosts import Hosts
 from tests.waiting import eventually
 
@@ -74,13 +74,7 @@ def kubectl(operator, inventory, original_files):
     done = operator.provision("cluster", f"--inventory={inventory}", "--accept-new-host-keys", "--no-merge")
     assert done.code == 0, done.err + done.out
 
-    def kubectl(*arguments, stdin=""):
-        kubeconfig = operator.home / "clusters" / MIXED / "kubeconfig"
-        done = run([operator.kubectl_binary, f"--kubeconfig={kubeconfig}", *arguments], stdin=stdin)
-        assert done.code == 0, done.err
-        return done.out
-
-    return kubectl
+    return Kubectl(operator.home / "clusters" / MIXED / "kubeconfig").kubectl
 
 
 def test_preflight_passes_without_python_and_leaves_nothing(operator, hosts, inventory, original_files):

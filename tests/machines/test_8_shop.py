@@ -12,13 +12,12 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 import aiohttp
 import pytest
 
 from tests.machines import conftest
-from tests.machines.conftest import KEEP, Done, Operator, long_run, run
+from tests.machines.conftest import KEEP, KubectlUser, Operator, long_run
 from tests.machines.tls import certificate_for
 from tests.waiting import eventually
 
@@ -33,24 +32,19 @@ MANIFEST = pathlib.Path(__file__).with_name("three_tiers.yaml")
 
 
 @dataclass
-class Cluster:
+class Cluster(KubectlUser):
     person: Operator
     authority: pathlib.Path
     name: str = NAME
 
-    def kubectl(self, *args: str, stdin: str = "") -> Done:
-        kubeconfig = self.person.home / "clusters" / self.name / "kubeconfig"
-        return run([self.person.kubectl_binary, f"--kubeconfig={kubeconfig}", *args], stdin=stdin)
-
-    def get(self, *args: str) -> Any:
-        done = self.kubectl("get", *args, "-o", "json")
-        assert done.code == 0, done.err
-        return json.loads(done.out)
+    @property
+    def kubeconfig(self) -> pathlib.Path:
+        return self.person.home / "clusters" / self.name / "kubeconfig"
 
     def roll(self, *what: str) -> None:
         for one in what:
-            assert self.kubectl("rollout", "restart", one).code == 0
-            done = self.kubectl("rollout", "status", one, "--timeout=100s")
+            assert self.try_kubectl("rollout", "restart", one).code == 0
+            done = self.try_kubectl("rollout", "status", one, "--timeout=100s")
             assert done.code == 0, done.err
 
     def addresses(self) -> set[str]:
@@ -75,12 +69,12 @@ def nodes(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Itera
         "metadata": {"name": "pool", "namespace": "kube-system", "labels": {"hanse.io/address-pool": ""}},
         "data": {"addresses": f"{network}.200-{network}.209"},
     }
-    assert cluster.kubectl("apply", "-f", "-", stdin=json.dumps(pool)).code == 0
-    cluster.kubectl("delete", "secret", "tiers-tls", "--ignore-not-found")
-    assert cluster.kubectl("create", "secret", "tls", "tiers-tls", *certificate_for(folder, HOST)).code == 0
+    assert cluster.try_kubectl("apply", "-f", "-", stdin=json.dumps(pool)).code == 0
+    cluster.try_kubectl("delete", "secret", "tiers-tls", "--ignore-not-found")
+    assert cluster.try_kubectl("create", "secret", "tls", "tiers-tls", *certificate_for(folder, HOST)).code == 0
     # The master also runs Pods and initially gets all of them; the database stays there.
-    cluster.kubectl("taint", "nodes", STAYS, "node-role.kubernetes.io/control-plane-")
-    assert cluster.kubectl("cordon", DIES).code == 0
+    cluster.try_kubectl("taint", "nodes", STAYS, "node-role.kubernetes.io/control-plane-")
+    assert cluster.try_kubectl("cordon", DIES).code == 0
     yield cluster
     if not KEEP:
         operator.provision("destroy", NAME, "--purge")
@@ -129,14 +123,14 @@ async def customers(addresses: Sequence[str], authority: pathlib.Path) -> AsyncI
 
 
 async def test_a_shop_of_three_tiers(nodes: Cluster) -> None:
-    eventually(lambda: nodes.kubectl("apply", "-f", str(MANIFEST)).code == 0, "it is there", timeout=60)
+    eventually(lambda: nodes.try_kubectl("apply", "-f", str(MANIFEST)).code == 0, "it is there", timeout=60)
     for what in ("deployment/page", "deployment/api", "statefulset/database"):
-        assert nodes.kubectl("rollout", "status", what, "--timeout=100s").code == 0
-    assert nodes.kubectl("uncordon", DIES).code == 0
+        assert nodes.try_kubectl("rollout", "status", what, "--timeout=100s").code == 0
+    assert nodes.try_kubectl("uncordon", DIES).code == 0
     eventually(lambda: len(nodes.addresses()) == 2, "both ways have an address", timeout=60)
     query = ("curl", "-sf", "--max-time", "3", "http://database/stock.txt")
-    assert nodes.kubectl("exec", "deployment/api", "--", *query).out == "42 teapots"
-    assert nodes.kubectl("exec", "deployment/page", "--", *query).code != 0
+    assert nodes.try_kubectl("exec", "deployment/api", "--", *query).out == "42 teapots"
+    assert nodes.try_kubectl("exec", "deployment/page", "--", *query).code != 0
     addresses = sorted(nodes.addresses())
 
     async with customers(addresses, nodes.authority):

@@ -8,6 +8,7 @@ import boto3
 import pytest
 
 from tests.long_runs import long_run
+from tests.machines.conftest import Kubectl
 from tests.machines.separate_operators import new_operators, plain_hosts
 from tests.moto_server import moto_server
 from tests.waiting import eventually
@@ -76,13 +77,13 @@ def test_personal_credentials_have_only_the_permissions_of_their_group(creator, 
     path = folder / "personal"
     path.write_text(creator.provision("kubeconfig", TEAM, "--user=reader", "--group=readers", "--ttl=1h"))
 
-    user = json.loads(creator.try_kubectl("auth", "whoami", "-o", "json", kubeconfig=path).out)["status"]["userInfo"]
+    user = json.loads(Kubectl(path).try_kubectl("auth", "whoami", "-o", "json").out)["status"]["userInfo"]
     assert (user["username"], user["groups"]) == ("reader", ["readers", "system:authenticated"])
-    assert "Forbidden" in creator.try_kubectl("get", "pods", kubeconfig=path).err
+    assert "Forbidden" in Kubectl(path).try_kubectl("get", "pods").err
 
     creator.kubectl("create", "clusterrolebinding", "readers", "--clusterrole=view", "--group=readers")
-    eventually(lambda: creator.try_kubectl("get", "pods", kubeconfig=path).code == 0, "the binding applies")
-    assert "Forbidden" in creator.try_kubectl("get", "secrets", kubeconfig=path).err
+    eventually(lambda: Kubectl(path).try_kubectl("get", "pods").code == 0, "the binding applies")
+    assert "Forbidden" in Kubectl(path).try_kubectl("get", "secrets").err
 
 
 def test_colleague_finishes_a_key_rotation_that_was_killed_on_another_machine(creator, people, folder):

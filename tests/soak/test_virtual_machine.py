@@ -20,7 +20,7 @@ from inventory.sources.nspawn import local_cluster
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
-from tests.machines.conftest import WEB, Done, Operator, operator as operator, run
+from tests.machines.conftest import WEB, Done, KubectlUser, Operator, operator as operator, run
 from tests.soak import virtual_machine
 from tests.soak.virtual_machine import VirtualMachine
 from tests.waiting import eventually
@@ -33,24 +33,21 @@ KUBEPODS = "/sys/fs/cgroup/kubepods.slice"
 
 
 @dataclasses.dataclass
-class Site:
+class Site(KubectlUser):
     """The operator, the virtual machine, and inventories without and with it."""
 
     operator: Operator
     vm: VirtualMachine
     master_only: Path
     both: Path
+    kubectl_timeout = 2 * EMULATED
 
     def provision(self, *arguments: str) -> Done:
         return self.operator.provision(*arguments, timeout=2 * EMULATED)
 
-    def kubectl(self, *arguments: str, stdin: str = "") -> str:
-        kubeconfig = ClusterHome(self.operator.home, NAME).kubeconfig
-        done = run(
-            [self.operator.kubectl_binary, f"--kubeconfig={kubeconfig}", *arguments], stdin=stdin, timeout=2 * EMULATED
-        )
-        assert done.code == 0, done.err + done.out
-        return done.out
+    @property
+    def kubeconfig(self) -> Path:
+        return ClusterHome(self.operator.home, NAME).kubeconfig
 
     def findings(self) -> dict[str, Any]:
         """Run preflight, and return the findings for the virtual machine by check id."""
