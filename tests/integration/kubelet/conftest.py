@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.cache_mutations import unmodified_caches as unmodified_caches
 from tests.integration.kubelet.containerd_host import ContainerdHost, missing_programs, running_containerd
 from tests.integration.kubelet.node import NodeUnderTest, running_node
 

@@ -21,6 +21,7 @@ from typing import BinaryIO, TypeVar
 
 import pytest
 
+from tests.cache_mutations import DETECTOR_ENVIRONMENT, logged_mutations
 from tests.waiting import TIMEOUT
 
 ROOT = Path(__file__).parents[3]
@@ -176,14 +177,14 @@ def program(
 
 @contextlib.contextmanager
 def service(where: Namespace, module: str, *flags: str, directory: Path) -> Iterator["subprocess.Popen[bytes]"]:
-    """Run `python -m <module>` in the namespace and yield once it has sent READY=1."""
+    """Run `python -m <module>` in the namespace and yield once it has sent READY=1. Checks its caches too."""
     address = directory / f"notify-{module.rpartition('.')[2]}-{time.monotonic_ns()}"
     log = directory / f"{where.name}-{module}.log"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
         channel.bind(str(address))
         channel.settimeout(0.1)
         argv = ["ip", "netns", "exec", where.name, sys.executable, "-m", module, *flags]
-        with program(argv, log, {"NOTIFY_SOCKET": str(address)}) as process:
+        with program(argv, log, {"NOTIFY_SOCKET": str(address), **DETECTOR_ENVIRONMENT}) as process:
             deadline = time.monotonic() + TIMEOUT
             while True:
                 with contextlib.suppress(TimeoutError):
@@ -192,6 +193,7 @@ def service(where: Namespace, module: str, *flags: str, directory: Path) -> Iter
                 if process.poll() is not None or time.monotonic() > deadline:
                     pytest.fail(f"{module} is not ready: {log.read_text()[-3000:]}")
             yield process
+    assert not (mutations := logged_mutations(log)), mutations
 
 
 # --- sockets inside ------------------------------------------------------------------------------------------

@@ -19,6 +19,7 @@ from cluster.client.rest import ApiClient
 from cluster.controller_manager import context
 from cluster.machinery.objects import Key, Object, copy_object
 from cluster.scheduler import watches
+from tests.cache_mutations import logged_mutations
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 from tests.waiting import until
 
@@ -106,7 +107,7 @@ def test_controllers_keep_the_references_of_a_pod_to_secrets() -> None:
     assert spec["volumes"] == whole["spec"]["volumes"]
 
 
-async def test_detector_reports_every_object_that_a_modification_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_detector_reports_every_object_that_a_modification_changed(monkeypatch, caplog, tmp_path) -> None:
     monkeypatch.setenv(mutation_detector.VARIABLE, "1")
     monkeypatch.setattr(mutation_detector, "detected", [])
     api = MemoryApi()
@@ -117,3 +118,5 @@ async def test_detector_reports_every_object_that_a_modification_changed(monkeyp
         await api.delete(resources.PODS, "default", "deleted")
         await until(lambda: informer.get(Key("default", "deleted")) is None)
     assert [text.split()[1] for text in mutation_detector.detected] == ["default/deleted", "default/kept"]
+    (tmp_path / "log").write_text(caplog.text)
+    assert len(logged_mutations(tmp_path / "log")) == 2

@@ -9,6 +9,7 @@ from cluster.api.endpoint_slices import SERVICE_LABEL
 from cluster.client.informer import Informer
 from cluster.dns.service import ZoneFeeder
 from cluster.dns.zone import Zone
+from tests.cache_mutations import unmodified_caches as unmodified_caches
 from tests.fakes import virtual_time
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 
