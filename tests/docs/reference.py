@@ -1,16 +1,21 @@
 """
-Generate the references in `docs/reference/` from the commands and the inventory fields.
+Generate the references in `docs/reference/` from the commands, inventory fields, kinds, metrics and alerts.
 
 `python -m tests.docs.reference` writes them, and test_reference.py checks that they are current.
 """
 
+import ast
 import json
 import pathlib
+import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 
 import click
+import yaml
 
+from cluster.machinery.objects import Object
+from federation.api.kinds import definitions
 from federation.cli import federate
 from inventory.fields import CLUSTER, Field
 from provisioner.cli import provision
@@ -21,6 +26,21 @@ END = "<!-- end of the reference -->"
 COMMON = 5
 """An option shared by at least this many commands is documented only once."""
 TYPE_NAMES = {"words": "list of strings", "section": "mapping", "sections": "list of mappings"}
+ALERTS = ROOT / "playbooks/roles/monitoring/files/alerts.yml"
+OWN_METRICS = ("hanse_", "federation_")
+METRIC_TYPES = {"Counter": "counter", "CountedElsewhere": "counter", "Gauge": "gauge", "Histogram": "histogram"}
+METRIC_SOURCES = {
+    "cluster/client": "Services that run controllers or record Events",
+    "cluster/controller_manager": "Controller manager",
+    "cluster/kubelet": "kubelet",
+    "cluster/kube_proxy": "kube-proxy",
+    "cluster/ingress": "Ingress controller",
+    "cluster/log_shipper": "Log shipper",
+    "federation/controllers": "Federation controller manager",
+    "federation/dns": "Federation controller manager",
+}
+"""Maps a folder to the service that exports its metrics."""
+WITHOUT_METRICS_ENDPOINT = ROOT / "federation/dns_server"
 
 
 def with_reference(page: str, reference: str) -> str:
@@ -129,10 +149,118 @@ def fields_reference() -> str:
     return "\n".join(lines).strip()
 
 
+# --- the federation's kinds --------------------------------------------------------------------------------
+
+
+def _is_label_selector(schema: Object) -> bool:
+    return set(schema.get("properties", ())) == {"matchLabels", "matchExpressions"}
+
+
+def _schema_type(schema: Object) -> str:
+    if _is_label_selector(schema):
+        return "label selector"
+    if "enum" in schema:
+        return ", ".join(f"`{value}`" if value else '`""`' for value in schema["enum"])
+    if schema.get("type") == "array":
+        return f"list of {_schema_type(schema['items'])}"
+    if schema.get("x-kubernetes-int-or-string"):
+        return "integer or string"
+    if isinstance(values := schema.get("additionalProperties"), dict):
+        return f"map of {_schema_type(values)}"
+    return "time" if schema.get("format") == "date-time" else schema.get("type", "any")
+
+
+def schema_rows(schema: Object, path: str, first_paths: dict[str, str]) -> Iterator[str]:
+    """Yield a row for each field. `first_paths` has the objects that are already listed, so that each appears once."""
+    for name, field in schema.get("properties", {}).items():
+        field_path = f"{path}.{name}" if path else name
+        content, content_path = (field["items"], f"{field_path}[]") if "items" in field else (field, field_path)
+        description = (field.get("description") or content.get("description", "")).strip()
+        notes = [f"{description.removesuffix('.')}."] if description else []
+        if field.get("default", "") != "":
+            notes.append(f"Default: `{json.dumps(field['default']).strip(chr(34))}`.")
+        if name in schema.get("required", ()):
+            notes.append("Required.")
+        expand = "properties" in content and not _is_label_selector(content)
+        if expand:
+            first_path = first_paths.setdefault(json.dumps(content["properties"], sort_keys=True), content_path)
+            if first_path != content_path:
+                notes.append(f"Has the fields of `{first_path}`.")
+                expand = False
+        if path:
+            yield _row(f"`{field_path}`", _schema_type(field), " ".join(" ".join(notes).split()))
+        if expand:
+            yield from schema_rows(content, content_path, first_paths)
+
+
+def kinds_reference() -> str:
+    by_kind = {definition["spec"]["names"]["kind"]: definition["spec"] for definition in definitions()}
+    overview = ["| Kind | Group | Version | Scope | Short name |", "|---|---|---|---|---|"]
+    sections: list[str] = []
+    for kind, spec in sorted(by_kind.items()):
+        (version,) = spec["versions"]
+        # A cluster-wide variant has the fields of the namespaced kind.
+        heading = kind.removeprefix("Cluster") if kind.removeprefix("Cluster") in by_kind else kind
+        short_names = ", ".join(f"`{name}`" for name in spec["names"].get("shortNames", ()))
+        link = f"[{kind}](#{heading.lower()})"
+        overview.append(_row(link, f"`{spec['group']}`", f"`{version['name']}`", spec["scope"], short_names))
+        if heading == kind:
+            schema = version["schema"]["openAPIV3Schema"]
+            sections += ["", f"## {kind}", "", schema["description"].strip(), ""]
+            sections += ["| Field | Type | Description |", "|---|---|---|", *schema_rows(schema, "", {})]
+    return "\n".join([*overview, *sections])
+
+
+# --- metrics and alerts ------------------------------------------------------------------------------------
+
+
+def declared_metrics(source: str) -> Iterator[str]:
+    """Yield a row for each metric that the source declares under a name of Hanse's own."""
+    for call in ast.walk(ast.parse(source)):
+        if not (isinstance(call, ast.Call) and isinstance(call.func, ast.Name) and call.func.id in METRIC_TYPES):
+            continue
+        if call.args and isinstance(name := call.args[0], ast.Constant) and name.value.startswith(OWN_METRICS):
+            keywords = [keyword.value for keyword in call.keywords if keyword.arg == "labels"]
+            labels = [f"`{label}`" for node in (*call.args[2:3], *keywords) for label in ast.literal_eval(node)]
+            yield _row(f"`{name.value}`", METRIC_TYPES[call.func.id], ", ".join(labels), ast.literal_eval(call.args[1]))
+
+
+def metrics_reference() -> str:
+    rows: dict[str, list[str]] = {service: [] for service in METRIC_SOURCES.values()}
+    for file in sorted([*ROOT.glob("cluster/**/*.py"), *ROOT.glob("federation/**/*.py")]):
+        if WITHOUT_METRICS_ENDPOINT not in file.parents and "cluster.client.metrics" in (source := file.read_text()):
+            for row in declared_metrics(source):
+                folder = next((folder for folder in METRIC_SOURCES if file.is_relative_to(ROOT / folder)), None)
+                assert folder, f"add the service of {file} to METRIC_SOURCES"
+                rows[METRIC_SOURCES[folder]].append(row)
+    lines: list[str] = []
+    for service, metrics in rows.items():
+        lines += ["", f"## {service}", "", "| Metric | Type | Labels | Description |", "|---|---|---|---|"]
+        lines += sorted(metrics)
+    return "\n".join(lines).strip()
+
+
+def _with_placeholders(summary: str) -> str:
+    """Replace `{{ $labels.node }}` with NODE, and `{{ $value }}` with VALUE."""
+    return re.sub(r"\{\{ \$(?:labels\.)?(\w+)[^}]*}}", lambda match: match[1].upper(), summary)
+
+
+def alerts_reference() -> str:
+    lines = ["| Alert | Severity | Fires after | Summary |", "|---|---|---|---|"]
+    for group in yaml.safe_load(ALERTS.read_text())["groups"]:
+        for rule in group["rules"]:
+            summary = _with_placeholders(rule["annotations"]["summary"])
+            lines.append(_row(f"`{rule['alert']}`", rule["labels"]["severity"], rule.get("for", "0m"), summary))
+    return "\n".join(lines)
+
+
 PAGES: dict[str, Callable[[], str]] = {
     "docs/reference/provision.md": lambda: commands_reference(provision, "provision"),
     "docs/reference/federate.md": lambda: commands_reference(federate, "federate"),
     "docs/reference/inventory.md": fields_reference,
+    "docs/reference/federation-kinds.md": kinds_reference,
+    "docs/reference/metrics.md": metrics_reference,
+    "docs/reference/alerts.md": alerts_reference,
 }
 
 

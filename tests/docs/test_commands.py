@@ -10,7 +10,7 @@ import pytest
 from federation.cli import federate
 from provisioner.cli import provision
 from tests.docs.guides import Terminal, shell_blocks
-from tests.docs.test_links import each_page, prose
+from tests.docs.pages import each_page, prose
 
 PROGRAMS = {"provision": provision, "federate": federate}
 

@@ -4,17 +4,9 @@ import ast
 import pathlib
 import re
 
-import pytest
+from tests.docs.pages import MANUAL, PAGES, ROOT, each_page, prose
 
-ROOT = pathlib.Path(__file__).parents[2]
-MANUAL = sorted(ROOT.glob("docs/**/*.md"))
-PAGES = [*sorted(ROOT.glob("*.md")), *sorted(ROOT.glob("[a-z]*/README.md")), *MANUAL]
 PATH = re.compile(r"`((?:inventory|provisioner|playbooks|cluster|federation|tests|docs)/[\w./*-]*)(?:::(\w+))?`")
-each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-
-
-def prose(page: pathlib.Path) -> str:
-    return re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.M | re.S)
 
 
 def anchors(page: pathlib.Path) -> set[str]:
