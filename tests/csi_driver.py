@@ -127,9 +127,9 @@ class DirectoryDriver:
         ).SerializeToString()
 
     async def _capabilities(self, *_: object) -> bytes:
-        one = csi.ServiceCapability
-        found = [one(rpc=one.Rpc(type=int(ability))) for ability in self.abilities]
-        return csi.CapabilitiesResponse(capabilities=found).SerializeToString()
+        capability = csi.ServiceCapability
+        capabilities = [capability(rpc=capability.Rpc(type=int(ability))) for ability in self.abilities]
+        return csi.CapabilitiesResponse(capabilities=capabilities).SerializeToString()
 
     # --- volumes -------------------------------------------------------------------------------------------
 
@@ -236,9 +236,9 @@ class DirectoryDriver:
 
     def _directory(self, handle: str) -> Path:
         """Return the directory that holds a volume's data."""
-        found = self.root.parent / "volumes-of-driver" / handle
-        found.mkdir(parents=True, exist_ok=True)
-        return found
+        directory = self.root.parent / "volumes-of-driver" / handle
+        directory.mkdir(parents=True, exist_ok=True)
+        return directory
 
     def _publish_device(self, handle: str, target: Path) -> None:
         if not self.mounts:

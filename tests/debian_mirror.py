@@ -61,9 +61,9 @@ class SignedMirror:
 
     def publish(self, *packages, suite="trixie", codename="", fields=""):
         stanzas = (
-            f"Package: {one.name}\nVersion: {one.version}\nDepends: {one.depends}\nFilename: {one.path}\n"
-            f"SHA256: {one.sha256}\n"
-            for one in packages
+            f"Package: {package.name}\nVersion: {package.version}\nDepends: {package.depends}\n"
+            f"Filename: {package.path}\nSHA256: {package.sha256}\n"
+            for package in packages
         )
         index = lzma.compress("\n".join(stanzas).encode())
         path = self.directory / "dists" / suite / "main/binary-amd64/Packages.xz"

@@ -13,13 +13,15 @@ FILE = Path(__file__).parents[1] / "playbooks/addons/gateway-api.yaml"
 @functools.cache
 def definitions() -> tuple[Object, ...]:
     """Return the CustomResourceDefinitions. They are cached, so copy one before changing it."""
-    return tuple(one for one in read_manifests(FILE.read_bytes()) if one["kind"] == "CustomResourceDefinition")
+    return tuple(
+        manifest for manifest in read_manifests(FILE.read_bytes()) if manifest["kind"] == "CustomResourceDefinition"
+    )
 
 
 def undescribed(definition: Any) -> Any:
     """Remove the descriptions. The result is a tenth of the size and validates the same objects."""
     if isinstance(definition, list):
-        return [undescribed(one) for one in definition]
+        return [undescribed(item) for item in definition]
     if not isinstance(definition, dict):
         return definition
     return {

@@ -51,8 +51,8 @@ class RefusalError(Exception):
 
 
 def _type(number: int, name: str, price: str, architecture: str = "x86") -> dict[str, Any]:
-    prices = [{"location": one["name"], "price_monthly": {"net": price, "gross": price}} for one in LOCATIONS]
-    places = [{**one, "available": True, "recommended": True, "deprecation": None} for one in LOCATIONS]
+    prices = [{"location": location["name"], "price_monthly": {"net": price, "gross": price}} for location in LOCATIONS]
+    places = [{**location, "available": True, "recommended": True, "deprecation": None} for location in LOCATIONS]
     known = {"cores": 2, "memory": 4.0, "disk": 40, "architecture": architecture}
     return {"id": number, "name": name, **known, "prices": prices, "locations": places}
 
@@ -61,20 +61,22 @@ def _image(number: int, known: tuple[str | None, str, int]) -> dict[str, Any]:
     return {"id": number, "status": "available", **dict(zip(("name", "architecture", "disk_size"), known, strict=True))}
 
 
-def _rules(given: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    if any(len(rule["source_ips"]) > 100 or not all("/" in one for one in rule["source_ips"]) for rule in given):
+def _rules(rules: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    if any(len(rule["source_ips"]) > 100 or not all("/" in cidr for cidr in rule["source_ips"]) for rule in rules):
         raise RefusalError(422, "invalid_input", "source_ips must be at most 100 networks in CIDR notation")
-    return [{"destination_ips": [], "description": None, **rule} for rule in given]
+    return [{"destination_ips": [], "description": None, **rule} for rule in rules]
 
 
-def _service(given: dict[str, Any]) -> dict[str, Any]:
-    check = given["health_check"]
-    return {**given, "health_check": {**check, "http": {"domain": None, "response": None, **check["http"]}}}
+def _service(service: dict[str, Any]) -> dict[str, Any]:
+    check = service["health_check"]
+    return {**service, "health_check": {**check, "http": {"domain": None, "response": None, **check["http"]}}}
 
 
-def _is_selected(one: dict[str, Any], selector: str) -> bool:
-    wanted = [part.partition("=") for part in selector.split(",") if part]
-    return all((one["labels"].get(key) == value) if sign else (key in one["labels"]) for key, sign, value in wanted)
+def _is_selected(resource: dict[str, Any], selector: str) -> bool:
+    terms = [part.partition("=") for part in selector.split(",") if part]
+    return all(
+        (resource["labels"].get(key) == value) if sign else (key in resource["labels"]) for key, sign, value in terms
+    )
 
 
 class Project:
@@ -88,8 +90,8 @@ class Project:
                 3: _type(3, SCARCE_LATER, "6.00"),
                 4: _type(4, "cax-small", "3.00", "arm"),
             },
-            "locations": {one["id"]: one for one in LOCATIONS},
-            "images": {one["id"]: one for one in map(_image, itertools.count(7), IMAGES)},
+            "locations": {location["id"]: location for location in LOCATIONS},
+            "images": {image["id"]: image for image in map(_image, itertools.count(7), IMAGES)},
         }
         self.lock = threading.Lock()
         self.calls: list[str] = []
@@ -111,74 +113,82 @@ class Project:
 
     def made(self) -> dict[str, list[str]]:
         """Return the names of the resources that clients created, by kind."""
-        given = ("server_types", "locations", "images")
-        return {kind: sorted(o["name"] for o in found.values()) for kind, found in self.things.items()
-                if kind not in given and found}  # fmt: skip
+        predefined = ("server_types", "locations", "images")
+        return {kind: sorted(o["name"] for o in resources.values()) for kind, resources in self.things.items()
+                if kind not in predefined and resources}  # fmt: skip
 
     def create(self, kind: str, body: dict[str, Any]) -> dict[str, Any]:
-        if any(one["name"] == body["name"] for one in self.of(kind).values()):
+        if any(existing["name"] == body["name"] for existing in self.of(kind).values()):
             raise RefusalError(409, "uniqueness_error", f"name {body['name']} is already used")
-        one = {"id": next(self._numbers), "created": STAMP, "labels": {}, **body}
-        if "location" in one:
-            one["location"] = next(place for place in LOCATIONS if place["name"] == one["location"])
-        getattr(self, f"_new_{kind}", lambda _: None)(one)
-        self.of(kind)[one["id"]] = one
-        return one
+        resource = {"id": next(self._numbers), "created": STAMP, "labels": {}, **body}
+        if "location" in resource:
+            resource["location"] = next(place for place in LOCATIONS if place["name"] == resource["location"])
+        getattr(self, f"_new_{kind}", lambda _: None)(resource)
+        self.of(kind)[resource["id"]] = resource
+        return resource
 
     def _address(self) -> str:
         return str(next(self.addresses))
 
-    def _new_primary_ips(self, one: dict[str, Any]) -> None:
-        one |= {"ip": self._address(), "assignee_id": None, "blocked": False, "dns_ptr": []}
+    def _new_primary_ips(self, address: dict[str, Any]) -> None:
+        address |= {"ip": self._address(), "assignee_id": None, "blocked": False, "dns_ptr": []}
 
-    def _new_firewalls(self, one: dict[str, Any]) -> None:
-        one |= {"applied_to": [], "rules": _rules(one.get("rules", []))}
+    def _new_firewalls(self, firewall: dict[str, Any]) -> None:
+        firewall |= {"applied_to": [], "rules": _rules(firewall.get("rules", []))}
 
-    def _new_networks(self, one: dict[str, Any]) -> None:
-        network = ipaddress.ip_network(one["ip_range"])
+    def _new_networks(self, resource: dict[str, Any]) -> None:
+        network = ipaddress.ip_network(resource["ip_range"])
         if not network.is_private or network.prefixlen > 24:
             raise RefusalError(422, "invalid_input", "ip_range must be private and at least a /24")
 
-    def _new_load_balancers(self, one: dict[str, Any]) -> None:
-        one["services"] = [_service(each) for each in one["services"]]
+    def _new_load_balancers(self, balancer: dict[str, Any]) -> None:
+        balancer["services"] = [_service(service) for service in balancer["services"]]
         address = {"ip": self._address(), "dns_ptr": None}
-        one["public_net"] = {"enabled": one.pop("public_interface"), "ipv4": address, "ipv6": {"ip": "", "dns_ptr": ""}}
-        network = self.find("networks", one.pop("network"))
+        balancer["public_net"] = {
+            "enabled": balancer.pop("public_interface"),
+            "ipv4": address,
+            "ipv6": {"ip": "", "dns_ptr": ""},
+        }
+        network = self.find("networks", balancer.pop("network"))
         # Use the router's address, where a test can run a TCP proxy.
         router = str(ipaddress.ip_network(network["ip_range"])[1])
-        one["private_net"] = [{"network": network["id"], "ip": router}]
-        one["load_balancer_type"] = None
+        balancer["private_net"] = [{"network": network["id"], "ip": router}]
+        balancer["load_balancer_type"] = None
 
-    def _new_servers(self, one: dict[str, Any]) -> None:
-        if one["server_type"] == SCARCE:
+    def _new_servers(self, server: dict[str, Any]) -> None:
+        if server["server_type"] == SCARCE:
             raise RefusalError(412, "resource_unavailable", "server type is not available")
-        kind = next(each for each in self.of("server_types").values() if each["name"] == one["server_type"])
-        image = self.find("images", one["image"])
+        kind = next(
+            server_type
+            for server_type in self.of("server_types").values()
+            if server_type["name"] == server["server_type"]
+        )
+        image = self.find("images", server["image"])
         if image["architecture"] != kind["architecture"] or image["disk_size"] > kind["disk"]:
             raise RefusalError(422, "invalid_input", "the image does not fit the server type")
-        if len(one["user_data"]) > 32 * 1024:
+        if len(server["user_data"]) > 32 * 1024:
             raise RefusalError(422, "invalid_input", "user_data is too long")
-        self.require_valid_target(one)
-        public = one["public_net"]
-        if given := public.get("ipv4"):
-            address = self.of("primary_ips")[given]
+        self.require_valid_target(server)
+        public = server["public_net"]
+        if address_id := public.get("ipv4"):
+            address = self.of("primary_ips")[address_id]
             if address["assignee_id"] in self.of("servers"):
                 raise RefusalError(409, "primary_ip_assigned")
-            if address["location"] != one["location"]:
+            if address["location"] != server["location"]:
                 raise RefusalError(422, "primary_ip_datacenter_mismatch")
-            address["assignee_id"] = one["id"]
-        address = self.of("primary_ips")[given]["ip"] if given else self._address()
-        ip = {"id": given or 0, "ip": address, "blocked": False, "dns_ptr": ""}
-        firewalls = [{"id": each["firewall"], "status": "applied"} for each in one.pop("firewalls")]
-        one["public_net"] = {"ipv4": ip, "ipv6": None, "floating_ips": [], "firewalls": firewalls}
-        one |= {"status": "initializing", "private_net": [], "image": None, "server_type": None}
-        self.actions[one["id"]] = {"left": ACTION_REQUESTS, "fails": kind["name"] == SCARCE_LATER}
+            address["assignee_id"] = server["id"]
+        address = self.of("primary_ips")[address_id]["ip"] if address_id else self._address()
+        ip = {"id": address_id or 0, "ip": address, "blocked": False, "dns_ptr": ""}
+        firewalls = [{"id": firewall["firewall"], "status": "applied"} for firewall in server.pop("firewalls")]
+        server["public_net"] = {"ipv4": ip, "ipv6": None, "floating_ips": [], "firewalls": firewalls}
+        server |= {"status": "initializing", "private_net": [], "image": None, "server_type": None}
+        self.actions[server["id"]] = {"left": ACTION_REQUESTS, "fails": kind["name"] == SCARCE_LATER}
 
     def require_valid_target(self, server: dict[str, Any]) -> None:
         selectors = [
             t["label_selector"]["selector"]
-            for one in self.of("load_balancers").values()
-            for t in one.get("targets", ())
+            for balancer in self.of("load_balancers").values()
+            for t in balancer.get("targets", ())
         ]
         if not server.get("private_net") and any(_is_selected(server, selector) for selector in selectors):
             raise RefusalError(422, "server_not_attached_to_network")
@@ -201,12 +211,12 @@ class Project:
         return ACTION | ({"id": number, "status": "error", "error": error} if known and known["fails"] else {})
 
     def delete(self, kind: str, number: int) -> None:
-        one = self.find(kind, number)
+        resource = self.find(kind, number)
         servers = self.of("servers").values()
         if kind == "firewalls" and any(f["id"] == number for s in servers for f in s["public_net"]["firewalls"]):
-            raise RefusalError(422, "resource_in_use", f"{one['name']} is in use")
-        if kind == "primary_ips" and one["assignee_id"] in self.of("servers"):
-            raise RefusalError(422, "must_be_unassigned", f"{one['name']} is in use")
+            raise RefusalError(422, "resource_in_use", f"{resource['name']} is in use")
+        if kind == "primary_ips" and resource["assignee_id"] in self.of("servers"):
+            raise RefusalError(422, "must_be_unassigned", f"{resource['name']} is in use")
         del self.of(kind)[number]
         for address in self.of("primary_ips").values():
             if kind == "servers" and address["assignee_id"] == number:
@@ -218,38 +228,38 @@ class Project:
         return self.of(kind)[number]
 
     def act(self, kind: str, number: int, action: str, body: dict[str, Any]) -> None:
-        one = self.find(kind, number)
-        if one.get("status") == "initializing":
+        resource = self.find(kind, number)
+        if resource.get("status") == "initializing":
             raise RefusalError(423, "locked")
-        getattr(self, f"_{action}")(one, body)
+        getattr(self, f"_{action}")(resource, body)
 
-    def _set_rules(self, one: dict[str, Any], body: dict[str, Any]) -> None:
-        one["rules"] = _rules(body["rules"])
+    def _set_rules(self, firewall: dict[str, Any], body: dict[str, Any]) -> None:
+        firewall["rules"] = _rules(body["rules"])
 
-    def _apply_to_resources(self, one: dict[str, Any], body: dict[str, Any]) -> None:
-        for each in body["apply_to"]:
-            self.find("servers", each["server"]["id"])["public_net"]["firewalls"].append(
-                {"id": one["id"], "status": "applied"}
+    def _apply_to_resources(self, firewall: dict[str, Any], body: dict[str, Any]) -> None:
+        for target in body["apply_to"]:
+            self.find("servers", target["server"]["id"])["public_net"]["firewalls"].append(
+                {"id": firewall["id"], "status": "applied"}
             )
 
-    def _poweron(self, one: dict[str, Any], _body: dict[str, Any]) -> None:
-        one["status"] = "running"
+    def _poweron(self, server: dict[str, Any], _body: dict[str, Any]) -> None:
+        server["status"] = "running"
 
-    def _add_subnet(self, one: dict[str, Any], body: dict[str, Any]) -> None:
-        one["subnets"].append(body)
+    def _add_subnet(self, network: dict[str, Any], body: dict[str, Any]) -> None:
+        network["subnets"].append(body)
 
-    def _add_service(self, one: dict[str, Any], body: dict[str, Any]) -> None:
-        one["services"].append(_service(body))
+    def _add_service(self, balancer: dict[str, Any], body: dict[str, Any]) -> None:
+        balancer["services"].append(_service(body))
 
-    def _add_target(self, one: dict[str, Any], body: dict[str, Any]) -> None:
-        if not one["private_net"]:
+    def _add_target(self, balancer: dict[str, Any], body: dict[str, Any]) -> None:
+        if not balancer["private_net"]:
             raise RefusalError(422, "load_balancer_not_attached_to_network")
-        one["targets"].append(body)
+        balancer["targets"].append(body)
 
-    def _attach_to_network(self, one: dict[str, Any], body: dict[str, Any]) -> None:
+    def _attach_to_network(self, resource: dict[str, Any], body: dict[str, Any]) -> None:
         network = self.find("networks", body["network"])
         address = body.get("ip") or str(ipaddress.ip_network(network["ip_range"])[1])
-        if any(part["network"] == network["id"] for part in one["private_net"]):
+        if any(part["network"] == network["id"] for part in resource["private_net"]):
             raise RefusalError(422, "server_already_attached")
         if not any(
             ipaddress.ip_address(address) in ipaddress.ip_network(part["ip_range"]) for part in network["subnets"]
@@ -257,10 +267,10 @@ class Project:
             raise RefusalError(422, "invalid_input", "ip is in no subnet")
         members = [*self.of("servers").values(), *self.of("load_balancers").values()]
         if (network["id"], address) in {
-            (part["network"], part["ip"]) for each in members for part in each["private_net"]
+            (part["network"], part["ip"]) for member in members for part in member["private_net"]
         }:
             raise RefusalError(422, "ip_not_available")
-        one["private_net"].append({"network": network["id"], "ip": address, "alias_ips": [], "mac_address": ""})
+        resource["private_net"].append({"network": network["id"], "ip": address, "alias_ips": [], "mac_address": ""})
 
 
 ACTION = {
@@ -275,12 +285,12 @@ ACTION = {
 }
 
 
-def _respond(project: Project, method: str, path: str, given: dict[str, Any]) -> Any:
-    """Answer a request, subject to its rules and the project's fault. `given` is its body or its parameters."""
-    project.requests.append((f"{method} {path}", copy.deepcopy(given)))
+def _respond(project: Project, method: str, path: str, parameters: dict[str, Any]) -> Any:
+    """Answer a request, subject to its rules and the project's fault. `parameters` is its body or its query."""
+    project.requests.append((f"{method} {path}", copy.deepcopy(parameters)))
     call = f"{method} {re.sub('[0-9]+', 'ID', path)}"
     is_late = project.is_slow and "late" in CALLS.get(call, ()) and path not in project.seen
-    fault = project.faults.fault_of(call, path + json.dumps(given), would_succeed=not is_late)
+    fault = project.faults.fault_of(call, path + json.dumps(parameters), would_succeed=not is_late)
     if fault == "rejected":
         raise RefusalError(401, "unauthorized", "injected fault")
     rules = CALLS.get(call)
@@ -289,52 +299,52 @@ def _respond(project: Project, method: str, path: str, given: dict[str, Any]) ->
     if project.is_read_only and method != "GET":
         raise RefusalError(403, "token_readonly")
     required = {*rules.get("required", ())}
-    if not required <= given.keys() <= {*required, *rules.get("optional", ())}:
-        raise RefusalError(422, "invalid_input", f"unexpected or missing fields: {sorted(given)}")
-    if not all(map(_LABEL.fullmatch, given.get("labels", {}).values())):
+    if not required <= parameters.keys() <= {*required, *rules.get("optional", ())}:
+        raise RefusalError(422, "invalid_input", f"unexpected or missing fields: {sorted(parameters)}")
+    if not all(map(_LABEL.fullmatch, parameters.get("labels", {}).values())):
         raise RefusalError(422, "invalid_input", "invalid label value")
     if is_late:
         project.seen.add(path)
         raise RefusalError(422, rules["late"])
-    answer = _answer(project, method, path, given)
+    answer = _answer(project, method, path, parameters)
     if fault:
         raise RefusalError(500, "server_error", "injected fault")
     return answer
 
 
-def _answer(project: Project, method: str, path: str, given: dict[str, Any]) -> Any:
+def _answer(project: Project, method: str, path: str, parameters: dict[str, Any]) -> Any:
     kind, *rest = path.removeprefix("/").split("/")
     single, number = kind.removesuffix("s"), int(rest[0]) if rest else 0
     project.advance(number if kind == "actions" else None)
     if method == "GET" and kind == "actions":
         return {"action": project.action(number)}
     if method == "GET":
-        return {single: project.find(kind, number)} if rest else _page(project, kind, given)
+        return {single: project.find(kind, number)} if rest else _page(project, kind, parameters)
     project.calls.append(f"{method} {path}")
     if method == "POST" and not rest:
-        made = project.create(kind, given)
-        return {single: made, "action": project.action(made["id"]), "next_actions": [], "root_password": None}
+        created = project.create(kind, parameters)
+        return {single: created, "action": project.action(created["id"]), "next_actions": [], "root_password": None}
     if method == "PUT":
-        project.require_valid_target(project.find(kind, number) | given)
-        project.find(kind, number).update(given)
+        project.require_valid_target(project.find(kind, number) | parameters)
+        project.find(kind, number).update(parameters)
         return {single: project.find(kind, number)}
     if method == "POST":
-        project.act(kind, number, rest[2], given)
+        project.act(kind, number, rest[2], parameters)
     else:
         project.delete(kind, number)
     return {"action": ACTION, "actions": [ACTION]}
 
 
 def _page(project: Project, kind: str, query: dict[str, str]) -> Any:
-    found = [
-        one
-        for one in project.of(kind).values()
-        if all(query.get(key, one.get(key)) == one.get(key) for key in ("name", "architecture"))
-        and _is_selected(one, query.get("label_selector", ""))
+    matches = [
+        resource
+        for resource in project.of(kind).values()
+        if all(query.get(key, resource.get(key)) == resource.get(key) for key in ("name", "architecture"))
+        and _is_selected(resource, query.get("label_selector", ""))
     ]
-    page, last = int(query.get("page", 1)), max(-(-len(found) // PAGE_SIZE), 1)
+    page, last = int(query.get("page", 1)), max(-(-len(matches) // PAGE_SIZE), 1)
     pages = {"page": page, "per_page": PAGE_SIZE, "next_page": page + 1 if page < last else None, "last_page": last}
-    return {kind: found[(page - 1) * PAGE_SIZE : page * PAGE_SIZE], "meta": {"pagination": pages}}
+    return {kind: matches[(page - 1) * PAGE_SIZE : page * PAGE_SIZE], "meta": {"pagination": pages}}
 
 
 def _handler(project: Project) -> type[http.server.BaseHTTPRequestHandler]:
@@ -349,15 +359,15 @@ def _handler(project: Project) -> type[http.server.BaseHTTPRequestHandler]:
             status = 200
             with project.lock:
                 try:
-                    told = _respond(
+                    response = _respond(
                         project,
                         self.command,
                         url.path.removeprefix("/v1"),
                         body or dict(urllib.parse.parse_qsl(url.query)),
                     )
                 except RefusalError as refusal:
-                    status, told = refusal.status, {"error": {"code": refusal.code, "message": str(refusal)}}
-                content = json.dumps(told).encode()
+                    status, response = refusal.status, {"error": {"code": refusal.code, "message": str(refusal)}}
+                content = json.dumps(response).encode()
             self.send_response(status)
             self.send_header("Content-Type", "application/json")
             self.send_header("Content-Length", str(len(content)))

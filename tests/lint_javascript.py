@@ -45,9 +45,10 @@ def lint(files: Sequence[Path]) -> list[str]:
     report = json.loads(done.stdout)
     allowed = {f"{name} is not defined" for name in BROWSER_GLOBALS}
     return [f"{error['file_path']}: {error['message']}" for error in report["errors"]] + [
-        f"{one['filename'].removeprefix('file://')}:{one['range']['start']['line']}: {one['message']} ({one['code']})"
-        for one in report["diagnostics"]
-        if one["message"] not in allowed
+        f"{diagnostic['filename'].removeprefix('file://')}:{diagnostic['range']['start']['line']}: "
+        f"{diagnostic['message']} ({diagnostic['code']})"
+        for diagnostic in report["diagnostics"]
+        if diagnostic["message"] not in allowed
     ]
 
 

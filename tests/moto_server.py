@@ -30,7 +30,7 @@ IMAGES = pathlib.Path(__file__).parent / "clouds" / "aws_images.json"
 def _environment() -> pathlib.Path:
     """Return the environment's Python. Skips the test if the installation fails."""
     home = pathlib.Path(os.environ.get("HANSE_HOME", "~/.hanse")).expanduser()
-    version = "-".join(one.partition("==")[2] for one in PACKAGES)
+    version = "-".join(package.partition("==")[2] for package in PACKAGES)
     folder = home / "cache" / "tests" / f"moto-{version}-py{sys.version_info.major}.{sys.version_info.minor}"
     folder.parent.mkdir(parents=True, exist_ok=True)
     uv = str(pathlib.Path(sys.executable).with_name("uv"))

@@ -21,49 +21,52 @@ from moto.server import main
 
 def change(self: Any, zoneid: str, change_list: list[dict[str, Any]]) -> None:
     zone = self.get_hosted_zone(zoneid)
-    sets = {_key(one): one for one in map(_plain, zone.rrsets)}
-    before = {_key(_plain(one)): one for one in zone.rrsets}
+    sets = {_key(plain): plain for plain in map(_plain, zone.rrsets)}
+    before = {_key(_plain(rrset)): rrset for rrset in zone.rrsets}
     faults = []
-    for each in change_list:
-        action, wanted = each["Action"], _normal(each["ResourceRecordSet"])
-        key = _key(wanted)
-        if action == "CREATE" and wanted.get("Failover") == "PRIMARY" and not wanted.get("HealthCheckId"):
+    for entry in change_list:
+        action, record_set = entry["Action"], _normal(entry["ResourceRecordSet"])
+        key = _key(record_set)
+        if action == "CREATE" and record_set.get("Failover") == "PRIMARY" and not record_set.get("HealthCheckId"):
             faults.append("A non-alias primary ResourceRecordSet must have an associated health check")
-        elif action == "CREATE" and any(one[:2] == key[:2] and bool(one[2]) != bool(key[2]) for one in sets):
+        elif action == "CREATE" and any(
+            other_key[:2] == key[:2] and bool(other_key[2]) != bool(key[2]) for other_key in sets
+        ):
             faults.append(f"RRSet {key} cannot be created as other RRSets exist with the same name and type.")
         elif action == "CREATE" and key in sets:
             faults.append(f"Tried to create resource record set {key} but it already exists")
-        elif action == "DELETE" and sets.get(key) != wanted:
+        elif action == "DELETE" and sets.get(key) != record_set:
             faults.append(
                 f"Tried to delete resource record set {key} but the values provided do not match the current ones"
             )
         elif action == "DELETE":
             del sets[key]
         else:
-            sets[key] = wanted
+            sets[key] = record_set
     if faults:
         raise Route53ClientError("InvalidChangeBatch", f"[{', '.join(faults)}]")
-    kept = {key: one for key, one in before.items() if key in sets and _plain(one) == sets[key]}
-    zone.rrsets = [kept.get(key) or RecordSet(one) for key, one in sets.items()]
+    kept = {key: existing for key, existing in before.items() if key in sets and _plain(existing) == sets[key]}
+    zone.rrsets = [kept.get(key) or RecordSet(fields) for key, fields in sets.items()]
 
 
-def _key(one: dict[str, Any]) -> tuple[str, str, str]:
-    return one["Name"], one["Type"], one.get("SetIdentifier") or ""
+def _key(record_set: dict[str, Any]) -> tuple[str, str, str]:
+    return record_set["Name"], record_set["Type"], record_set.get("SetIdentifier") or ""
 
 
-def _normal(given: dict[str, Any]) -> dict[str, Any]:
+def _normal(record_set: dict[str, Any]) -> dict[str, Any]:
     """Normalize a record set for comparison: sort its values, drop empty fields and convert numbers."""
-    one = {key: value for key, value in copy.deepcopy(given).items() if value not in (None, "", [], {})}
-    one["Name"] = one["Name"].rstrip(".").lower() + "."
-    one["ResourceRecords"] = sorted(each["Value"] for each in one.get("ResourceRecords", ()))
-    return one | {key: int(one[key]) for key in ("TTL", "Weight") if key in one}
+    normalized = {key: value for key, value in copy.deepcopy(record_set).items() if value not in (None, "", [], {})}
+    normalized["Name"] = normalized["Name"].rstrip(".").lower() + "."
+    normalized["ResourceRecords"] = sorted(record["Value"] for record in normalized.get("ResourceRecords", ()))
+    return normalized | {key: int(normalized[key]) for key in ("TTL", "Weight") if key in normalized}
 
 
-def _plain(one: RecordSet) -> dict[str, Any]:
+def _plain(record_set: RecordSet) -> dict[str, Any]:
     return _normal({
-        "Name": one.name, "Type": one.type, "TTL": one.ttl, "ResourceRecords": one.resource_records,
-        "SetIdentifier": one.set_identifier, "Weight": one.weight, "HealthCheckId": one.health_check_id,
-        "Failover": one.failover, "GeoLocation": one.geo_location, "AliasTarget": one.alias_target,
+        "Name": record_set.name, "Type": record_set.type, "TTL": record_set.ttl,
+        "ResourceRecords": record_set.resource_records, "SetIdentifier": record_set.set_identifier,
+        "Weight": record_set.weight, "HealthCheckId": record_set.health_check_id,
+        "Failover": record_set.failover, "GeoLocation": record_set.geo_location, "AliasTarget": record_set.alias_target,
     })  # fmt: skip
 
 
@@ -79,9 +82,9 @@ def make_check(self: Any, caller_reference: str, health_check_args: dict[str, An
         if known in self.health_checks:
             return self.health_checks[known]
         raise Route53ClientError("HealthCheckAlreadyExists", f"{caller_reference} was used by a deleted health check")
-    made = _make(self, caller_reference, health_check_args)
-    _used[caller_reference] = made.id
-    return made
+    check = _make(self, caller_reference, health_check_args)
+    _used[caller_reference] = check.id
+    return check
 
 
 def _is_example(arguments: dict[str, Any]) -> bool:

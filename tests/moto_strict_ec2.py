@@ -39,13 +39,15 @@ def run_instances(self: Any, image_id: str, count: int, user_data: Any, groups: 
         before, reservation = _made[token]
         if before != asked:
             raise EC2ClientError("IdempotentParameterMismatch", "The client token was used with other parameters")
-        if any(one.state == "terminated" for one in reservation.instances):
+        if any(instance.state == "terminated" for instance in reservation.instances):
             raise EC2ClientError("IdempotentInstanceTerminated", "The instance of this client token is terminated")
         return reservation
-    wanted = {nic.get("PrivateIpAddress") for nic in more.get("nics") or ()}
+    requested = {nic.get("PrivateIpAddress") for nic in more.get("nics") or ()}
     subnets = {nic.get("SubnetId") for nic in more.get("nics") or ()}
-    for nic in (nic for one in _active_instances(self) for nic in one.nics.values() if nic.subnet.id in subnets):
-        if nic.private_ip_address in wanted:
+    for nic in (
+        nic for instance in _active_instances(self) for nic in instance.nics.values() if nic.subnet.id in subnets
+    ):
+        if nic.private_ip_address in requested:
             raise EC2ClientError("InvalidIPAddress.InUse", f"Address {nic.private_ip_address} is in use.")
     reservation = _run(self, image_id, count, user_data, groups, **more)
     if token:
@@ -57,32 +59,36 @@ def run_instances(self: Any, image_id: str, count: int, user_data: Any, groups: 
 def _drop_terminated(self: Any) -> None:
     """Drop old terminated instances, as AWS does after an hour."""
     every = self.reservations.copy().items()  # copied because other requests run concurrently
-    ended = [name for name, one in every if one.instances and all(i.state == "terminated" for i in one.instances)]
+    ended = [
+        name
+        for name, reservation in every
+        if reservation.instances and all(i.state == "terminated" for i in reservation.instances)
+    ]
     for name in ended[:-SHOWN]:
         self.reservations.pop(name, None)
 
 
 def _active_instances(self: Any) -> list[Any]:
-    return [one for one in self.all_instances() if one.state not in ("terminated", "shutting-down")]
+    return [instance for instance in self.all_instances() if instance.state not in ("terminated", "shutting-down")]
 
 
 def delete_subnet(self: Any, subnet_id: str) -> Any:
-    if any(nic.subnet.id == subnet_id for one in _active_instances(self) for nic in one.nics.values()):
+    if any(nic.subnet.id == subnet_id for instance in _active_instances(self) for nic in instance.nics.values()):
         raise DependencyViolationError(f"The subnet '{subnet_id}' has dependencies and cannot be deleted.")
     return _delete_subnet(self, subnet_id)
 
 
 def delete_security_group(self: Any, name: str | None = None, group_id: str | None = None) -> Any:
-    for one in _active_instances(self):
-        if any(group.id == group_id for nic in one.nics.values() for group in nic.group_set):
+    for instance in _active_instances(self):
+        if any(group.id == group_id for nic in instance.nics.values() for group in nic.group_set):
             raise DependencyViolationError(f"resource {group_id} has a dependent object")
     return _delete_group(self, name, group_id)
 
 
-def create_load_balancer(self: Any, name: str, *given: Any, **more: Any) -> Any:
-    known = next((one for one in self.load_balancers.values() if one.name == name), None)
+def create_load_balancer(self: Any, name: str, *arguments: Any, **more: Any) -> Any:
+    known = next((balancer for balancer in self.load_balancers.values() if balancer.name == name), None)
     if known is None:
-        known = _balance(self, name, *given, **more)
+        known = _balance(self, name, *arguments, **more)
         # Avoid DNS lookups of made-up names: the API's load balancer is named by the address of its network's router,
         # where tests can forward connections. A Service's load balancer needs a real DNS name.
         router = str(ipaddress.ip_network(known.subnets[0].cidr_block)[1])
@@ -91,25 +97,27 @@ def create_load_balancer(self: Any, name: str, *given: Any, **more: Any) -> Any:
 
 
 def create_target_group(self: Any, name: str, **more: Any) -> Any:
-    known = next((one for one in self.target_groups.values() if one.name == name), None)
+    known = next((group for group in self.target_groups.values() if group.name == name), None)
     return known or _group_targets(self, name, **more)
 
 
-def create_listener(self: Any, load_balancer_arn: str, protocol: str, port: Any, *given: Any, **more: Any) -> Any:
+def create_listener(self: Any, load_balancer_arn: str, protocol: str, port: Any, *arguments: Any, **more: Any) -> Any:
     balancer = self.load_balancers.get(load_balancer_arn)
-    known = next((one for one in (balancer.listeners.values() if balancer else ()) if one.port == port), None)
-    return known or _listen(self, load_balancer_arn, protocol, port, *given, **more)
+    known = next(
+        (listener for listener in (balancer.listeners.values() if balancer else ()) if listener.port == port), None
+    )
+    return known or _listen(self, load_balancer_arn, protocol, port, *arguments, **more)
 
 
 def describe_spot_instance_requests(self: Any, filters: Any = None, spot_instance_ids: Any = None) -> list[Any]:
     """Return the requests of running Spot Instances. Instances tagged TAKEN have an interruption notice."""
-    found = []
-    for one in (one for one in _active_instances(self) if one.lifecycle == "spot"):
-        taken = any(tag["key"] == TAKEN for tag in one.get_tags())
+    requests = []
+    for instance in (candidate for candidate in _active_instances(self) if candidate.lifecycle == "spot"):
+        taken = any(tag["key"] == TAKEN for tag in instance.get_tags())
         code = "marked-for-termination" if taken else "fulfilled"
         if code in (filters or {}).get("status-code", (code,)):
-            found.append({"InstanceId": one.id, "State": "active", "Status": {"Code": code}})
-    return found
+            requests.append({"InstanceId": instance.id, "State": "active", "Status": {"Code": code}})
+    return requests
 
 
 EC2Backend.describe_spot_instance_requests = describe_spot_instance_requests

@@ -19,9 +19,9 @@ def free_ports(number: int) -> list[int]:
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", f"gw{os.getpid()}")[2:])
     first = _FIRST_PORT + _PORTS_A_WORKER * (worker % 4)
     candidates = set(range(first, first + _PORTS_A_WORKER)) - _given
-    found = list(itertools.islice(filter(_is_free, random.sample(sorted(candidates), 50 + number)), number))
-    _given.update(found)
-    return found
+    ports = list(itertools.islice(filter(_is_free, random.sample(sorted(candidates), 50 + number)), number))
+    _given.update(ports)
+    return ports
 
 
 def _is_free(port: int) -> bool:

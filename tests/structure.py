@@ -17,11 +17,11 @@ MAX_MODULES = 25
 
 def modules(root: Path) -> dict[str, Path]:
     """Return the source files by module name, without generated modules."""
-    found = {}
+    paths = {}
     for path in sorted(path for room in PACKAGES for path in (root / room).rglob("*.py")):
         if "generated" not in path.parts:
-            found[".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__")] = path
-    return found
+            paths[".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__")] = path
+    return paths
 
 
 def imports(source: str, known: Collection[str]) -> Iterator[str]:
@@ -31,8 +31,8 @@ def imports(source: str, known: Collection[str]) -> Iterator[str]:
             yield from (name.name for name in node.names if name.name in known)
         elif isinstance(node, ast.ImportFrom) and node.module:
             for name in node.names:
-                found = f"{node.module}.{name.name}"
-                yield from (found,) if found in known else (node.module,) if node.module in known else ()
+                submodule = f"{node.module}.{name.name}"
+                yield from (submodule,) if submodule in known else (node.module,) if node.module in known else ()
 
 
 def cycles(graph: Mapping[str, set[str]]) -> list[list[str]]:
@@ -48,10 +48,10 @@ def cycles(graph: Mapping[str, set[str]]) -> list[list[str]]:
 
 
 def main() -> int:
-    found = modules(Path(__file__).parents[1])
-    graph = {name: set(imports(path.read_text(), found.keys())) - {name} for name, path in found.items()}
+    paths = modules(Path(__file__).parents[1])
+    graph = {name: set(imports(path.read_text(), paths.keys())) - {name} for name, path in paths.items()}
     problems = [f"{name} is on an import cycle through {', '.join(to)}" for name, *to in cycles(graph)]
-    sizes = Counter(path.parent for path in found.values() if path.name != "__init__.py")
+    sizes = Counter(path.parent for path in paths.values() if path.name != "__init__.py")
     problems += [
         f"{folder} has {size} modules; the limit is {MAX_MODULES}"
         for folder, size in sorted(sizes.items())

@@ -99,7 +99,7 @@ async def cancel_and_wait(task: "asyncio.Task[Any]", timeout: float = TIMEOUT) -
     __tracebackhide__ = True
     task.cancel()
     if (await asyncio.wait([task], timeout=timeout))[1]:
-        stuck = [f"{one.get_name()} at {task_location(one)}" for one in asyncio.all_tasks() if one.cancelling()]
+        stuck = [f"{other.get_name()} at {task_location(other)}" for other in asyncio.all_tasks() if other.cancelling()]
         raise _timed_out(f"{task.get_name()} to stop", timeout, "; ".join(stuck))
 
 

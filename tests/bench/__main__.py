@@ -64,11 +64,11 @@ def main() -> None:
     parser.add_argument("suites", nargs="*", default=list(SUITES), help=f"of {', '.join(SUITES)}")
     parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench.json"))
     parser.add_argument("--full", action="store_true", help="run the long form of suites that have one")
-    given = parser.parse_args()
-    figures = Figures(sys.stdout, full=given.full)
-    for suite in given.suites:
+    arguments = parser.parse_args()
+    figures = Figures(sys.stdout, full=arguments.full)
+    for suite in arguments.suites:
         SUITES[suite](figures)
-    given.out.write_text(json.dumps(figures.as_json(), indent=1) + "\n")
+    arguments.out.write_text(json.dumps(figures.as_json(), indent=1) + "\n")
 
 
 if __name__ == "__main__":

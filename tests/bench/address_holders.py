@@ -20,14 +20,14 @@ def seconds_with_two_holders(address: str, seconds: float) -> float:
     requested = socket.inet_aton(address)
     query = _HEADER + struct.pack("!H", _REQUEST) + own + socket.inet_aton(way["prefsrc"]) + bytes(6) + requested
     frame = b"\xff" * 6 + own + struct.pack("!H", _ARP) + query
-    found, deadline = 0.0, time.monotonic() + seconds
+    overlap, deadline = 0.0, time.monotonic() + seconds
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ARP)) as wire:
         wire.bind((way["dev"], _ARP))
         while (began := time.monotonic()) < deadline:
             wire.send(frame)
             if len(_holders(wire, requested, began + EVERY)) > 1:
-                found += time.monotonic() - began
-    return found
+                overlap += time.monotonic() - began
+    return overlap
 
 
 def _holders(wire: socket.socket, requested: bytes, until: float) -> set[bytes]:

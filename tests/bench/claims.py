@@ -70,8 +70,8 @@ def _caller(plane: ControlPlane) -> Call:
 
 
 def _make(call: Call, name: str) -> None:
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    call(f"{PLACE}/persistentvolumeclaims", {"metadata": {"name": name}, "spec": wanted})
+    claim_spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    call(f"{PLACE}/persistentvolumeclaims", {"metadata": {"name": name}, "spec": claim_spec})
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]
     spec = {"containers": [{"name": "main", "image": "pause:3"}], "volumes": volumes}
     call(f"{PLACE}/pods", {"metadata": {"name": name}, "spec": spec})

@@ -87,10 +87,10 @@ class Server:
         def get(path: str) -> Any:
             link.request("GET", path, headers={"Authorization": f"Bearer {ADMIN}"})
             response = link.getresponse()
-            found = json.load(response)
+            body = json.load(response)
             if response.status != 200:
-                raise SystemExit(f"{path}: {found}")
-            return found
+                raise SystemExit(f"{path}: {body}")
+            return body
 
         with contextlib.closing(link):
             yield get

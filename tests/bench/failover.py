@@ -53,8 +53,8 @@ async def _measure(figures: Figures, cluster: LocalCluster) -> None:
             for number in range(SERVICES):
                 began[f"address-{number}"] = time.perf_counter()
                 await _offer(api, f"address-{number}", here, port)
-            found = {name: await _address_of(api, name) for name in began}
-            clients = {name: await _Client.of(one) for name, one in found.items()}
+            addresses = {name: await _address_of(api, name) for name in began}
+            clients = {name: await _Client.of(ip) for name, ip in addresses.items()}
             asking = [asyncio.create_task(client.ask()) for client in clients.values()]
             async with asyncio.timeout(TIMEOUT):
                 await asyncio.gather(*(client.answered.wait() for client in clients.values()))
@@ -62,19 +62,19 @@ async def _measure(figures: Figures, cluster: LocalCluster) -> None:
             figures.add(f"{SERVICES} addresses of Services answer, median", statistics.median(first), "s")
 
             await asyncio.sleep(3)
-            foreign = await _held_by(api, victim, clients, found)
+            foreign = await _held_by(api, victim, clients, addresses)
             dead = time.perf_counter()
             await asyncio.to_thread(cluster.provision, "machines", "kill", cluster.name, victim)
             await asyncio.sleep(15)
             figures.add(
                 f"its node dies: {len(foreign)} addresses, longest silence", _longest_outage(foreign, dead), "s"
             )
-            lost = sum(one.lost() for one in foreign)
+            lost = sum(client.lost() for client in foreign)
             figures.add("its node dies: packets lost once it answers again", lost, "packets")
 
             await asyncio.to_thread(cluster.provision, "machines", "start", cluster.name, victim)
             other = nodes[0]["metadata"]["name"]
-            foreign = await _held_by(api, other, clients, found)
+            foreign = await _held_by(api, other, clients, addresses)
             since = time.perf_counter()
             await api.patch(resources.NODES, other, {"spec": {"unschedulable": True}})
             await asyncio.sleep(10)
@@ -83,28 +83,28 @@ async def _measure(figures: Figures, cluster: LocalCluster) -> None:
             )
             await api.patch(resources.NODES, other, {"spec": {"unschedulable": None}})
 
-            await _cut_off(figures, cluster, api, clients, found)
+            await _cut_off(figures, cluster, api, clients, addresses)
             for task in asking:
                 task.cancel()
             await asyncio.gather(*asking, return_exceptions=True)
-        for name in found:
+        for name in addresses:
             await api.delete(resources.SERVICES, name, namespace=NAMESPACE)
             await api.delete(resources.ENDPOINT_SLICES, name, namespace=NAMESPACE)
         await api.delete(resources.CONFIG_MAPS, "bench", namespace="kube-system")
 
 
 async def _cut_off(
-    figures: Figures, cluster: LocalCluster, api: ApiClient, clients: dict[str, "_Client"], found: dict[str, str]
+    figures: Figures, cluster: LocalCluster, api: ApiClient, clients: dict[str, "_Client"], addresses: dict[str, str]
 ) -> None:
     """Partition one worker from the API server only."""
     for node in reversed((await api.list(resources.NODES))["items"]):
         name = node["metadata"]["name"]
-        foreign = await _held_by(api, name, clients, found)
+        foreign = await _held_by(api, name, clients, addresses)
         if foreign and "node-role.kubernetes.io/control-plane" not in node["metadata"]["labels"]:
             break
     else:
         raise SystemExit("no worker has an address")
-    address = found[next(name for name, client in clients.items() if client is foreign[0])]
+    address = addresses[next(name for name, client in clients.items() if client is foreign[0])]
     since = time.perf_counter()
     await asyncio.to_thread(cluster.shell, internal_address(node), f"{NFT} -f - <<'END'\n{CUT}END\n")
     two = await asyncio.to_thread(seconds_with_two_holders, address, SETTLED)
@@ -146,17 +146,19 @@ async def _address_of(api: ApiClient, name: str) -> str:
             await asyncio.sleep(EVERY)
 
 
-async def _held_by(api: ApiClient, node: str, clients: dict[str, "_Client"], found: dict[str, str]) -> list["_Client"]:
+async def _held_by(
+    api: ApiClient, node: str, clients: dict[str, "_Client"], addresses: dict[str, str]
+) -> list["_Client"]:
     leases = (await api.list(resources.LEASES, namespace="kube-system", label_selector="hanse.io/balancer"))["items"]
-    holders = {one["metadata"]["name"]: one["spec"].get("holderIdentity") for one in leases}
-    return [clients[name] for name, address in found.items() if holders.get(f"address-{address}") == node]
+    holders = {lease["metadata"]["name"]: lease["spec"].get("holderIdentity") for lease in leases}
+    return [clients[name] for name, address in addresses.items() if holders.get(f"address-{address}") == node]
 
 
 # --- client and server ---
 
 
 def internal_address(node: Object) -> str:
-    return next(str(one["address"]) for one in node["status"]["addresses"] if one["type"] == "InternalIP")
+    return next(str(address["address"]) for address in node["status"]["addresses"] if address["type"] == "InternalIP")
 
 
 def own_address(node: str) -> str:
@@ -197,9 +199,9 @@ class _Client(asyncio.DatagramProtocol):
 
     @classmethod
     async def of(cls, address: str) -> "_Client":
-        made = cls()
-        await asyncio.get_running_loop().create_datagram_endpoint(lambda: made, remote_addr=(address, PORT))
-        return made
+        client = cls()
+        await asyncio.get_running_loop().create_datagram_endpoint(lambda: client, remote_addr=(address, PORT))
+        return client
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.DatagramTransport", transport)

@@ -78,7 +78,7 @@ def _queries(figures: Figures) -> None:
         _send_queries(client, packets)  # warm-up: responses are precompiled from here on
         random.Random(1).shuffle(packets)
         started, before = time.perf_counter(), process_cpu_seconds(server.pid or 0)
-        took = [one for _ in range(QUERIES // NAMES) for one in _send_queries(client, packets)]
+        took = [duration for _ in range(QUERIES // NAMES) for duration in _send_queries(client, packets)]
         used = process_cpu_seconds(server.pid or 0) - before
         figures.add("federation_dns_answers_per_cpu_second", QUERIES / max(used, 0.01), "1/s")
         figures.add("federation_dns_answers_per_second", QUERIES / (time.perf_counter() - started), "1/s")

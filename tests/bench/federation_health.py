@@ -64,7 +64,7 @@ async def isolation(figures: Figures) -> None:
             began = time.perf_counter()
             await asyncio.sleep(OUTAGE)
             clusters = (await federation.api.list(CLUSTERS))["items"]
-            isolated = sum(1 for one in clusters if _is_true(one, "Isolated"))
+            isolated = sum(1 for member in clusters if _is_true(member, "Isolated"))
             figures.add(f"federation 10: members known to be cut off, of 10, {OUTAGE:g} s", isolated, "")
             figures.add("federation 10: deletes in members", _deletes(federation), "")
             for proxy in federation.to_members.values():
@@ -76,7 +76,7 @@ async def isolation(figures: Figures) -> None:
 
 def _is_true(cluster: Object, condition: str) -> bool:
     conditions = (cluster.get("status") or {}).get("conditions") or ()
-    return any(one["type"] == condition and one["status"] == "True" for one in conditions)
+    return any(entry["type"] == condition and entry["status"] == "True" for entry in conditions)
 
 
 def _deletes(federation: World) -> int:

@@ -162,9 +162,9 @@ async def power_cut(figures: Figures) -> None:
 
 def _report_outage(figures: Figures, what: str, since: float, seen: Outage) -> None:
     for how, times in (("one retry", seen.failed), ("no retry", seen.slow)):
-        lasted = max((one - since for one in times if one >= since), default=0.0)
+        lasted = max((moment - since for moment in times if moment >= since), default=0.0)
         figures.add(f"federation 26: power {what}, seconds until the last failed request, {how}", lasted, "s")
-    failed = sum(1 for one in seen.failed if one >= since)
+    failed = sum(1 for moment in seen.failed if moment >= since)
     figures.add(f"federation 26: power {what}, failed requests with one retry, of {seen.sent}", failed, "")
 
 
@@ -174,10 +174,10 @@ async def _settled(names: Names) -> None:
             await asyncio.sleep(0.02)
 
 
-async def _timed(names: Names, wanted: str, happens: Callable[[], None]) -> float:
+async def _timed(names: Names, expected: str, happens: Callable[[], None]) -> float:
     started = time.perf_counter()
     happens()
-    await names.until([wanted], seconds=60)
+    await names.until([expected], seconds=60)
     return time.perf_counter() - started
 
 
@@ -190,9 +190,9 @@ async def _changes(names: Names) -> int:
             return len(seen) - 1
         names.endpoints("m0", ready=bool(at % 2))
         for _ in range(10):
-            found = await names.ask()
-            if not seen or found != seen[-1]:
-                seen.append(found)
+            answer = await names.ask()
+            if not seen or answer != seen[-1]:
+                seen.append(answer)
             await asyncio.sleep(0.05)
     raise AssertionError
 

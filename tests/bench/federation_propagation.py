@@ -48,7 +48,7 @@ async def burst(figures: Figures) -> None:
             existing = await asyncio.gather(*(arrivals.wait(obj["metadata"]["name"], "1", 300) for obj in objects))
             created = await sent
             took = max(existing) - began
-            each = [end - start for start, end in zip(created, existing, strict=True)]
+            durations = [end - start for start, end in zip(created, existing, strict=True)]
             figures.add(f"federation 2: {number} objects concurrently in 10 members", took, "s")
             figures.add("federation 2: writes into members", number * MEMBERS / took, "1/s")
             for what, before, server in (
@@ -57,7 +57,7 @@ async def burst(figures: Figures) -> None:
             ):
                 used = (_cpu(server) - before) * 1000 / (number * MEMBERS)
                 figures.add(f"federation 2: CPU of the {what} a write", used, "ms")
-            figures.add("federation 2: from create to the last member p99", percentile(each, 0.99), "s")
+            figures.add("federation 2: from create to the last member p99", percentile(durations, 0.99), "s")
             await asyncio.sleep(1)
             figures.add("federation 2: writes too many", arrivals.writes - number * MEMBERS, "")
             few = [config_map(f"k{at}", "1") for at in range(50)]
@@ -145,11 +145,11 @@ async def slow_member(figures: Figures) -> None:
     for share in (0.5, 0.99):
         before = percentile(took["none"], share)
         for what, times in took.items():
-            found = percentile(times, share)
+            duration = percentile(times, share)
             name = f"federation 5: the others' p{share * 100:g}, slow member: {what}"
-            figures.add(name, found * 1000, "ms")
+            figures.add(name, duration * 1000, "ms")
             if what != "none":
-                figures.add(f"{name}, growth", (found / before - 1) * 100, "%")
+                figures.add(f"{name}, growth", (duration / before - 1) * 100, "%")
 
 
 async def store_writes(figures: Figures) -> None:

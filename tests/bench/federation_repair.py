@@ -110,8 +110,8 @@ async def _status(federation: World, ready: int) -> None:
 
 
 def _replicas(federation: World) -> dict[str, int]:
-    found = {}
+    replicas = {}
     for name, member in federation.members.items():
         copy = member.get(DEPLOYMENTS, "web", "default")
-        found[name] = copy["spec"]["replicas"] if copy is not None else 0
-    return found
+        replicas[name] = copy["spec"]["replicas"] if copy is not None else 0
+    return replicas

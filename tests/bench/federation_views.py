@@ -53,9 +53,9 @@ async def merged_lists(figures: Figures) -> None:
 
 
 async def _times(number: int, what: Callable[[], Awaitable[object]]) -> list[float]:
-    found = []
+    durations = []
     for _ in range(number):
         began = time.perf_counter()
         await what()
-        found.append(time.perf_counter() - began)
-    return found
+        durations.append(time.perf_counter() - began)
+    return durations

@@ -130,18 +130,18 @@ async def _reloading(api: ApiClient, ingress: str) -> AsyncIterator[None]:
 async def _own_service(api: ApiClient, says: Fetch, node: str) -> AsyncIterator[dict[str, int]]:
     """Create a Service for the first of two servers on this machine. Yield their ports by response body."""
     here, metadata = own_address(node), {"name": "own", "namespace": NAMESPACE}
-    async with _server(here, "one") as one, _server(here, "two") as two:
+    async with _server(here, "one") as server, _server(here, "two") as two:
         await api.create(resources.SERVICES, {"metadata": metadata, "spec": {"ports": [{"port": 80}]}})
         behind = {
             "metadata": {**metadata, "labels": {"kubernetes.io/service-name": "own"}},
             "addressType": "IPv4",
             "endpoints": [{"addresses": [here]}],
-            "ports": [{"port": one, "protocol": "TCP"}],
+            "ports": [{"port": server, "protocol": "TCP"}],
         }
         await api.create(resources.ENDPOINT_SLICES, behind)
         await api.create(INGRESSES, _ingress("own", OWN, service="own"))
         await until(lambda: _begins(says(OWN), "200 one"), timeout=120, interval=0.02)
-        yield {"one": one, "two": two}
+        yield {"one": server, "two": two}
     for resource in (INGRESSES, resources.SERVICES, resources.ENDPOINT_SLICES):
         await api.delete(resource, "own", namespace=NAMESPACE)
 
@@ -150,11 +150,11 @@ async def _endpoints(figures: Figures, api: ApiClient, says: Fetch, node: str, r
     async with _own_service(api, says, node) as servers:
         changes, first = [], await reloads()
         for number in range(CHANGES):
-            said = ("two", "one")[number % 2]
+            server_name = ("two", "one")[number % 2]
             began = time.perf_counter()
-            ports = [{"port": servers[said], "protocol": "TCP"}]
+            ports = [{"port": servers[server_name], "protocol": "TCP"}]
             await api.patch(resources.ENDPOINT_SLICES, "own", {"ports": ports}, namespace=NAMESPACE)
-            await until(lambda said=said: _begins(says(OWN), f"200 {said}"), timeout=120, interval=0.005)
+            await until(lambda expected=server_name: _begins(says(OWN), f"200 {expected}"), timeout=120, interval=0.005)
             changes.append(time.perf_counter() - began)
             await asyncio.sleep(0.5)
         figures.add("ingress: other endpoints, reloads", await reloads() - first, "reloads")
@@ -185,8 +185,8 @@ async def _many(
     """Measure with many Ingresses. The reload counter resets when the process restarts."""
     names = [f"host-{number}" for number in range(MANY)]
     for at in range(0, MANY, 20):
-        made = (api.create(INGRESSES, _ingress(name, f"{name}.example.com")) for name in names[at : at + 20])
-        await asyncio.gather(*made)
+        creations = (api.create(INGRESSES, _ingress(name, f"{name}.example.com")) for name in names[at : at + 20])
+        await asyncio.gather(*creations)
     began = time.perf_counter()
 
     async def response(*where: str) -> bool:
@@ -233,8 +233,8 @@ async def _address(api: ApiClient) -> str:
     async with asyncio.timeout(TIMEOUT):
         while True:
             status = (await api.get(INGRESSES, "web", namespace=NAMESPACE)).get("status") or {}
-            if found := (status.get("loadBalancer") or {}).get("ingress"):
-                return str(found[0]["ip"])
+            if entries := (status.get("loadBalancer") or {}).get("ingress"):
+                return str(entries[0]["ip"])
             await asyncio.sleep(0.5)
 
 

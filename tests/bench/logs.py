@@ -32,8 +32,8 @@ async def _measure(figures: Figures, seconds: int) -> None:
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    with tempfile.TemporaryDirectory() as made:
-        folder = Path(made)
+    with tempfile.TemporaryDirectory() as temporary:
+        folder = Path(temporary)
         writer = LogWriter(folder / "pods", kept=4)
         shipper = await start_log_shipper(folder, runner.addresses[0][1])
         writer.write(LINES)

@@ -56,7 +56,7 @@ async def on_hosts(figures: Figures, cluster: LocalCluster, api: ApiClient) -> N
         names, ages = {node["metadata"]["name"] for node in others}, []
         for _ in range(round(2 * PERIOD_SECONDS)):
             await asyncio.sleep(1)
-            reported = {one["metadata"]["name"]: parse_time(one["timestamp"]) for one in await top(api, "nodes")}
+            reported = {usage["metadata"]["name"]: parse_time(usage["timestamp"]) for usage in await top(api, "nodes")}
             ages += [time.time() - reported[name].timestamp() for name in names]
         figures.add("top: a node hangs, age of the others' figures at most", max(ages), "s")
         began = time.monotonic()

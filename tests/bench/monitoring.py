@@ -61,7 +61,7 @@ async def _top_has_all_nodes(api: ApiClient) -> bool:
 async def _query(api: ApiClient, query: str) -> list[float]:
     """Return the current value of each series of a query."""
     reported = json.loads(await api.request("GET", "/prometheus/api/v1/query", params={"query": query}))
-    return [float(one["value"][1]) for one in reported["data"]["result"]]
+    return [float(series["value"][1]) for series in reported["data"]["result"]]
 
 
 async def _dashboard_has_data(api: ApiClient) -> bool:
@@ -78,9 +78,10 @@ async def _prometheus(figures: Figures, api: ApiClient, minutes: int) -> None:
     addresses = [node["status"]["addresses"][0]["address"] for node in (await api.list(resources.NODES))["items"]]
     listen_flags = {f"--web.listen-address={address}" for address in addresses}
     [pid] = [
-        one.pid
-        for one in psutil.process_iter(["name", "cmdline"])
-        if one.info["name"] == "prometheus" and listen_flags & {word.rpartition(":")[0] for word in one.info["cmdline"]}
+        process.pid
+        for process in psutil.process_iter(["name", "cmdline"])
+        if process.info["name"] == "prometheus"
+        and listen_flags & {word.rpartition(":")[0] for word in process.info["cmdline"]}
     ]
     used, began, most = process_cpu_seconds(pid), time.monotonic(), 0.0
     for check in range(round(60 * minutes / SAMPLE_INTERVAL)):

@@ -55,12 +55,12 @@ def _burst(figures: Figures) -> None:
     limit = 40
     members = {f"member-{at}": Member(f"member-{at}", capacity=Capacity(limit, 10**9, 2**50)) for at in range(10)}
     policy = PropagationPolicy("p", "n", division=Division(preference=CAPACITY))
-    given = dict.fromkeys(members, 0)
+    replicas = dict.fromkeys(members, 0)
     began = time.perf_counter()
     for number in range(BURST):
-        found = plan(template(number, 2), members.values(), policy)
-        for one in found.assignments:
-            given[one.cluster] += one.replicas or 0
-            members[one.cluster] = members[one.cluster].less(one.replicas or 0, found.demand)
+        placement = plan(template(number, 2), members.values(), policy)
+        for assignment in placement.assignments:
+            replicas[assignment.cluster] += assignment.replicas or 0
+            members[assignment.cluster] = members[assignment.cluster].less(assignment.replicas or 0, placement.demand)
     figures.add(f"{BURST} placements concurrently, 10 clusters with promises", time.perf_counter() - began, "s")
-    figures.add("replicas promised beyond capacity", sum(max(0, count - limit) for count in given.values()), "")
+    figures.add("replicas promised beyond capacity", sum(max(0, count - limit) for count in replicas.values()), "")

@@ -70,8 +70,11 @@ def separate_processes(figures: Figures) -> None:
 
 @contextlib.contextmanager
 def _component(module: str, flags: list[str], directory: Path) -> Iterator[int]:
-    with (directory / f"{module}.log").open("wb") as log, running([sys.executable, "-m", module, *flags], log) as one:
-        yield one.pid
+    with (
+        (directory / f"{module}.log").open("wb") as log,
+        running([sys.executable, "-m", module, *flags], log) as process,
+    ):
+        yield process.pid
 
 
 async def _measure(figures: Figures, kubeconfig: Path, processes: Mapping[str, int], *, with_nodes: bool) -> None:

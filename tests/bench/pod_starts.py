@@ -33,12 +33,12 @@ async def _starts(kubeconfig: Path) -> dict[int, list[float]]:
     async with ApiClient.from_kubeconfig(kubeconfig) as api:
         node = (await api.list(resources.NODES))["items"][-1]["metadata"]["name"]
         await _round(api, node, 1)  # warm-up: unpacks the image
-        found: dict[int, list[float]] = {}
+        starts: dict[int, list[float]] = {}
         for number in BATCH_SIZES:
-            found[number] = []
+            starts[number] = []
             for _ in range(min(MOST_ROUNDS, PODS // number)):
-                found[number] += await _round(api, node, number)
-        return found
+                starts[number] += await _round(api, node, number)
+        return starts
 
 
 async def _round(api: ApiClient, node: str, number: int) -> list[float]:
@@ -80,7 +80,7 @@ async def _round(api: ApiClient, node: str, number: int) -> list[float]:
 
 def _is_ready(pod: Object) -> bool:
     conditions = (pod.get("status") or {}).get("conditions") or []
-    return any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
+    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
 
 
 def _pod(name: str, node: str) -> Object:

@@ -133,7 +133,7 @@ def _services_at_rest(figures: Figures) -> None:
 
 def _service_processes() -> dict[str, list[int]]:
     """Return the process IDs of each service on all local machines, which are visible from the host."""
-    found: dict[str, list[int]] = defaultdict(list)
+    pids: dict[str, list[int]] = defaultdict(list)
     for folder in pathlib.Path("/proc").glob("[0-9]*"):
         try:
             words = (folder / "cmdline").read_bytes().split(b"\0")
@@ -142,8 +142,8 @@ def _service_processes() -> dict[str, list[int]]:
         programs = [word.decode(errors="replace") for word in words[:3]]
         for service in SERVICES:
             if f"/opt/hanse/current/bin/{service}" in programs:
-                found[service].append(int(folder.name))
-    return {service: sorted(found[service]) for service in SERVICES if found[service]}
+                pids[service].append(int(folder.name))
+    return {service: sorted(pids[service]) for service in SERVICES if pids[service]}
 
 
 def _environment() -> dict[str, str]:

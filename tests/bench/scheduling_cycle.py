@@ -91,8 +91,8 @@ def _placing(rules: Mapping[str, Any], size: int) -> float:
     state, cycle = _cluster(size)
     pods = [pod(rules) for _ in range(min(PODS, size))]
 
-    def location(one: PodInfo) -> None:
-        state.assume(one, cycle.choose(one))
+    def location(pod_info: PodInfo) -> None:
+        state.assume(pod_info, cycle.choose(pod_info))
 
     return _rate(pods, location)
 
@@ -102,8 +102,8 @@ def _mixed(size: int) -> float:
     state, cycle = _cluster(size, [f"web-{number}" for number in range(100)])
     pods = [pod({}, cpu=f"{10 + number % 100}m", owner_name=f"web-{number % 100}") for number in range(500)]
 
-    def location(one: PodInfo) -> None:
-        state.assume(one, cycle.choose(one))
+    def location(pod_info: PodInfo) -> None:
+        state.assume(pod_info, cycle.choose(pod_info))
 
     return _rate(pods, location)
 
@@ -116,17 +116,17 @@ def _preempting(size: int) -> float:
             state.set_pod(pod({}, cpu="900m", on=f"node-{number}"))
     pods = [pod({}, cpu="3", priority=10) for _ in range(min(PODS, size))]
 
-    def location(one: PodInfo) -> None:
+    def location(pod_info: PodInfo) -> None:
         try:
-            cycle.choose(one)
+            cycle.choose(pod_info)
         except Unschedulable:
-            plan = cycle.preempt(one, ())
+            plan = cycle.preempt(pod_info, ())
             if not isinstance(plan, Preemption):
                 raise SystemExit(f"no victims: {plan}") from None
-            state.nominate(one, plan.node_name)
+            state.nominate(pod_info, plan.node_name)
             for victim in plan.victims:
                 state.remove_pod(victim.uid)
-        state.assume(one, cycle.choose(one))
+        state.assume(pod_info, cycle.choose(pod_info))
 
     return _rate(pods, location)
 
@@ -145,6 +145,6 @@ def _cluster(size: int, owners: Sequence[str] = ("bench",)) -> tuple[ClusterStat
 def _rate(pods: list[PodInfo], location: Callable[[PodInfo], None]) -> float:
     gc.collect()
     began = time.process_time()
-    for one in pods:
-        location(one)
+    for pod_info in pods:
+        location(pod_info)
     return len(pods) / (time.process_time() - began)

@@ -51,8 +51,8 @@ class _Watch(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         self.opened.set()
         seen = self._tail + data
-        if found := seen.count(_MARK):
-            self._count.arrived(found)
+        if marks := seen.count(_MARK):
+            self._count.arrived(marks)
         # Keep less than a full marker, so that nothing is counted twice.
         self._tail = seen[-(len(_MARK) - 1) :]
 

@@ -61,12 +61,14 @@ async def _at_rest(figures: Figures, api: ApiClient, node: Object) -> None:
         spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 7777}]}
         metadata = {"name": f"at-{number}", "namespace": NAMESPACE, "labels": {"at": "rest"}}
         await api.create(resources.SERVICES, {"metadata": metadata, "spec": spec})
-    found: list[str] = []
+    addresses: list[str] = []
     async with asyncio.timeout(60):
-        while len(found) < ADDRESSES:
+        while len(addresses) < ADDRESSES:
             await asyncio.sleep(0.5)
             services = (await api.list(resources.SERVICES, namespace=NAMESPACE, label_selector="at"))["items"]
-            found = [ip["ip"] for one in services for ip in one["status"].get("loadBalancer", {}).get("ingress", ())]
+            addresses = [
+                ip["ip"] for service in services for ip in service["status"].get("loadBalancer", {}).get("ingress", ())
+            ]
     await asyncio.sleep(REST)
     before, foreign = await _revision(api), 0
     with contextlib.suppress(TimeoutError):
@@ -79,7 +81,7 @@ async def _at_rest(figures: Figures, api: ApiClient, node: Object) -> None:
     figures.add(f"{what} of everybody", (await _revision(api) - before) / REST, "/s")
     listening = "/usr/bin/ss -Hltn | awk '{print $4}' | grep -v '^127\\|^\\[::1' | sed 's/.*://' | sort -u"
     ports = list(map(int, CLUSTER.shell(internal_address(node), listening).split()))
-    reached = sum([await _connects(address, port) for address in found[:10] for port in ports])
+    reached = sum([await _connects(address, port) for address in addresses[:10] for port in ports])
     figures.add(f"{len(ports)} open ports of a host, reached by 10 addresses", reached, "ports")
 
 
@@ -134,7 +136,7 @@ async def _first_packets(figures: Figures, api: ApiClient) -> None:
         while sum(phase in ("Succeeded", "Failed") for _, phase in phases) < STARTS:
             await asyncio.sleep(1)
             pods = (await api.list(resources.PODS, namespace=NAMESPACE, label_selector="may"))["items"]
-            phases = [(one["metadata"]["labels"]["may"], one["status"]["phase"]) for one in pods]
+            phases = [(pod["metadata"]["labels"]["may"], pod["status"]["phase"]) for pod in pods]
     half = STARTS // 2
     figures.add(f"{half} Pods that may talk: first tries that failed", phases.count(("talk", "Failed")), "Pods")
     figures.add(f"{half} Pods that may not: connections", phases.count(("not", "Succeeded")), "Pods")

@@ -100,27 +100,29 @@ async def _changes(server: Server) -> AsyncIterator[None]:
 
 def _pod(at: int, restarts: int = 0) -> dict[str, object]:
     """Return a running Pod in its stored form."""
-    found = control_plane.pod(f"p-{at}")
-    found["metadata"] |= {
+    pod = control_plane.pod(f"p-{at}")
+    pod["metadata"] |= {
         "namespace": NAMESPACE,
         "uid": f"00000000-0000-4000-8000-{at:012d}",
         "creationTimestamp": "2026-01-01T00:00:00Z",
     }
-    found["spec"]["nodeName"] = f"node-{at % 100}"
+    pod["spec"]["nodeName"] = f"node-{at % 100}"
     times = {"status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"}
-    found["status"] = {
+    pod["status"] = {
         "phase": "Running",
-        "conditions": [{"type": one, **times} for one in ("PodScheduled", "Initialized", "ContainersReady", "Ready")],
+        "conditions": [
+            {"type": condition, **times} for condition in ("PodScheduled", "Initialized", "ContainersReady", "Ready")
+        ],
         "containerStatuses": [
             {
-                "name": one["name"],
-                "image": one["image"],
+                "name": container["name"],
+                "image": container["image"],
                 "imageID": "",
                 "ready": True,
                 "restartCount": restarts,
                 "state": {"running": {"startedAt": "2026-01-01T00:00:00Z"}},
             }
-            for one in found["spec"]["containers"]
+            for container in pod["spec"]["containers"]
         ],
     }
-    return found
+    return pod

@@ -40,8 +40,8 @@ _call_action, _serialized, _serve = (
 
 
 def _principal(authorization: str) -> str:
-    found = re.search(r"Credential=(operator|role-[^/]+)/", authorization)
-    return found[1] if found else ""
+    match = re.search(r"Credential=(operator|role-[^/]+)/", authorization)
+    return match[1] if match else ""
 
 
 def call_action(self: Any) -> Any:

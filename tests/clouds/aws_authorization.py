@@ -32,7 +32,7 @@ def denial(request: Request, rules: Mapping[str, Any]) -> tuple[str, str] | None
     )
     if is_first:
         needs = [("iam:CreateServiceLinkedRole", "*", {"iam:AWSServiceName": linked["service"]})]
-        checks += [(linked["error"], need) for need in (*needs, *((one, "*", {}) for one in linked.get("also", ())))]
+        checks += [(linked["error"], need) for need in (*needs, *((name, "*", {}) for name in linked.get("also", ())))]
     policies = policies_of(request)
     for code, (action, resource, context) in checks:
         if not is_allowed(policies, action, resource, context):
@@ -61,7 +61,7 @@ def _needs(request: Request, rules: Mapping[str, Any]) -> Iterator[Need]:
         yield tagging, _arn(request, kind, name), requested | {f"{request.service}:CreateAction": request.call}
     for passed in request.values(rules["passes"]) if "passes" in rules else ():
         profile = request.iam.instance_profiles.get(passed) if request.service == "ec2" else None
-        for role in [one.name for one in profile.roles] if profile else [passed]:
+        for role in [profile_role.name for profile_role in profile.roles] if profile else [passed]:
             yield "iam:PassRole", f"arn:aws:iam::{ACCOUNT}:role/{role}", {"iam:PassedToService": "ec2.amazonaws.com"}
 
 

@@ -31,20 +31,20 @@ _list_nats, _delete_nat = EC2Backend.describe_nat_gateways, EC2Backend.delete_na
 def advance(request: Request) -> None:
     """Let pending resources become ready. Only listing them does, so a client that does not wait never sees it."""
     pending = _pending.get(request.call, {})
-    for one, looks in list(pending.items()):
-        pending[one] -= 1
+    for resource, looks in list(pending.items()):
+        pending[resource] -= 1
         if looks > 0:
             continue
-        del pending[one]
-        if one.state != "pending":
+        del pending[resource]
+        if resource.state != "pending":
             continue
-        if isinstance(one, Instance):
-            one._state.name, one._state.code = "running", 16
+        if isinstance(resource, Instance):
+            resource._state.name, resource._state.code = "running", 16
         elif settings["failing_nat_gateways"]:
             settings["failing_nat_gateways"] -= 1
-            delete_nat_gateway(request.ec2, one.id).state = "failed"
+            delete_nat_gateway(request.ec2, resource.id).state = "failed"
         else:
-            one.state = "available"
+            resource.state = "available"
 
 
 def known_nat_gateway(request: Request) -> ActionResult | None:
@@ -58,23 +58,25 @@ def remember(request: Request, result: Any) -> None:
         _nat_tokens[request.value("ClientToken")] = result["NatGateway"]
 
 
-def new_instance(self: Any, *given: Any, **more: Any) -> None:
-    _new_instance(self, *given, **more)
+def new_instance(self: Any, *arguments: Any, **more: Any) -> None:
+    _new_instance(self, *arguments, **more)
     if settings["pending_looks"]:
         self._state.name, self._state.code = "pending", 0
         _pending["DescribeInstances"][self] = settings["pending_looks"]
 
 
-def create_nat_gateway(self: Any, *given: Any, **more: Any) -> Any:
-    made = _new_nat(self, *given, **more)
-    made.state, _pending["DescribeNatGateways"][made] = "pending", settings["pending_looks"]
-    return made
+def create_nat_gateway(self: Any, *arguments: Any, **more: Any) -> Any:
+    gateway = _new_nat(self, *arguments, **more)
+    gateway.state, _pending["DescribeNatGateways"][gateway] = "pending", settings["pending_looks"]
+    return gateway
 
 
 def describe_nat_gateways(self: Any, filters: Any, nat_gateway_ids: Any) -> list[Any]:
     tags = {key.removeprefix("tag:"): values for key, values in (filters or {}).items() if key.startswith("tag:")}
     listed = _list_nats(self, filters, nat_gateway_ids)
-    return [one for one in listed if all(self.tags[one.id].get(key) in values for key, values in tags.items())]
+    return [
+        gateway for gateway in listed if all(self.tags[gateway.id].get(key) in values for key, values in tags.items())
+    ]
 
 
 def delete_nat_gateway(self: Any, nat_gateway_id: str) -> Any:

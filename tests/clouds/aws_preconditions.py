@@ -26,27 +26,34 @@ def valid_block(request: Request) -> bool:
 
 def empty_vpc(request: Request) -> bool:
     vpc = request.value("VpcId")
-    subnets = [one for of_zone in request.ec2.subnets.values() for one in of_zone.values()]
-    gateways = [one for one in request.ec2.internet_gateways.values() if one.vpc and one.vpc.id == vpc]
-    groups = [one for one in _groups(request) if one.name != "default"]
-    return not gateways and not any(one.vpc_id == vpc for one in (*subnets, *groups))
+    subnets = [subnet for of_zone in request.ec2.subnets.values() for subnet in of_zone.values()]
+    gateways = [gateway for gateway in request.ec2.internet_gateways.values() if gateway.vpc and gateway.vpc.id == vpc]
+    groups = [group for group in _groups(request) if group.name != "default"]
+    return not gateways and not any(resource.vpc_id == vpc for resource in (*subnets, *groups))
 
 
 def no_balancer_in_subnet(request: Request) -> bool:
-    return request.value("SubnetId") not in {s.id for one in request.elb.load_balancers.values() for s in one.subnets}
+    return request.value("SubnetId") not in {
+        s.id for balancer in request.elb.load_balancers.values() for s in balancer.subnets
+    }
 
 
 def no_public_instances(request: Request) -> bool:
-    running = [one for one in request.ec2.all_instances() if one.state in ("pending", "running")]
-    return not any(one.vpc_id == request.value("VpcId") and one.public_ip for one in running)
+    running = [instance for instance in request.ec2.all_instances() if instance.state in ("pending", "running")]
+    return not any(instance.vpc_id == request.value("VpcId") and instance.public_ip for instance in running)
 
 
 def available_nat_gateway(request: Request) -> bool:
-    return all(request.ec2.nat_gateways[one].state == "available" for one in request.values("NatGatewayId"))
+    return all(
+        request.ec2.nat_gateways[gateway_id].state == "available" for gateway_id in request.values("NatGatewayId")
+    )
 
 
 def started_instance(request: Request) -> bool:
-    return all(request.ec2.get_instance(one).state in ("running", "stopped") for one in request.values("InstanceId"))
+    return all(
+        request.ec2.get_instance(instance_id).state in ("running", "stopped")
+        for instance_id in request.values("InstanceId")
+    )
 
 
 def unassociated_address(request: Request) -> bool:
@@ -55,13 +62,13 @@ def unassociated_address(request: Request) -> bool:
 
 
 def cidr_notation(request: Request) -> bool:
-    return all("/" in one for one in request.values("IpPermissions.IpRanges.CidrIp"))
+    return all("/" in cidr for cidr in request.values("IpPermissions.IpRanges.CidrIp"))
 
 
 def unreferenced_group(request: Request) -> bool:
     group = request.value("GroupId")
-    rules = [rule for one in _groups(request) if one.id != group for rule in one.ingress_rules]
-    in_balancers = any(group in one.security_groups for one in request.elb.load_balancers.values())
+    rules = [rule for other in _groups(request) if other.id != group for rule in other.ingress_rules]
+    in_balancers = any(group in balancer.security_groups for balancer in request.elb.load_balancers.values())
     return not in_balancers and not any(rule.source_group.get("GroupId") == group for rule in rules)
 
 
@@ -76,9 +83,14 @@ def matching_architecture(request: Request) -> bool:
 
 def large_enough_disk(request: Request) -> bool:
     image = request.ec2.amis.get(request.value("ImageId"))
-    least = {one["DeviceName"]: one["Ebs"]["VolumeSize"] for one in image.block_device_mappings} if image else {}
+    least = (
+        {mapping["DeviceName"]: mapping["Ebs"]["VolumeSize"] for mapping in image.block_device_mappings}
+        if image
+        else {}
+    )
     return all(
-        one["Ebs"]["VolumeSize"] >= least.get(one["DeviceName"], 1) for one in request.values("BlockDeviceMappings")
+        mapping["Ebs"]["VolumeSize"] >= least.get(mapping["DeviceName"], 1)
+        for mapping in request.values("BlockDeviceMappings")
     )
 
 
@@ -92,14 +104,18 @@ def spot_quota(request: Request) -> bool:
 
 def free_private_address(request: Request) -> bool:
     """Covers interfaces without an instance, such as those of load balancers."""
-    wanted = {(one.get("SubnetId"), one.get("PrivateIpAddress")) for one in request.values("NetworkInterfaces")}
+    requested = {
+        (interface.get("SubnetId"), interface.get("PrivateIpAddress"))
+        for interface in request.values("NetworkInterfaces")
+    }
     return not any(
-        (one.subnet.id, one.private_ip_address) in wanted and not one.instance for one in request.ec2.enis.values()
+        (interface.subnet.id, interface.private_ip_address) in requested and not interface.instance
+        for interface in request.ec2.enis.values()
     )
 
 
 def one_subnet_per_zone(request: Request) -> bool:
-    zones = [request.ec2.get_subnet(one).availability_zone for one in request.values("Subnets")]
+    zones = [request.ec2.get_subnet(subnet_id).availability_zone for subnet_id in request.values("Subnets")]
     return len(zones) == len(set(zones))
 
 
@@ -110,16 +126,16 @@ def valid_health_check(request: Request) -> bool:
 
 def client_ip_kept_for_udp(request: Request) -> bool:
     disables = ("preserve_client_ip.enabled", "false") in {
-        (one["Key"], one["Value"]) for one in request.values("Attributes")
+        (attribute["Key"], attribute["Value"]) for attribute in request.values("Attributes")
     }
     return not disables or "UDP" not in request.elb.target_groups[request.value("TargetGroupArn")].protocol
 
 
 def running_targets(request: Request) -> bool:
-    instances = [one for one in request.values("Targets.Id") if one.startswith("i-")]
-    return all(request.ec2.get_instance(one).state == "running" for one in instances)
+    instances = [target for target in request.values("Targets.Id") if target.startswith("i-")]
+    return all(request.ec2.get_instance(instance_id).state == "running" for instance_id in instances)
 
 
 def role_in_profile(request: Request) -> bool:
     profile = request.iam.get_instance_profile(request.value("InstanceProfileName"))
-    return request.value("RoleName") in {one.name for one in profile.roles}
+    return request.value("RoleName") in {role.name for role in profile.roles}

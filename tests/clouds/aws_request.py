@@ -51,11 +51,11 @@ class Request:
 
     def values(self, path: str) -> list[Any]:
         """Return the values at a path such as `NetworkInterfaces.SubnetId`, descending into lists."""
-        found = [self.parameters]
+        matches = [self.parameters]
         for key in path.split("."):
-            nested = [one[key] for one in found if one.get(key) is not None]
-            found = [item for one in nested for item in (one if isinstance(one, list) else [one])]
-        return found
+            nested = [parent[key] for parent in matches if parent.get(key) is not None]
+            matches = [item for value in nested for item in (value if isinstance(value, list) else [value])]
+        return matches
 
     def value(self, path: str) -> Any:
         return next(iter(self.values(path)), None)

@@ -33,7 +33,7 @@ def fail_at_every_write(
 ) -> None:
     """Fail each request that changes something once, and repeat `create` and then `destroy` until they succeed."""
     empty, complete, creating, destroying = _rehearse(commands, create, inject, state)
-    for words, calls, wanted in ((create, creating, complete), (DESTROY, destroying, empty)):
+    for words, calls, expected in ((create, creating, complete), (DESTROY, destroying, empty)):
         for runs in range(1, 2 * len(_writes(calls))):
             inject(fault, EVERY_WRITE)
             if (done := commands.run(*words)).exit_code == 0:
@@ -42,7 +42,7 @@ def fail_at_every_write(
                 break
             assert "injected" in done.output.lower(), done.output
         inject("", 0)
-        assert (done.exit_code, state()) == (0, wanted), done.output
+        assert (done.exit_code, state()) == (0, expected), done.output
         if words is create:
             commands.require_converged()
 
@@ -65,7 +65,7 @@ def fail_at_single_calls(
         choose = random.Random(fault).choice
         points = [(choose(_writes(creating)), choose(_writes(destroying)))]
     for in_create, in_destroy in points:
-        for words, number, wanted in ((create, in_create, complete), (DESTROY, in_destroy, empty)):
+        for words, number, expected in ((create, in_create, complete), (DESTROY, in_destroy, empty)):
             inject(fault, number)
             first = commands.run(*words)
             where = f"{fault} at {inject('', 0)[number - 1 : number]} ({number}):\n{first.output}"
@@ -73,7 +73,7 @@ def fail_at_single_calls(
             if first.exit_code:
                 again = commands.run(*words)
                 assert again.exit_code == 0, where + again.output
-            assert state() == wanted, where
+            assert state() == expected, where
             if words is create:
                 commands.require_converged()
 

@@ -8,7 +8,10 @@ from typing import Any
 def is_allowed(policies: Iterable[Mapping[str, Any]], action: str, resource: str, context: Mapping[str, str]) -> bool:
     """Return whether a statement allows the action on the resource, and none denies it."""
     effects = {
-        one["Effect"] for policy in policies for one in policy["Statement"] if _applies(one, action, resource, context)
+        statement["Effect"]
+        for policy in policies
+        for statement in policy["Statement"]
+        if _applies(statement, action, resource, context)
     }
     return effects == {"Allow"}
 
@@ -25,13 +28,13 @@ def _applies(statement: Mapping[str, Any], action: str, resource: str, context: 
     )
 
 
-def _holds(operator: str, value: str | None, wanted: list[str]) -> bool:
+def _holds(operator: str, value: str | None, allowed: list[str]) -> bool:
     if operator == "Null":
-        return str(value is None).lower() in wanted
+        return str(value is None).lower() in allowed
     if operator == "StringEquals":
-        return value in wanted
+        return value in allowed
     if operator == "StringLike":
-        return value is not None and any(fnmatchcase(value, pattern) for pattern in wanted)
+        return value is not None and any(fnmatchcase(value, pattern) for pattern in allowed)
     raise NotImplementedError(operator)
 
 

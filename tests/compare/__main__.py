@@ -37,7 +37,9 @@ def main() -> int:
 async def _run(suite: Suite, options: argparse.Namespace) -> bool | None:
     """Return whether the suite passed, or None if none of its scenarios is selected."""
     patterns = options.patterns or ["*"]
-    scenarios = [each for each in suite.scenarios() if any(matches(pattern, each.name) for pattern in patterns)]
+    scenarios = [
+        scenario for scenario in suite.scenarios() if any(matches(pattern, scenario.name) for pattern in patterns)
+    ]
     if not scenarios:
         return None
     print(f"{suite.name}: running {len(scenarios)} scenarios", flush=True)

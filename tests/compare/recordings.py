@@ -12,7 +12,9 @@ from tests.compare.suite import ComparisonError, Observations, Scenario, Suite
 def recorded(suite: Suite, scenarios: Sequence[Scenario]) -> Observations:
     """Return upstream's observations. Raises ComparisonError if a scenario is new or has changed since."""
     entries = _read(suite)
-    if outdated := [each.name for each in scenarios if entries.get(each.name, {}).get("input") != each.digest]:
+    if outdated := [
+        scenario.name for scenario in scenarios if entries.get(scenario.name, {}).get("input") != scenario.digest
+    ]:
         raise ComparisonError(
             f"the recording has no result for the current input of {', '.join(outdated)}; "
             f"run `python -m tests.compare {suite.name} --record`"

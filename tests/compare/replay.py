@@ -10,7 +10,9 @@ from tests.compare.suite import Observations, Scenario, Suite, observe
 async def compare_with(upstream: Observations, suite: Suite, scenarios: Sequence[Scenario]) -> Report:
     accepted = load_accepted(suite.folder)
     hanse = await observe(suite, "hanse", scenarios)
-    return compare(upstream, hanse, accepted, [each.name for each in suite.scenarios() if each.name not in hanse])
+    return compare(
+        upstream, hanse, accepted, [scenario.name for scenario in suite.scenarios() if scenario.name not in hanse]
+    )
 
 
 async def assert_replays(suite: Suite, scenarios: Sequence[Scenario] | None = None) -> None:

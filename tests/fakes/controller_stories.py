@@ -77,11 +77,11 @@ async def rollout(api: MemoryApi) -> None:
 async def stateful(api: MemoryApi) -> None:
     """Scale up, update and scale down a StatefulSet whose claims are deleted with their Pods."""
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    wanted = workload(
+    stateful_set = workload(
         "db", replicas=2, serviceName="db", volumeClaimTemplates=[{"metadata": {"name": "data"}, "spec": claim}]
     )
-    wanted["spec"]["persistentVolumeClaimRetentionPolicy"] = {"whenDeleted": "Delete", "whenScaled": "Delete"}
-    await api.create(STATEFUL_SETS, wanted)
+    stateful_set["spec"]["persistentVolumeClaimRetentionPolicy"] = {"whenDeleted": "Delete", "whenScaled": "Delete"}
+    await api.create(STATEFUL_SETS, stateful_set)
     await asyncio.sleep(60)
     await api.patch(STATEFUL_SETS, "default", "db", {"spec": {"replicas": 3}})
     await image(api, STATEFUL_SETS, "db", "v2")
@@ -121,9 +121,9 @@ async def devices(api: MemoryApi) -> None:
     """Replace and scale down Pods that each claim a GPU from a template."""
     request = {"name": "gpu", "exactly": {"deviceClassName": "gpu"}}
     await api.create(CLAIM_TEMPLATES, {"metadata": meta("gpu"), "spec": {"spec": {"devices": {"requests": [request]}}}})
-    wanted = workload("train", replicas=3)
-    wanted["spec"]["template"]["spec"]["resourceClaims"] = [{"name": "gpu", "resourceClaimTemplateName": "gpu"}]
-    await api.create(resources.DEPLOYMENTS, wanted)
+    deployment = workload("train", replicas=3)
+    deployment["spec"]["template"]["spec"]["resourceClaims"] = [{"name": "gpu", "resourceClaimTemplateName": "gpu"}]
+    await api.create(resources.DEPLOYMENTS, deployment)
     await asyncio.sleep(60)
     await image(api, resources.DEPLOYMENTS, "train", "v2")
     await asyncio.sleep(300)  # long enough to finish with unreliable connections
@@ -252,8 +252,8 @@ def run_story(story: Story, lives: Sequence[Faults]) -> tuple[list[str], list[st
     return virtual_time.run(play())
 
 
-def differences(expected: Sequence[str], found: Sequence[str]) -> Iterator[str]:
-    for text in sorted({*expected, *found}):
-        count = expected.count(text) - found.count(text)
+def differences(expected: Sequence[str], actual: Sequence[str]) -> Iterator[str]:
+    for text in sorted({*expected, *actual}):
+        count = expected.count(text) - actual.count(text)
         if count:
             yield f"{'missing' if count > 0 else 'surplus'}: {text}"

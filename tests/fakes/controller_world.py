@@ -25,7 +25,9 @@ async def managed(
     client = MemoryClient(api, faults, "system:kube-controller-manager")
     mutations = len(mutation_detector.detected)
     with (
-        mock.patch.object(manager, "controller_credentials", lambda one, _: contextlib.nullcontext(_Credentials(one))),
+        mock.patch.object(
+            manager, "controller_credentials", lambda client_, _: contextlib.nullcontext(_Credentials(client_))
+        ),
         mock.patch.dict(os.environ, {mutation_detector.VARIABLE: "1"}),
     ):
         running = asyncio.ensure_future(

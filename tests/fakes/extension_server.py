@@ -121,8 +121,8 @@ class ExtensionServer:
 
     def _documents(self, request: web.BaseRequest) -> dict[str, tuple[Any, str]]:
         listed = {"kind": "APIResourceList", "groupVersion": f"{self.group}/{self.version}"}
-        found = {self.root: {**listed, "resources": self.resources}, **self.pages}
-        responses = {path: (content, "application/json") for path, content in found.items()}
+        documents = {self.root: {**listed, "resources": self.resources}, **self.pages}
+        responses = {path: (content, "application/json") for path, content in documents.items()}
         if self.aggregated and "APIGroupDiscoveryList" in request.headers.get("Accept", ""):
             responses["/apis"] = self._aggregated(), AGGREGATED
         return responses
@@ -130,13 +130,13 @@ class ExtensionServer:
     def _aggregated(self) -> dict[str, Any]:
         resources = [
             {
-                "resource": one["name"],
-                "responseKind": {"group": self.group, "version": self.version, "kind": one["kind"]},
-                "scope": "Namespaced" if one["namespaced"] else "Cluster",
-                "singularResource": one["singularName"],
-                "verbs": one["verbs"],
+                "resource": resource["name"],
+                "responseKind": {"group": self.group, "version": self.version, "kind": resource["kind"]},
+                "scope": "Namespaced" if resource["namespaced"] else "Cluster",
+                "singularResource": resource["singularName"],
+                "verbs": resource["verbs"],
             }
-            for one in self.resources
+            for resource in self.resources
         ]
         versions = [{"version": self.version, "resources": resources, "freshness": "Current"}]
         items = [{"metadata": {"name": self.group}, "versions": versions}]

@@ -205,9 +205,9 @@ class FakeMember:
         return response
 
     def _authenticate(self, header: str) -> None:
-        wanted = self.behaves.token
-        given = header.removeprefix("Bearer ")
-        if wanted and given != wanted and given not in self.api.tokens:
+        expected = self.behaves.token
+        token = header.removeprefix("Bearer ")
+        if expected and token != expected and token not in self.api.tokens:
             raise Unauthorized("Unauthorized")
 
     def _fail_in_bursts(self) -> None:

@@ -16,9 +16,9 @@ class FakeTransport:
         self.host = host
         self.commands: list[list[str]] = []
         self.answers: dict[str, Answer] = {
-            "cat": lambda argv, given: CommandResult(0, given.decode(), ""),
-            "false": lambda argv, given: CommandResult(1, "", ""),
-            "id": lambda argv, given: CommandResult(0, "0\n", ""),
+            "cat": lambda argv, stdin: CommandResult(0, stdin.decode(), ""),
+            "false": lambda argv, stdin: CommandResult(1, "", ""),
+            "id": lambda argv, stdin: CommandResult(0, "0\n", ""),
         }
         self._locks = locks if locks is not None else set()
 

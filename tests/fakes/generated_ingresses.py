@@ -28,7 +28,7 @@ def generated_ingress(generator: random.Random, name: str, host: str) -> Object:
         if MAIN_OF.get(annotation) in _ENABLING:
             annotations[MAIN_OF[annotation]] = _ENABLING[MAIN_OF[annotation]]
         annotations[annotation] = generated_text(generator)
-    made = ingress(name, host, "/", f"/{generated_text(generator)}", spec=None, **annotations)
+    obj = ingress(name, host, "/", f"/{generated_text(generator)}", spec=None, **annotations)
     if generator.random() < 0.3:
-        made["metadata"]["annotations"][f"{OWN}request-headers"] = f"X-A: {generated_text(generator)}"
-    return made
+        obj["metadata"]["annotations"][f"{OWN}request-headers"] = f"X-A: {generated_text(generator)}"
+    return obj

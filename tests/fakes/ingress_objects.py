@@ -20,9 +20,9 @@ def ingress(name: str, host: str, *paths: str, spec: Object | None = None, **ann
     namespace, _, name = name.partition("/")
     backend = {"service": {"name": name, "port": {"number": 80}}}
     listed = [{"path": path, "pathType": "ImplementationSpecific", "backend": backend} for path in paths or ("/",)]
-    given = {f"{NGINX}{key.replace('_', '-')}": value for key, value in annotations.items()}
+    prefixed = {f"{NGINX}{key.replace('_', '-')}": value for key, value in annotations.items()}
     return {
-        "metadata": {"namespace": namespace, "name": name, "creationTimestamp": name, "annotations": given},
+        "metadata": {"namespace": namespace, "name": name, "creationTimestamp": name, "annotations": prefixed},
         "spec": {"rules": [{"host": host, "http": {"paths": listed}}], **(spec or {})},
     }
 
@@ -35,7 +35,7 @@ def merged(
     ports: tuple[int, int] = (80, 443),
     reservations: Reservations | None = None,
 ) -> tuple[Traffic, list[Note]]:
-    parsed = [read_ingress(each, lambda name: secrets.get(name, {})) for each in ingresses]
+    parsed = [read_ingress(obj, lambda name: secrets.get(name, {})) for obj in ingresses]
     certificates: Mapping[str, Any] = pems or {}
     return merge_ingresses(
         parsed, lambda key: certificates.get(key.name, ""), Certificate("own", own), ports, reservations

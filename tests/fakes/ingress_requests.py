@@ -22,13 +22,15 @@ class Request:
 def find(traffic: Traffic, request: Request) -> Route | None:
     """Return the route for a request, or None for a 404."""
     host = request.host.lower().partition(":")[0]
-    matching = [each for each in traffic.listeners if each.port == request.port and each.host.matches(host)]
+    matching = [
+        candidate for candidate in traffic.listeners if candidate.port == request.port and candidate.host.matches(host)
+    ]
     if not matching:
         return None
-    listener = min(matching, key=lambda each: each.host.precedence)
+    listener = min(matching, key=lambda candidate: candidate.host.precedence)
     table = listener.table
     hosts = {route.host for route in traffic.routes if route.table == table and route.host.matches(host)}
-    for closest in sorted(hosts, key=lambda each: each.precedence)[: None if listener.falls_through else 1]:
+    for closest in sorted(hosts, key=lambda candidate: candidate.precedence)[: None if listener.falls_through else 1]:
         for route in traffic.routes:
             if route.table == table and route.host == closest and _matches(route.match, request):
                 return route
@@ -52,8 +54,8 @@ def _matches_path(match: Match, path: str) -> bool:
     return f"{path}/".startswith(f"{match.path.rstrip('/')}/")
 
 
-def _has(values: Mapping[str, str], wanted: ValueMatch) -> bool:
-    found = values.get(wanted.name)
-    if found is None:
+def _has(values: Mapping[str, str], match: ValueMatch) -> bool:
+    value = values.get(match.name)
+    if value is None:
         return False
-    return re.fullmatch(wanted.value, found) is not None if wanted.is_regex else found == wanted.value
+    return re.fullmatch(match.value, value) is not None if match.is_regex else value == match.value

@@ -22,9 +22,9 @@ class KafkaCluster:
         self.servers = self._call("rd_kafka_mock_cluster_bootstraps", ctypes.c_char_p, self._cluster).decode()
 
     def _settings(self) -> ctypes.c_void_p:
-        made = ctypes.c_void_p(self._call("rd_kafka_conf_new", ctypes.c_void_p))
-        self._call("rd_kafka_conf_set", ctypes.c_int, made, b"log_level", b"0", None, ctypes.c_size_t(0))
-        return made
+        configuration = ctypes.c_void_p(self._call("rd_kafka_conf_new", ctypes.c_void_p))
+        self._call("rd_kafka_conf_set", ctypes.c_int, configuration, b"log_level", b"0", None, ctypes.c_size_t(0))
+        return configuration
 
     def _call(self, name: str, result: type, *arguments: object) -> object:
         function = getattr(self._library, name)
@@ -44,11 +44,11 @@ class KafkaCluster:
         consumer = Consumer({"bootstrap.servers": self.servers, "group.id": "test", "enable.partition.eof": False})
         partitions = consumer.list_topics(topic, timeout=seconds).topics[topic].partitions
         consumer.assign([TopicPartition(topic, partition, 0) for partition in partitions])
-        found = []
-        while len(found) < messages and (read := consumer.consume(messages - len(found), timeout=seconds)):
-            found += [(message.key(), message.value()) for message in read if message.error() is None]
+        received = []
+        while len(received) < messages and (read := consumer.consume(messages - len(received), timeout=seconds)):
+            received += [(message.key(), message.value()) for message in read if message.error() is None]
         consumer.close()
-        return found
+        return received
 
     def close(self) -> None:
         self._call("rd_kafka_mock_cluster_destroy", None, self._cluster)

@@ -82,11 +82,11 @@ class _Store:
             current = self.entries.get((place, namespace, name))
             if current is None:
                 raise KeyMissingError(name)
-            wanted = await change(current)
-            if encode_stored(wanted) == encode_stored(current.decode()):
+            changed = await change(current)
+            if encode_stored(changed) == encode_stored(current.decode()):
                 return current, False
             try:
-                return await self.replace(place, namespace, name, wanted, current.revision), True
+                return await self.replace(place, namespace, name, changed, current.revision), True
             except RevisionConflictError:
                 continue
 
@@ -120,15 +120,15 @@ class MemoryApi:
         self.disks = NodeDisks()
 
     def kind(self, resource: Resource) -> Kind:
-        found = self._kinds.get(resource.qualified)
-        if found is None:
+        kind = self._kinds.get(resource.qualified)
+        if kind is None:
             location = resource.qualified
             cache: Any = SimpleNamespace(
                 get=lambda namespace, name: self.store.entries.get((location, namespace, name))
             )
             strategy = DefinitionStrategy(resource) if location == DEFINITIONS else strategy_for(resource)
-            found = self._kinds[location] = Kind(resource, location, cache, strategy, resource.api_version)
-        return found
+            kind = self._kinds[location] = Kind(resource, location, cache, strategy, resource.api_version)
+        return kind
 
     def list(self, resource: Resource, namespace: str = "") -> list[Object]:
         return [
@@ -151,16 +151,16 @@ class MemoryApi:
         await assign(self._writer, self.kind(resources.PODS), namespace, name, copy_object(binding), _context())
 
     async def create(self, resource: Resource, obj: Object) -> Object:
-        kind, made = self.kind(resource), copy_object(obj)
-        made |= {"apiVersion": resource.api_version, "kind": resource.kind}
-        rules.normalize(resource, made)
-        return (await self._writer.create(kind, key_of(obj).namespace, made, _context())).decode()
+        kind, created = self.kind(resource), copy_object(obj)
+        created |= {"apiVersion": resource.api_version, "kind": resource.kind}
+        rules.normalize(resource, created)
+        return (await self._writer.create(kind, key_of(obj).namespace, created, _context())).decode()
 
     async def update(self, resource: Resource, obj: Object, subresource: str = "") -> Object:
         async def make(_: Object) -> Object:
-            wanted = copy_object(obj)
-            rules.normalize(resource, wanted)
-            return wanted
+            updated = copy_object(obj)
+            rules.normalize(resource, updated)
+            return updated
 
         return await self.change(resource, *key_of(obj), make, subresource)
 
@@ -181,12 +181,12 @@ class MemoryApi:
     ) -> Object:
         async def make(old: Object) -> Object:
             if patch_type == "strategic":
-                wanted = strategic_merge.apply(resource, old, patch)
+                patched = strategic_merge.apply(resource, old, patch)
             else:
                 assert patch_type == "merge", patch_type
-                wanted = merge_patch.apply(old, patch)
-            rules.normalize(resource, wanted)
-            return wanted
+                patched = merge_patch.apply(old, patch)
+            rules.normalize(resource, patched)
+            return patched
 
         return await self.change(resource, namespace, name, make, subresource)
 
@@ -255,10 +255,10 @@ class MemoryClient:
 
     async def get(self, resource: Resource, name: str, *, namespace: str = "", subresource: str = "") -> Object:
         self._authorize("get", resource, namespace, name, subresource)
-        found = self.api.get(resource, namespace, name)
-        if found is None or subresource:
+        obj = self.api.get(resource, namespace, name)
+        if obj is None or subresource:
             raise NotFound(f'{resource.qualified} "{name}" not found')
-        return found
+        return obj
 
     async def list(
         self, resource: Resource, *, namespace: str = "", label_selector: str = "", field_selector: str = "", **_: Any
@@ -267,7 +267,7 @@ class MemoryClient:
         selector = Selector.parse(label_selector)
         items = [o for o in self.api.list(resource, namespace) if selector.matches(o["metadata"].get("labels"))]
         if node := FieldSelector.parse(field_selector).exact("spec.nodeName"):
-            items = [one for one in items if one["spec"].get("nodeName") == node]
+            items = [pod for pod in items if pod["spec"].get("nodeName") == node]
         return {"metadata": {"resourceVersion": str(self.api.store.revision)}, "items": items}
 
     async def create(
@@ -280,8 +280,8 @@ class MemoryClient:
             return await self._wrote("bind", resource, name, {"kind": "Status", "status": "Success"})
         if subresource == "eviction":
             return await self._wrote("evict", resource, name, await self.api.delete(resource, *key_of(obj)))
-        made = await self.api.create(resource, obj)
-        return await self._wrote("create", resource, made["metadata"]["name"], made)
+        created = await self.api.create(resource, obj)
+        return await self._wrote("create", resource, created["metadata"]["name"], created)
 
     async def update(self, resource: Resource, obj: Object, *, subresource: str = "") -> Object:
         check_whole(obj)

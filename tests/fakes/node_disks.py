@@ -44,17 +44,17 @@ class NodeDisks:
             return b"{}"
         if source := params.get("from"):
             return self._copy(existing, name, source, params)
-        wanted = int(params["bytes"])
+        size = int(params["bytes"])
         if name in self.used and name in self.images and not self.resizes_online:
             raise ApiError("this host cannot resize a mounted file system", code=409)
-        if wanted > existing.get(name, 0) + free:
-            raise ApiError(f"{wanted} bytes are wanted and {free} are free", code=507)
+        if size > existing.get(name, 0) + free:
+            raise ApiError(f"{size} bytes are wanted and {free} are free", code=507)
         as_image = params.get("backing") == "image"
         if as_image != (name in self.images) and name in existing:
             raise AssertionError(f"{name} was an image, or was none")
         if as_image:
             self.images.add(name)
-        existing[name] = max(wanted, existing.get(name, 0))
+        existing[name] = max(size, existing.get(name, 0))
         path = f"{DIRECTORY}/{name}" + ("/disk.img" if as_image else "")
         return orjson.dumps({"path": path, "limited": as_image or self.has_quotas})
 

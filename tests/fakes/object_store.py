@@ -24,10 +24,10 @@ class FakeObjects:
 
     def put(self, *objects: Object) -> None:
         """Store objects; their uid is `uid-NAME` unless they have one."""
-        for given in objects:
-            resource = by_kind(given["apiVersion"], given["kind"])
-            assert resource is not None, f"{given['apiVersion']} {given['kind']} is not served"
-            self._store(resource, copy_object(given))
+        for obj in objects:
+            resource = by_kind(obj["apiVersion"], obj["kind"])
+            assert resource is not None, f"{obj['apiVersion']} {obj['kind']} is not served"
+            self._store(resource, copy_object(obj))
 
     def remove(self, resource: Resource, namespace: str, name: str) -> None:
         del self._objects[resource.qualified, namespace, name]
@@ -62,8 +62,8 @@ class FakeObjects:
         present = self._stored(resource, namespace, name)
         if present is None:
             raise not_found(resource.group, resource.plural, name)
-        wanted = obj["metadata"].get("resourceVersion")
-        if wanted and wanted != present["metadata"]["resourceVersion"]:
+        version = obj["metadata"].get("resourceVersion")
+        if version and version != present["metadata"]["resourceVersion"]:
             raise conflict(resource.group, resource.plural, name, "the object has been modified")
         self.writes.append(("update", f"{resource.qualified}/{key_of(obj)}"))
         return self._store(resource, copy_object(obj))

@@ -56,8 +56,8 @@ class ProxyServer:
 
     async def _http(self, first: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
         head = (first + await reader.readuntil(b"\r\n\r\n")).decode()
-        wanted = base64.b64encode(self._login.encode()).decode()
-        if self._login and f"proxy-authorization: basic {wanted}".lower() not in head.lower():
+        expected = base64.b64encode(self._login.encode()).decode()
+        if self._login and f"proxy-authorization: basic {expected}".lower() not in head.lower():
             writer.write(b"HTTP/1.1 407 Proxy Authentication Required\r\nContent-Length: 0\r\n\r\n")
             return False
         method, where, _ = head.split(" ", 2)

@@ -48,7 +48,7 @@ class StubHost:
         self.received = 0
         """The bytes of all commands and their input."""
 
-    async def run_session(self, command: str, given: bytes) -> tuple[int, str]:
+    async def run_session(self, command: str, stdin: bytes) -> tuple[int, str]:
         """Return the exit code and output of a command that does not go through the helper."""
         return 127, ""
 
@@ -131,7 +131,7 @@ async def _serve_helper(host: StubHost, process: "asyncssh.SSHServerProcess[byte
 async def serve(stubs: Sequence[StubHost], folder: pathlib.Path, port: int) -> None:
     ensure_key(folder / "host")
     (folder / "authorized").write_text(ensure_key(folder / "client") + "\n")
-    hosts = {one.address: one for one in stubs}
+    hosts = {stub.address: stub for stub in stubs}
 
     async def handle(process: "asyncssh.SSHServerProcess[bytes]") -> None:
         host = hosts[process.get_extra_info("sockname")[0]]
@@ -140,9 +140,9 @@ async def serve(stubs: Sequence[StubHost], folder: pathlib.Path, port: int) -> N
             await _serve_helper(host, process, int(words[3].rpartition("read(")[2].rstrip(")")))
             process.exit(0)
         else:
-            command, given = process.command or "", await process.stdin.read()
-            host.received += len(command) + len(given)
-            code, out = await host.run_session(command, given)
+            command, stdin = process.command or "", await process.stdin.read()
+            host.received += len(command) + len(stdin)
+            code, out = await host.run_session(command, stdin)
             process.stdout.write(out.encode())
             process.exit(code)
 
@@ -165,8 +165,8 @@ def main() -> None:
     parser.add_argument("count", type=int)
     parser.add_argument("folder", type=pathlib.Path)
     parser.add_argument("port", type=int)
-    given = parser.parse_args()
-    asyncio.run(serve([StubHost(number) for number in range(given.count)], given.folder, given.port))
+    arguments = parser.parse_args()
+    asyncio.run(serve([StubHost(number) for number in range(arguments.count)], arguments.folder, arguments.port))
 
 
 if __name__ == "__main__":

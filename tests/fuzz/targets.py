@@ -94,7 +94,7 @@ def selectors(data: bytes) -> None:
     except ApiError:
         pass
     else:
-        assert selector.matches(labels) == all(one.matches(labels) for one in selector.requirements)
+        assert selector.matches(labels) == all(requirement.matches(labels) for requirement in selector.requirements)
         assert set(Selector.parse(str(selector)).requirements) == set(selector.requirements)
     with contextlib.suppress(ApiError):
         FieldSelector.parse(text).matches(labels)

@@ -22,15 +22,15 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--bug", default="")
     parser.add_argument("--calm", action="store_true", help="no kills and pauses")
-    given = parser.parse_args()
+    arguments = parser.parse_args()
     settings = Settings(
-        operations=given.operations,
-        clients=given.clients,
-        apiservers=given.apiservers,
-        workers=given.workers,
-        seed=given.seed,
-        bug=given.bug,
-        trouble=not given.calm,
+        operations=arguments.operations,
+        clients=arguments.clients,
+        apiservers=arguments.apiservers,
+        workers=arguments.workers,
+        seed=arguments.seed,
+        bug=arguments.bug,
+        trouble=not arguments.calm,
     )
     began = time.monotonic()
     history, findings = asyncio.run(run(settings))

@@ -147,12 +147,12 @@ def _consistent_list(op: Operation, timeline: Timeline, bounds: Bounds) -> Itera
 def _list(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
     if any(revision != op.revision for revision in op.revisions):
         yield f"the pages of one list have different revisions {op.revisions}: {op}"
-    wanted = {name: stored.revision for name, stored in timeline.state(op.revision).items()}
-    found = {seen.name: seen.revision for seen in op.items}
-    if len(found) != len(op.items):
+    expected = {name: stored.revision for name, stored in timeline.state(op.revision).items()}
+    actual = {seen.name: seen.revision for seen in op.items}
+    if len(actual) != len(op.items):
         yield f"a list names one object twice: {op}"
-    if wanted != found:
-        wrong = sorted({*wanted.items()} ^ {*found.items()})
+    if expected != actual:
+        wrong = sorted({*expected.items()} ^ {*actual.items()})
         yield f"a list at {op.revision} differs from the store in {wrong[:4]}: {op}"
     for seen in op.items:
         if not _matches_log(seen, timeline):

@@ -56,12 +56,12 @@ def _session(session: WatchSession, timeline: Timeline, reported: list[ExpectedE
 
 def _initial_state(session: WatchSession, timeline: Timeline, events: list[Event], revision: int) -> Iterator[str]:
     state = timeline.state(revision)
-    wanted = {(name, s.revision, s.mark) for name, s in state.items() if session.color in ("", s.color)}
-    found = [(e.seen.name, e.seen.revision, e.seen.mark) for e in events if e.seen is not None]
+    expected = {(name, s.revision, s.mark) for name, s in state.items() if session.color in ("", s.color)}
+    actual = [(e.seen.name, e.seen.revision, e.seen.mark) for e in events if e.seen is not None]
     if any(event.kind != "ADDED" for event in events):
         yield f"the initial state contains {sorted({event.kind for event in events})}: {session}"
-    if set(found) != wanted or len(found) != len(wanted):
-        yield f"the initial state at {revision} differs in {sorted(wanted ^ set(found))[:4]}: {session}"
+    if set(actual) != expected or len(actual) != len(expected):
+        yield f"the initial state at {revision} differs in {sorted(expected ^ set(actual))[:4]}: {session}"
 
 
 def _changes(session: WatchSession, events: list[Event], reported: list[ExpectedEvent], since: int) -> Iterator[str]:

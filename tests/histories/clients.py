@@ -104,16 +104,16 @@ class Client:
         headers = {"Content-Type": kind or "application/json"} if data is not None else {}
         context = self._servers.context(server)
         async with session.request(method, server.url + path, data=data, headers=headers, ssl=context) as response:
-            found = orjson.loads(await response.read())
+            document = orjson.loads(await response.read())
             op.status = response.status
             if response.status >= 400:
-                op.reason = str(found.get("message", ""))
-            return found
+                op.reason = str(document.get("message", ""))
+            return document
 
     async def _object(self, session: aiohttp.ClientSession, op: Operation, *request: Any) -> None:
-        found = await self._send(session, op, *request)
+        obj = await self._send(session, op, *request)
         if op.status < 300:
-            op.seen = seen(found)
+            op.seen = seen(obj)
 
     async def _write(self, session: aiohttp.ClientSession, op: Operation, url: str) -> None:
         op.mark = self._mark()
@@ -142,9 +142,9 @@ class Client:
         if known is not None and self._random.random() < 0.5:
             op.expected = known.revision
             body = {"preconditions": {"resourceVersion": str(known.revision)}}
-        found = await self._send(session, op, "DELETE", url, body)
+        status = await self._send(session, op, "DELETE", url, body)
         if op.status == 200:
-            op.seen = Seen(op.name, 0, "", found["details"]["uid"])
+            op.seen = Seen(op.name, 0, "", status["details"]["uid"])
 
     async def _list(self, session: aiohttp.ClientSession, op: Operation, paths: list[str]) -> None:
         """List the objects, following all pages if a limit is set."""
@@ -152,11 +152,11 @@ class Client:
         revisions: list[int] = []
         while paths:
             path = paths.pop()
-            found = await self._send(session, op, "GET", path)
+            page = await self._send(session, op, "GET", path)
             if op.status != 200:
                 return
-            items += map(seen, found["items"])
-            revisions.append(int(found["metadata"]["resourceVersion"]))
-            if token := found["metadata"].get("continue"):
+            items += map(seen, page["items"])
+            revisions.append(int(page["metadata"]["resourceVersion"]))
+            if token := page["metadata"].get("continue"):
                 paths.append(f"{path.partition('&')[0]}&continue={token}")
         op.items, op.revision, op.revisions = tuple(items), revisions[0], tuple(revisions)

@@ -116,15 +116,15 @@ def _forgotten(op: Operation) -> Operation:
 def _candidates(ordered: list[Operation], certain: int, done: int, lowest: int) -> Iterator[int]:
     """Yield the pending operations that started before any pending operation ended."""
     least_end = float("inf")
-    found: list[int] = []
+    candidates: list[int] = []
     for at in range(lowest, certain):
         op = ordered[at]
         if op.begin > least_end:
             break
         if not done >> at & 1:
-            found.append(at)
+            candidates.append(at)
             least_end = min(least_end, op.end)
-    yield from (at for at in found if ordered[at].begin <= least_end)
+    yield from (at for at in candidates if ordered[at].begin <= least_end)
     for at in range(certain, len(ordered)):
         if not done >> at & 1 and ordered[at].begin <= least_end:
             yield at

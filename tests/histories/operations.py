@@ -52,8 +52,8 @@ class Operation:
 
     def __str__(self) -> str:
         what = f"{self.verb} {self.name}".strip()
-        found = f" -> {self.status} {self.seen.revision if self.seen else self.revision or ''}".rstrip()
-        return f"client {self.client} on server {self.server}, {what} [{self.begin:.3f}..{self.end:.3f}]{found}"
+        outcome = f" -> {self.status} {self.seen.revision if self.seen else self.revision or ''}".rstrip()
+        return f"client {self.client} on server {self.server}, {what} [{self.begin:.3f}..{self.end:.3f}]{outcome}"
 
 
 @dataclass(frozen=True, slots=True)

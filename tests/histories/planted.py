@@ -186,8 +186,8 @@ def double_bind() -> None:
             async def unbound(old: Object) -> Object:
                 if how.get("subresource") == "binding":
                     old["spec"].pop("nodeName", None)
-                wanted: Object = await change(old)
-                return wanted
+                changed: Object = await change(old)
+                return changed
 
             if how.get("subresource") == "binding":
                 how["validate"] = False

@@ -29,7 +29,7 @@ async def read_log(url: str, prefix: str) -> list[Stored]:
         "range_end": base64.b64encode(_end(key)).decode(),
         "start_revision": "1",
     }
-    found: list[Stored] = []
+    entries: list[Stored] = []
     async with aiohttp.ClientSession(read_bufsize=1 << 24) as session:
         body = orjson.dumps({"create_request": create})
         async with session.post(f"{url}/v3/watch", data=body, timeout=aiohttp.ClientTimeout(total=None)) as response:
@@ -39,8 +39,8 @@ async def read_log(url: str, prefix: str) -> list[Stored]:
                     result = orjson.loads(line)["result"]
                     if result.get("canceled"):
                         raise RuntimeError(f"cannot read etcd's log: {result}")
-                    found += [_stored(event, len(key)) for event in result.get("events", ())]
-    return found
+                    entries += [_stored(event, len(key)) for event in result.get("events", ())]
+    return entries
 
 
 async def _line(response: aiohttp.ClientResponse) -> bytes:

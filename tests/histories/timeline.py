@@ -41,8 +41,8 @@ class Timeline:
         location = bisect.bisect_right(self._revisions.get(name, []), revision) - 1
         if location < 0:
             return None
-        found = self.by_name[name][location]
-        return None if found.deleted else found
+        stored = self.by_name[name][location]
+        return None if stored.deleted else stored
 
     def before(self, stored: Stored) -> Stored | None:
         return self.at(stored.name, stored.revision - 1)
@@ -55,16 +55,16 @@ class Timeline:
 
     def state(self, revision: int) -> dict[str, Stored]:
         """Return all objects that existed at a revision."""
-        found = ((name, self.at(name, revision)) for name in self.by_name)
-        return {name: stored for name, stored in found if stored is not None}
+        entries = ((name, self.at(name, revision)) for name in self.by_name)
+        return {name: stored for name, stored in entries if stored is not None}
 
     def states_within(self, name: str, first: int, last: int) -> Iterator[Stored | None]:
         """Each state the key had at some revision of [first, last]."""
         yield self.at(name, first)
         revisions = self._revisions.get(name, [])
         for location in range(bisect.bisect_right(revisions, first), bisect.bisect_right(revisions, last)):
-            found = self.by_name[name][location]
-            yield None if found.deleted else found
+            stored = self.by_name[name][location]
+            yield None if stored.deleted else stored
 
 
 class Bounds:
@@ -99,8 +99,8 @@ def wrote(op: Operation, timeline: Timeline) -> int:
     """Return a write's revision from its response or, if that was lost, from the log. 0 if it was never applied."""
     if op.verb == "delete":
         return timeline.deletions.get(op.seen.uid, 0) if op.status == 200 and op.seen else 0
-    found = timeline.by_mark.get(op.mark, ())
-    return found[0].revision if found else 0
+    writes = timeline.by_mark.get(op.mark, ())
+    return writes[0].revision if writes else 0
 
 
 def proved(op: Operation, timeline: Timeline) -> int:

@@ -51,9 +51,9 @@ class Watcher:
         at = self._random.randrange(len(self._servers.apiservers))
         server = self._servers.apiservers[at]
         again = self._reached and self._random.random() < 0.8
-        one = WatchSession(self._number, at, self._reached if again else 0, self._color, time.monotonic())
-        query = f"?watch=true&allowWatchBookmarks=true&resourceVersion={one.since or ''}"
-        if not one.since:
+        watch = WatchSession(self._number, at, self._reached if again else 0, self._color, time.monotonic())
+        query = f"?watch=true&allowWatchBookmarks=true&resourceVersion={watch.since or ''}"
+        if not watch.since:
             query += "&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
         if self._color:
             query += f"&labelSelector=color%3D{self._color}"
@@ -62,11 +62,11 @@ class Watcher:
         async with session.get(f"{server.url}{COLLECTION}{query}", ssl=context, timeout=timeout) as response:
             if response.status != 200:
                 return
-            self._sessions.append(one)
-            self._current, self._has_initial_state = one, bool(one.since)
+            self._sessions.append(watch)
+            self._current, self._has_initial_state = watch, bool(watch.since)
             async for line in response.content:
                 if line.endswith(b"\n"):
-                    self._take(one, orjson.loads(line))
+                    self._take(watch, orjson.loads(line))
 
     def _take(self, session: WatchSession, line: dict[str, object]) -> None:
         kind, obj = str(line["type"]), line["object"]

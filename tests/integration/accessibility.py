@@ -13,10 +13,10 @@ _SCRIPT = Path(__file__).with_suffix(".js")
 
 async def accessibility_problems(page: Page) -> list[str]:
     """Return the page's accessibility problems."""
-    found: list[str] = await page.run(_SCRIPT.read_text())
+    problems: list[str] = await page.run(_SCRIPT.read_text())
     tree = await page.send("Accessibility.getFullAXTree")
     for node in tree["nodes"]:
         role = node.get("role", {}).get("value")
         if not node["ignored"] and role in NAMED and not node.get("name", {}).get("value", "").strip():
-            found.append(f"a {role} without a name")
-    return found
+            problems.append(f"a {role} without a name")
+    return problems

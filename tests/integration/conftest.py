@@ -51,11 +51,11 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.fixture
 def dialled(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     """Record the HOST:PORT of every connection attempt, and block those that are not on loopback."""
-    found = set[str]()
+    addresses = set[str]()
     query, connect = socket.getaddrinfo, socket.socket.connect
 
     def heed(host: Any, port: Any) -> None:
-        found.add(f"{host}:{port}")
+        addresses.add(f"{host}:{port}")
         if host not in ("127.0.0.1", "localhost"):
             raise OSError(f"{host} is not a loopback address")
 
@@ -70,7 +70,7 @@ def dialled(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 
     monkeypatch.setattr(socket, "getaddrinfo", asking)
     monkeypatch.setattr(socket.socket, "connect", connecting)
-    return found
+    return addresses
 
 
 def etcd_program() -> str:
@@ -81,10 +81,10 @@ def etcd_program() -> str:
 def release_program(name: str) -> str:
     """Return the path of a program that releases include, or skip the test."""
     directories = [os.environ.get("HANSE_ETCD_BIN", ""), "/opt/hanse/current/bin"]
-    found = shutil.which(name) or shutil.which(name, path=os.pathsep.join(d for d in directories if d))
-    if found is None:
+    program = shutil.which(name) or shutil.which(name, path=os.pathsep.join(d for d in directories if d))
+    if program is None:
         pytest.skip(f"{name} is not installed; put it on PATH or set HANSE_ETCD_BIN to its directory")
-    return found
+    return program
 
 
 @pytest.fixture(scope="module")

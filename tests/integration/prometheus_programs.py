@@ -40,8 +40,8 @@ def write_pki(pki: pathlib.Path) -> None:
     now = dt.datetime.now(dt.UTC)
     authorities: dict[str, Authority] = {}
     for name in ("ca", "front-proxy-ca"):
-        authorities[name] = made = make_authority(name, now=now)
-        (pki / f"{name}.crt").write_bytes(made.certificate_pem)
+        authorities[name] = authority = make_authority(name, now=now)
+        (pki / f"{name}.crt").write_bytes(authority.certificate_pem)
     for entry in CERTIFICATES:
         if entry.name in ("prometheus", "prometheus-server", "front-proxy-client", "apiserver-kubelet-client"):
             pair = issue_key_pair(authorities[entry.authority], entry.content(HOST, ClusterFacts()), now=now)
@@ -86,5 +86,5 @@ async def prometheus(home: pathlib.Path, port: int, config: str) -> AsyncIterato
 async def value_of(api: Api, query: str) -> str:
     """Return the value of a query's first series, or "" if there is none."""
     status, response = await api.call("GET", f"/prometheus/api/v1/query?query={quote(query)}")
-    found = response["data"]["result"] if status == 200 else ()
-    return str(found[0]["value"][1]) if found else ""
+    series = response["data"]["result"] if status == 200 else ()
+    return str(series[0]["value"][1]) if series else ""

@@ -57,8 +57,8 @@ class World:
             return None
 
     async def events(self) -> list[Object]:
-        found = (await self.client.list(resources.EVENTS, namespace="kube-system"))["items"]
-        return [event for event in found if event["reason"] == "AddonNotApplied"]
+        listed = (await self.client.list(resources.EVENTS, namespace="kube-system"))["items"]
+        return [event for event in listed if event["reason"] == "AddonNotApplied"]
 
 
 @pytest.mark.timeout(300)

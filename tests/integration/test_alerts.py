@@ -56,8 +56,8 @@ def share(part: str, whole: str, labels: str, value: float) -> dict[str, str]:
 
 def filesystem(free: float) -> dict[str, str]:
     labels = 'job="node-exporter",instance="n1",fstype="ext4",mountpoint="/"'
-    found = share("node_filesystem_avail_bytes", "node_filesystem_size_bytes", labels, free)
-    return {**found, f"node_filesystem_readonly{{{labels}}}": always(0)}
+    series = share("node_filesystem_avail_bytes", "node_filesystem_size_bytes", labels, free)
+    return {**series, f"node_filesystem_readonly{{{labels}}}": always(0)}
 
 
 def fsyncs(slow: int) -> dict[str, str]:
@@ -183,9 +183,11 @@ def rules() -> dict[str, Any]:
     return {rule["alert"]: rule for group in yaml.safe_load(ALERTS.read_text())["groups"] for rule in group["rules"]}
 
 
-def group(given: Iterable[dict[str, str]], expected: dict[str, list[dict[str, Any]]]) -> dict[str, Any]:
+def group(inputs: Iterable[dict[str, str]], expected: dict[str, list[dict[str, Any]]]) -> dict[str, Any]:
     """Return one promtool test group with all these series. Each group creates a database, which is slow."""
-    series = [{"series": name, "values": values} for one in given for name, values in one.items()]
+    series = [
+        {"series": name, "values": values} for values_by_name in inputs for name, values in values_by_name.items()
+    ]
     alerts = [
         {"eval_time": f"{MINUTES - 5}m", "alertname": name, "exp_alerts": fired} for name, fired in expected.items()
     ]
@@ -193,12 +195,12 @@ def group(given: Iterable[dict[str, str]], expected: dict[str, list[dict[str, An
 
 
 def test_every_alert_fires_only_when_it_should(promtool: str, tmp_path: pathlib.Path) -> None:
-    found = rules()
-    assert found.keys() == STORIES.keys()
+    alerts = rules()
+    assert alerts.keys() == STORIES.keys()
     fired = {
         name: [
             {
-                "exp_labels": {**story.labels, **found[name]["labels"]},
+                "exp_labels": {**story.labels, **alerts[name]["labels"]},
                 "exp_annotations": {"summary": story.summary},
             }
         ]

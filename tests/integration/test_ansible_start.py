@@ -34,21 +34,21 @@ asyncio.run(main())
 
 def processes(folder: Path) -> dict[int, str]:
     """Return the arguments and environment, by PID, of the processes that mention the directory."""
-    found = {}
+    by_pid = {}
     for process in Path("/proc").glob("[0-9]*"):
         try:
             reported = (process / "cmdline").read_text() + (process / "environ").read_text()
         except OSError:  # the process exited
             continue
         if str(folder) in reported:
-            found[int(process.name)] = reported
-    return found
+            by_pid[int(process.name)] = reported
+    return by_pid
 
 
 async def wait_started(folder: Path, program: str = "") -> None:
     async def hindrance() -> str:
-        found = processes(folder)
-        return "" if any(program in reported for reported in found.values()) else f"only {found}"
+        running = processes(folder)
+        return "" if any(program in reported for reported in running.values()) else f"only {running}"
 
     assert not await still_pending(hindrance, PROCESS_TIMEOUT, again=0.05)
 

@@ -55,21 +55,22 @@ async def measured(directory: Path, settings: ManagerSettings) -> AsyncIterator[
             existing = [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]
             apps = [pod["metadata"]["labels"]["app"] for pod in existing]
             return {
-                (pod["metadata"]["namespace"], pod["metadata"]["name"], one["name"]): found.load[app] / apps.count(app)
+                (pod["metadata"]["namespace"], pod["metadata"]["name"], container["name"]): measured_plane.load[app]
+                / apps.count(app)
                 for pod, app in zip(existing, apps, strict=True)
-                for one in pod["spec"]["containers"]
+                for container in pod["spec"]["containers"]
             }
 
-        found = Plane(client, plane.kubeconfig, FakeKubelet(cores))
-        await stack.enter_async_context(found.kubelet.running(directory))
-        await found.kubelet.serve_for(client, "node-1")
+        measured_plane = Plane(client, plane.kubeconfig, FakeKubelet(cores))
+        await stack.enter_async_context(measured_plane.kubelet.running(directory))
+        await measured_plane.kubelet.serve_for(client, "node-1")
         controllers = "deployment,replicaset,horizontalpodautoscaling,serviceaccount"
         parts = [
             asyncio.ensure_future(run_controllers(client, settings, wanted=controllers, own_accounts=True)),
             asyncio.ensure_future(HollowNodes(client, 1).run()),
         ]
         try:
-            yield found
+            yield measured_plane
         finally:
             for part in parts:
                 part.cancel()
@@ -105,8 +106,8 @@ async def test_replicas_follow_the_load(tmp_path: Path, monkeypatch: pytest.Monk
             return int((await plane.client.get(resources.DEPLOYMENTS, "web", namespace="default"))["spec"]["replicas"])
 
         async def message(text: str) -> str:
-            found = await plane.kubectl("describe", "hpa", "web")
-            return found if text in found else ""
+            description = await plane.kubectl("describe", "hpa", "web")
+            return description if text in description else ""
 
         async def measured_pod() -> list[str]:
             shown = await plane.kubectl("top", "pods", "--containers", "--no-headers")

@@ -49,17 +49,21 @@ class Account:
         return self.simulate(fault=fault, fault_at=number, pending_looks=1)
 
     def instances(self) -> list[Any]:
-        listed = [one for found in self.ec2.describe_instances()["Reservations"] for one in found["Instances"]]
-        return [one for one in listed if one["State"]["Name"] != "terminated"]
+        listed = [
+            instance
+            for reservation in self.ec2.describe_instances()["Reservations"]
+            for instance in reservation["Instances"]
+        ]
+        return [instance for instance in listed if instance["State"]["Name"] != "terminated"]
 
     def counts(self) -> dict[str, int]:
         ec2, nats = self.ec2, self.ec2.describe_nat_gateways()["NatGateways"]
-        found = {
+        resources = {
             "instances": self.instances(),
             "vpcs": ec2.describe_vpcs()["Vpcs"],
             "gateways": ec2.describe_internet_gateways()["InternetGateways"],
             "tables": ec2.describe_route_tables()["RouteTables"],
-            "nats": [one for one in nats if one["State"] == "available"],
+            "nats": [gateway for gateway in nats if gateway["State"] == "available"],
             "addresses": ec2.describe_addresses()["Addresses"],
             "keys": ec2.describe_key_pairs()["KeyPairs"],
             "volumes": ec2.describe_volumes()["Volumes"],
@@ -68,14 +72,14 @@ class Account:
             "roles": self.iam.list_roles()["Roles"],
             "profiles": self.iam.list_instance_profiles()["InstanceProfiles"],
         }
-        return {kind: len(listed) for kind, listed in found.items()}
+        return {kind: len(listed) for kind, listed in resources.items()}
 
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Account]:
     with moto_server(tmp_path_factory.mktemp("moto") / "log") as url, pytest.MonkeyPatch.context() as patch:
-        given = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "operator", "AWS_SECRET_ACCESS_KEY": "made-up"}
-        for name, value in (given | {"AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": REGION}).items():
+        environment = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "operator", "AWS_SECRET_ACCESS_KEY": "made-up"}
+        for name, value in (environment | {"AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": REGION}).items():
             patch.setenv(name, value)
         cached = functools.cache(Session)  # creating one is slower than using it
         patch.setattr(choose, "Session", cached)
@@ -108,7 +112,7 @@ def test_documented_commands_succeed_at_first_and_a_rerun_repairs_drift(commands
 
     commands.require_converged()
     existing, complete = commands.existing(), account.counts()
-    [image] = ec2.describe_images(ImageIds=list({one["ImageId"] for one in account.instances()}))["Images"]
+    [image] = ec2.describe_images(ImageIds=list({instance["ImageId"] for instance in account.instances()}))["Images"]
     assert image["Name"] == "debian-13-amd64-20260601-2", "the newest that Debian itself published"
     account.simulate()
     commands.succeed(*CREATE, "--image=debian-13")
@@ -142,7 +146,7 @@ def test_documented_commands_succeed_at_first_and_a_rerun_repairs_drift(commands
 
 
 def web(commands: Commands, **settings: Any) -> Balancer:
-    nodes = frozenset(one.provider_id for one in commands.existing().values() if one.provider_id)
+    nodes = frozenset(resource.provider_id for resource in commands.existing().values() if resource.provider_id)
     health = HealthCheck(protocol="HTTP", port=PROXY_HEALTH, path="/healthz")
     ports = (Port(port=80, node_port=30080, protocol="TCP"), Port(port=53, node_port=30053, protocol="UDP"))
     return Balancer(
@@ -150,15 +154,15 @@ def web(commands: Commands, **settings: Any) -> Balancer:
     )
 
 
-def ensure(cloud: AwsCloud, wanted: Balancer) -> None:
+def ensure(cloud: AwsCloud, balancer: Balancer) -> None:
     """Sync as the controller does, which tries again while a new resource is not visible."""
     for _ in range(3):
         try:
-            cloud.ensure_balancer(wanted)
+            cloud.ensure_balancer(balancer)
         except CloudError as error:
             if "not visible yet" not in str(error):
                 raise
-    cloud.ensure_balancer(wanted)
+    cloud.ensure_balancer(balancer)
 
 
 def check_role_of_masters(commands: Commands, account: Account) -> None:
@@ -247,9 +251,9 @@ def test_quotas_count_only_what_aws_counts(commands: Commands, account: Account)
 def test_type_image_and_user_match(account: Account, free_plan: bool, options: Any, chosen: tuple[str, ...]) -> None:
     account.simulate(free_plan=free_plan)
 
-    found = choose.choose(choose.CloudOptions(region=REGION, **options))
+    choice = choose.choose(choose.CloudOptions(region=REGION, **options))
 
-    assert (found.instance_types[0], found.image, found.user) == chosen
+    assert (choice.instance_types[0], choice.image, choice.user) == chosen
 
 
 def test_failed_run_names_what_is_billed_and_the_machines_can_still_be_changed(
@@ -270,10 +274,11 @@ def test_failed_run_names_what_is_billed_and_the_machines_can_still_be_changed(
 
     commands.require_converged()
     spec = commands.cluster.spec
-    found = {
-        (one["PrivateIpAddress"], one["InstanceType"], one.get("InstanceLifecycle")) for one in account.instances()
+    actual = {
+        (instance["PrivateIpAddress"], instance["InstanceType"], instance.get("InstanceLifecycle"))
+        for instance in account.instances()
     }
-    assert found == {(host.address, "t4g.small", None) for host in spec.hosts}, "Spot has no quota"
+    assert actual == {(host.address, "t4g.small", None) for host in spec.hosts}, "Spot has no quota"
     assert (spec.hosts[1].address != worker, spec.hosts[1].ssh.user) == (True, "ubuntu")
     assert "cannot be changed" in commands.fail("cluster", "prod", "--instance-type=t3.small")
     account.ec2.delete_network_interface(NetworkInterfaceId=neighbour["NetworkInterfaceId"])
@@ -327,7 +332,7 @@ def test_subnet_in_a_secondary_block_with_a_dns_name(commands: Commands, account
     commands.succeed(*DESTROY)
     assert account.counts() == before
     assert "CNAME" not in {
-        one["Type"] for one in names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
+        record["Type"] for record in names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
     }
 
 
@@ -335,7 +340,7 @@ PUBLIC = (*BASE, "--admin-cidr=198.51.100.7", f"--zones={REGION}a")
 THREE_MASTERS = (*PUBLIC, "--nodes=3", "--masters=3")
 
 
-@pytest.mark.parametrize("fault", ["outage", *(pytest.param(one, marks=long_run) for one in ("rejected", "lost"))])
+@pytest.mark.parametrize("fault", ["outage", *(pytest.param(fault, marks=long_run) for fault in ("rejected", "lost"))])
 def test_rerun_converges_after_a_fault_at_any_call(commands: Commands, account: Account, fault: str) -> None:
     fail_at_single_calls(commands, THREE_MASTERS if LONG else PUBLIC, account.inject, account.counts, fault=fault)
 

@@ -52,7 +52,7 @@ def make(
     if constraints is not None:
         builder = builder.add_extension(constraints, critical=True)
     if names:
-        alternative = x509.SubjectAlternativeName([x509.DNSName(one) for one in names])
+        alternative = x509.SubjectAlternativeName([x509.DNSName(dns_name) for dns_name in names])
         builder = builder.add_extension(alternative, critical=False)
     signer = issuer.key if issuer else own
     return Pair(builder.sign(signer, hashes.SHA256()), own)
@@ -145,9 +145,9 @@ async def test_invalid_certificates_are_rejected(etcd_url: str, tmp_path: Path) 
         assert await status_of(api, tmp_path, make("alice", CLIENTS, groups=MASTERS), {}) == 200
         assert await status_of(api, tmp_path, PROXY, AS_ADMIN) == 200
         outcomes: dict[str, Any] = {}
-        for name, (made, headers) in ATTACKS.items():
-            outcomes[name] = await status_of(api, tmp_path, made(), headers)
-        assert {name: found for name, found in outcomes.items() if found not in (0, 401, 403)} == {}
+        for name, (certificate, headers) in ATTACKS.items():
+            outcomes[name] = await status_of(api, tmp_path, certificate(), headers)
+        assert {name: outcome for name, outcome in outcomes.items() if outcome not in (0, 401, 403)} == {}
         for name, headers in {
             "headers alone": AS_ADMIN,
             "a token in two schemes": {"Authorization": f"Basic {TOKEN}"},

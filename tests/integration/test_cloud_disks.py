@@ -42,8 +42,8 @@ SETTINGS = CloudSettings(cluster_id="own", region="eu-central-1", zones=("a",), 
 @pytest.fixture(scope="module")
 def iam(tmp_path_factory):
     with moto_server(tmp_path_factory.mktemp("moto") / "log") as url, pytest.MonkeyPatch.context() as patched:
-        given = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "made-up", "AWS_SECRET_ACCESS_KEY": "made-up"}
-        for name, value in (given | {"AWS_EC2_METADATA_DISABLED": "true"}).items():
+        environment = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "made-up", "AWS_SECRET_ACCESS_KEY": "made-up"}
+        for name, value in (environment | {"AWS_EC2_METADATA_DISABLED": "true"}).items():
             patched.setenv(name, value)
         yield Session(SETTINGS.region).iam
 
@@ -56,15 +56,15 @@ async def client():
 
 @pytest.fixture
 def home(tmp_path):
-    found = ClusterHome(tmp_path, "prod")
-    found.make()
-    return found
+    cluster_home = ClusterHome(tmp_path, "prod")
+    cluster_home.make()
+    return cluster_home
 
 
 async def take(steps):
-    for step in (found := await steps):
+    for step in (planned := await steps):
         await step.do()
-    return len(found)
+    return len(planned)
 
 
 async def stored(client):

@@ -22,22 +22,28 @@ RECORD = ClusterRecord(provider="aws", nodes=1, cloud=AWS)
 @pytest.fixture(scope="module")
 def aws(tmp_path_factory):
     with moto_server(tmp_path_factory.mktemp("moto") / "log") as url, pytest.MonkeyPatch.context() as patched:
-        given = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "made-up", "AWS_SECRET_ACCESS_KEY": "made-up"}
-        for name, value in (given | {"AWS_EC2_METADATA_DISABLED": "true"}).items():
+        environment = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "made-up", "AWS_SECRET_ACCESS_KEY": "made-up"}
+        for name, value in (environment | {"AWS_EC2_METADATA_DISABLED": "true"}).items():
             patched.setenv(name, value)
         yield
 
 
 @pytest.mark.usefixtures("aws")
 def test_an_aws_member_is_created_from_its_pool_and_not_from_the_cluster(tmp_path):
-    given = {"instance_type": "m7g.large", "image": "ubuntu-24.04", "spot": True, "disk_gib": 50, "zones": [ZONES[1]]}
-    record = with_declared_pools("c", RECORD, [pool_from_options("arm", given)])
+    settings = {
+        "instance_type": "m7g.large",
+        "image": "ubuntu-24.04",
+        "spot": True,
+        "disk_gib": 50,
+        "zones": [ZONES[1]],
+    }
+    record = with_declared_pools("c", RECORD, [pool_from_options("arm", settings)])
 
     _, host = describe_record(ClusterHome(tmp_path, "c"), record).hosts
-    wanted = machine_resources(host, record.cloud, "")[0].settings
+    actual = machine_resources(host, record.cloud, "")[0].settings
 
     assert (record.pools.pool("arm").machine.architecture, host.ssh.user) == ("arm64", "ubuntu")
-    assert [wanted[key] for key in ("type", "image", "spot", "gib", "zone")] == [
+    assert [actual[key] for key in ("type", "image", "spot", "gib", "zone")] == [
         "m7g.large", "ami-00000008", True, 50, ZONES[1],
     ]  # fmt: skip
     with pytest.raises(InventoryError, match="no subnet in eu-central-1c"):

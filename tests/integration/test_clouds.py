@@ -112,29 +112,35 @@ def account_resources() -> dict[str, Any]:
     """Return all billable or otherwise visible resources in the account."""
     session = shared_session()
     ec2, elb = session.ec2, session.elb
-    instances = [one for found in ec2.describe_instances()["Reservations"] for one in found["Instances"]]
+    instances = [
+        instance for reservation in ec2.describe_instances()["Reservations"] for instance in reservation["Instances"]
+    ]
     default = [{"Name": "is-default", "Values": ["false"]}]
-    vpcs = [one["VpcId"] for one in ec2.describe_vpcs(Filters=default)["Vpcs"]]
+    vpcs = [vpc["VpcId"] for vpc in ec2.describe_vpcs(Filters=default)["Vpcs"]]
     return {
-        "instances": sorted(one["InstanceId"] for one in instances if one["State"]["Name"] in ALIVE),
+        "instances": sorted(instance["InstanceId"] for instance in instances if instance["State"]["Name"] in ALIVE),
         "vpcs": sorted(vpcs),
-        "subnets": sorted(one["SubnetId"] for one in ec2.describe_subnets()["Subnets"] if one["VpcId"] in vpcs),
+        "subnets": sorted(
+            subnet["SubnetId"] for subnet in ec2.describe_subnets()["Subnets"] if subnet["VpcId"] in vpcs
+        ),
         "groups": sorted(
-            (one["GroupId"], str(one["IpPermissions"]))
-            for one in ec2.describe_security_groups()["SecurityGroups"]
-            if one["GroupName"] != "default"
+            (group["GroupId"], str(group["IpPermissions"]))
+            for group in ec2.describe_security_groups()["SecurityGroups"]
+            if group["GroupName"] != "default"
         ),
-        "gateways": sorted(one["InternetGatewayId"] for one in ec2.describe_internet_gateways()["InternetGateways"]),
-        "tables": sorted(one["RouteTableId"] for one in ec2.describe_route_tables()["RouteTables"]),
-        "addresses": sorted(one["AllocationId"] for one in ec2.describe_addresses()["Addresses"]),
-        "keys": sorted(one["KeyName"] for one in ec2.describe_key_pairs()["KeyPairs"]),
-        "balancers": sorted(one["LoadBalancerArn"] for one in elb.describe_load_balancers()["LoadBalancers"]),
-        "targets": sorted(one["TargetGroupArn"] for one in elb.describe_target_groups()["TargetGroups"]),
-        "roles": sorted(one["RoleName"] for one in session.iam.list_roles()["Roles"]),
+        "gateways": sorted(
+            gateway["InternetGatewayId"] for gateway in ec2.describe_internet_gateways()["InternetGateways"]
+        ),
+        "tables": sorted(table["RouteTableId"] for table in ec2.describe_route_tables()["RouteTables"]),
+        "addresses": sorted(address["AllocationId"] for address in ec2.describe_addresses()["Addresses"]),
+        "keys": sorted(pair["KeyName"] for pair in ec2.describe_key_pairs()["KeyPairs"]),
+        "balancers": sorted(balancer["LoadBalancerArn"] for balancer in elb.describe_load_balancers()["LoadBalancers"]),
+        "targets": sorted(group["TargetGroupArn"] for group in elb.describe_target_groups()["TargetGroups"]),
+        "roles": sorted(role["RoleName"] for role in session.iam.list_roles()["Roles"]),
         "profiles": sorted(
-            one["InstanceProfileName"] for one in session.iam.list_instance_profiles()["InstanceProfiles"]
+            profile["InstanceProfileName"] for profile in session.iam.list_instance_profiles()["InstanceProfiles"]
         ),
-        "volumes": sorted(one["VolumeId"] for one in ec2.describe_volumes()["Volumes"]),
+        "volumes": sorted(volume["VolumeId"] for volume in ec2.describe_volumes()["Volumes"]),
     }
 
 
@@ -148,24 +154,24 @@ def leave_behind(cluster: Cluster) -> str:
     session.elb.create_target_group(Name=f"{name}-web", Protocol="TCP", Port=80, VpcId=existing["vpc"].id, Tags=owned)
     claim = [{"Key": f"kubernetes.io/created-for/pvc/{key}", "Value": value} for key, value in CLAIM.items()]
     tags = [{"ResourceType": "volume", "Tags": [*owned, *claim]}]
-    made = session.ec2.create_volume(AvailabilityZone=f"{REGION}a", Size=1, TagSpecifications=tags)
-    return str(made["VolumeId"])
+    volume = session.ec2.create_volume(AvailabilityZone=f"{REGION}a", Size=1, TagSpecifications=tags)
+    return str(volume["VolumeId"])
 
 
 def counts() -> dict[str, int]:
-    return {kind: len(found) for kind, found in account_resources().items()}
+    return {kind: len(resources) for kind, resources in account_resources().items()}
 
 
 def calls_of(session: Session) -> set[str]:
     """Return a set that collects the IAM permissions that the session's calls need."""
-    found: set[str] = set()
+    calls: set[str] = set()
     services = {"ec2": "ec2", "elbv2": "elasticloadbalancing", "iam": "iam"}
     for client in (session.ec2, session.ec2_once, session.elb, session.iam):
         service = services[client.meta.service_model.service_name]
         client.meta.events.register(
-            "before-call", lambda model, service=service, **_: found.add(f"{service}:{model.name}")
+            "before-call", lambda model, service=service, **_: calls.add(f"{service}:{model.name}")
         )
-    return found
+    return calls
 
 
 def test_destroy_deletes_everything_and_nothing_else(aws: None, tmp_path: pathlib.Path) -> None:
@@ -178,7 +184,7 @@ def test_destroy_deletes_everything_and_nothing_else(aws: None, tmp_path: pathli
     assert set(tried.machines().observe(tried.spec.hosts).values()) == {MachineState.RUNNING}
     disk = leave_behind(tried)
     tried.destroy()
-    assert [one.claim for one in tried.machines().volumes([])] == ["default/data"]
+    assert [volume.claim for volume in tried.machines().volumes([])] == ["default/data"]
     tried.machines().delete_volume(disk, lambda _: None)
     assert account_resources() == before
 
@@ -199,19 +205,19 @@ def test_plan_matches_the_actions_and_contains_no_secrets(aws: None, tmp_path: p
     cluster.create()
     assert only_reads(requested), "a second run changes nothing"
 
-    made = {kind: len(found) - len(before[kind]) for kind, found in account_resources().items()}
-    volumes = {one["VolumeId"]: one["Size"] for one in shared_session().ec2.describe_volumes()["Volumes"]}
-    hourly = made["instances"] * prices["machine_an_hour"]["t3.medium"]
-    hourly += (made["instances"] + len(cluster.settings.zones)) * prices["public_address_an_hour"]
-    hourly += made["balancers"] * prices["load_balancer_an_hour"]
+    added = {kind: len(resources) - len(before[kind]) for kind, resources in account_resources().items()}
+    volumes = {volume["VolumeId"]: volume["Size"] for volume in shared_session().ec2.describe_volumes()["Volumes"]}
+    hourly = added["instances"] * prices["machine_an_hour"]["t3.medium"]
+    hourly += (added["instances"] + len(cluster.settings.zones)) * prices["public_address_an_hour"]
+    hourly += added["balancers"] * prices["load_balancer_an_hour"]
     disks = sum(size for name, size in volumes.items() if name not in before["volumes"])
     total = hourly * prices["hours_a_month"] + disks * prices["disk_a_gib_month"]
     assert cost.startswith(f"about {total:.0f} USD per month")
 
-    tags = [one["Value"] for one in shared_session().ec2.describe_tags()["Tags"]]
+    tags = [tag["Value"] for tag in shared_session().ec2.describe_tags()["Tags"]]
     reported = "\n".join([*message, *planned, *tags, cluster.home.journal.read_text()])
-    files = [one for one in cluster.home.path.rglob("*ed25519*") if one.suffix != ".pub"]
-    keys = [line for one in files for line in one.read_text().splitlines()]
+    files = [path for path in cluster.home.path.rglob("*ed25519*") if path.suffix != ".pub"]
+    keys = [line for file in files for line in file.read_text().splitlines()]
     assert len(keys) > 5 * 5
     assert not [line for line in (*keys, os.environ["AWS_SECRET_ACCESS_KEY"]) if line in reported]
     cluster.destroy()
@@ -331,7 +337,9 @@ class LateDriver:
     def observe(self) -> Any:
         now = time.monotonic()
         self._told.append((now, self._driver.observe()))
-        return next((found for when, found in reversed(self._told) if now - when >= BEHIND), self._told[0][1]).copy()
+        return next(
+            (observation for when, observation in reversed(self._told) if now - when >= BEHIND), self._told[0][1]
+        ).copy()
 
 
 def test_killed_runs_resume_under_eventual_consistency(aws: None, tmp_path: pathlib.Path) -> None:
@@ -359,7 +367,7 @@ def test_machine_is_created_once_while_its_predecessor_is_still_listed(
 ) -> None:
     cluster = Cluster(tmp_path, f"twice-{late_looks}")
     cluster.create()
-    made, name = counts(), f"machine/{cluster.spec.hosts[3].name}"
+    before, name = counts(), f"machine/{cluster.spec.hosts[3].name}"
     cluster.session.ec2.terminate_instances(InstanceIds=[cluster.machines().observe_all()[name].id])
     outdated = dict(cluster.machines().observe_all())
     with pytest.raises(KilledError):
@@ -373,7 +381,7 @@ def test_machine_is_created_once_while_its_predecessor_is_still_listed(
     asyncio.run(machines.create(cluster.spec.hosts, lambda _: None))
 
     assert cluster.machines().observe_all()[name].id == unseen != outdated[name].id
-    assert counts() == made
+    assert counts() == before
     cluster.destroy()
 
 
@@ -385,8 +393,8 @@ def test_admin_cidrs_are_updated_and_foreign_rules_are_kept(aws: None, tmp_path:
 
     def open_to(port: int) -> set[str]:
         [group] = cluster.session.ec2.describe_security_groups(GroupIds=[control])["SecurityGroups"]
-        rules = [one for one in group["IpPermissions"] if one.get("FromPort") == port]
-        return {network["CidrIp"] for one in rules for network in one["IpRanges"]}
+        rules = [permission for permission in group["IpPermissions"] if permission.get("FromPort") == port]
+        return {network["CidrIp"] for rule in rules for network in rule["IpRanges"]}
 
     foreign = {"IpProtocol": "tcp", "FromPort": 9100, "ToPort": 9100, "IpRanges": [{"CidrIp": "192.0.2.9/32"}]}
     cluster.session.ec2.authorize_security_group_ingress(GroupId=control, IpPermissions=[foreign])
@@ -416,7 +424,7 @@ def test_terminated_machine_is_recreated_with_the_same_address(aws: None, tmp_pa
 def test_master_is_replaced(aws: None, tmp_path: pathlib.Path) -> None:
     cluster = Cluster(tmp_path, "changed")
     cluster.create()
-    made = counts()
+    before = counts()
     wider = cloud_cluster("changed", 5, cluster.settings, "/key", masters=3)
     roles = {host.name: host.roles for host in wider.hosts} | {"changed-5": wider.hosts[0].roles}
     after = with_changes(wider, ["changed-1"], roles)
@@ -435,7 +443,7 @@ def test_master_is_replaced(aws: None, tmp_path: pathlib.Path) -> None:
     assert {name for name in existing if name.startswith("address-of/")} == {
         f"address-of/{host.name}" for host in after.masters
     }
-    assert counts() == made | {"volumes": made["volumes"] + 1}
+    assert counts() == before | {"volumes": before["volumes"] + 1}
     assert not machines.missing_network()
     cluster.destroy()
 
@@ -484,11 +492,11 @@ def test_existing_network_is_unchanged_and_the_api_gets_a_dns_name(aws: None, tm
         for number, zone in enumerate("ab")
     ]
     ec2.create_network_interface(SubnetId=subnets[0]["SubnetId"], PrivateIpAddress="10.7.0.12")
-    ids = [one["SubnetId"] for one in subnets]
+    ids = [subnet["SubnetId"] for subnet in subnets]
     before = account_resources() | {"whole": ec2.describe_subnets(SubnetIds=ids)["Subnets"]}
     cluster = Cluster(tmp_path, "guest")
-    given = read_given(cluster.session, ids)
-    cluster.settings = dataclasses.replace(cluster.settings, given=given, dns_name="api.guest.example.com")
+    network = read_given(cluster.session, ids)
+    cluster.settings = dataclasses.replace(cluster.settings, given=network, dns_name="api.guest.example.com")
     names = cluster.session.route53
     zone = names.create_hosted_zone(Name="example.com", CallerReference="1")["HostedZone"]["Id"]
     cluster.spec = cloud_cluster("guest", 2, cluster.settings, "/key")
@@ -497,12 +505,12 @@ def test_existing_network_is_unchanged_and_the_api_gets_a_dns_name(aws: None, tm
 
     assert [host.address for host in cluster.spec.hosts] == ["10.7.0.13", "10.7.1.14"]
     reported = names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
-    assert [one["Name"] for one in reported if one["Type"] == "CNAME"] == ["api.guest.example.com."]
+    assert [record["Name"] for record in reported if record["Type"] == "CNAME"] == ["api.guest.example.com."]
     assert cluster.spec.api_endpoint == "https://api.guest.example.com:6443"
     assert not cluster.machines().missing_network()
     cluster.destroy()
     reported = names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
-    assert "CNAME" not in {one["Type"] for one in reported}
+    assert "CNAME" not in {record["Type"] for record in reported}
     assert account_resources() | {"whole": ec2.describe_subnets(SubnetIds=ids)["Subnets"]} == before
 
 

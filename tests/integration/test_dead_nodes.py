@@ -39,8 +39,8 @@ async def test_pods_of_a_dead_host_leave_service_and_are_replaced(small: Control
             return sorted(pod["spec"]["nodeName"] for pod in ready if not pod["metadata"].get("deletionTimestamp"))
 
         async def spread() -> bool:
-            found = await nodes()
-            return (len(found), len(set(found))) == (4, 2)
+            node_names = await nodes()
+            return (len(node_names), len(set(node_names))) == (4, 2)
 
         spec = {"replicas": 4, "selector": {"matchLabels": LABELS}, "template": POD}
         await client.create(resources.DEPLOYMENTS, {"metadata": {"name": "web"}, "spec": spec}, namespace="default")

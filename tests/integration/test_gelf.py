@@ -71,13 +71,13 @@ def read(file: Path, *flags: str) -> str:
 def messages(file: Path, *flags: str) -> tuple[set[str], list[str]]:
     """Return the numbers of the decoded messages, and any decoding errors."""
     shown = [flag for field in FIELDS for flag in ("-e", field)]
-    found, complaints = set(), []
+    texts, complaints = set(), []
     for line in read(file, *flags, "-T", "fields", "-E", "separator=|", "-E", "occurrence=a", *shown).splitlines():
         strings, *faults = line.rsplit("|", len(FIELDS) - 1)
         complaints += [fault for fault in faults if fault]
         if at := strings.rfind("message-") + 1:
-            found.add(strings[at - 1 : at + 11])
-    return found, complaints
+            texts.add(strings[at - 1 : at + 11])
+    return texts, complaints
 
 
 def send(output: Output) -> None:
@@ -92,9 +92,9 @@ def test_udp_in_chunks(tmp_path: Path) -> None:
         port = listening.getsockname()[1]
         with captured(tmp_path / "udp.pcap", port):
             send(GelfOutput(read_receiver(f"gelf+udp://127.0.0.1:{port}")))
-    found, complaints = messages(tmp_path / "udp.pcap", "-d", f"udp.port=={port},gelf")
+    texts, complaints = messages(tmp_path / "udp.pcap", "-d", f"udp.port=={port},gelf")
     assert complaints == []
-    assert len(found) == MESSAGES
+    assert len(texts) == MESSAGES
 
 
 class Receiver(BaseHTTPRequestHandler):
@@ -116,9 +116,9 @@ def test_http(tmp_path: Path) -> None:
         with captured(tmp_path / "http.pcap", server.server_port):
             send(HttpOutput(read_receiver(f"gelf+http://127.0.0.1:{server.server_port}/gelf")))
         server.shutdown()
-    found, complaints = messages(tmp_path / "http.pcap", "-d", f"tcp.port=={server.server_port},http")
+    texts, complaints = messages(tmp_path / "http.pcap", "-d", f"tcp.port=={server.server_port},http")
     assert complaints == []
-    assert len(found) == MESSAGES
+    assert len(texts) == MESSAGES
 
 
 def test_tcp(tmp_path: Path) -> None:
@@ -139,6 +139,6 @@ def test_tcp(tmp_path: Path) -> None:
     stream = b"".join(bytes.fromhex(line.strip()) for line in reported.splitlines() if line.strip().isalnum())
     *texts, rest = stream.split(b"\0")
     assert rest == b""
-    found = [json.loads(text) for text in texts]
-    assert [one["_record"] for one in found] == [record.id for record in records()]
-    assert all(one["version"] == "1.1" and one["host"] and one["short_message"] for one in found)
+    decoded = [json.loads(text) for text in texts]
+    assert [message["_record"] for message in decoded] == [record.id for record in records()]
+    assert all(message["version"] == "1.1" and message["host"] and message["short_message"] for message in decoded)

@@ -58,8 +58,8 @@ def project(monkeypatch: pytest.MonkeyPatch) -> Iterator[Project]:
 def described(home: ClusterHome, nodes: int, **options: object) -> ClusterRecord:
     """Return a cluster that is open to all addresses and therefore has a load balancer."""
     cloud = CloudOptions(admin_cidrs=("0.0.0.0/0",), **options)  # type: ignore[arg-type]
-    given = ClusterOptions(nodes=nodes, masters=min(nodes, 3), provider=Provider.HETZNER, cloud=cloud)
-    return describe_options(home, given).record
+    cluster_options = ClusterOptions(nodes=nodes, masters=min(nodes, 3), provider=Provider.HETZNER, cloud=cloud)
+    return describe_options(home, cluster_options).record
 
 
 class Cluster:
@@ -90,10 +90,10 @@ def test_destroy_deletes_everything(project: Project, tmp_path: pathlib.Path, di
     tried = Cluster(tmp_path, "tried")
     assert "EUR per month" in tried.machines().monthly_cost(tried.spec.hosts)
     tried.create()
-    assert {name: len(found) for name, found in project.made().items()} == {
+    assert {name: len(names) for name, names in project.made().items()} == {
         "ssh_keys": 2, "networks": 2, "firewalls": 2, "primary_ips": 4, "load_balancers": 1, "servers": 5,
     }  # fmt: skip
-    servers = {one["name"]: one for one in project.of("servers").values()}
+    servers = {server["name"]: server for server in project.of("servers").values()}
     assert {host.name: host.address for host in tried.spec.hosts} == {
         host.name: servers[host.name]["private_net"][0]["ip"] for host in tried.spec.hosts
     }
@@ -133,7 +133,7 @@ def test_federation_hosts_expose_dns_publicly_and_other_ports_to_admins(
 
     ready = asyncio.run(ensure_endpoints(home, described, PlainProgress(sys.stderr)))
 
-    addresses = [one["ip"] for one in project.of("primary_ips").values()]
+    addresses = [address["ip"] for address in project.of("primary_ips").values()]
     assert sorted(ready.spec.name_servers) == sorted(addresses)
     [firewall] = project.of("firewalls").values()
     assert {rule["port"] for rule in firewall["rules"] if "0.0.0.0/0" in rule["source_ips"]} == {"53"}
@@ -186,7 +186,7 @@ def test_lost_hosts_are_recreated_behind_the_same_load_balancer(project: Project
         assert move.begun
 
     # The servers are requested concurrently.
-    assert sorted(one["name"] for one in project.of("servers").values()) == ["lost-1", "lost-2", "lost-3"]
+    assert sorted(server["name"] for server in project.of("servers").values()) == ["lost-1", "lost-2", "lost-3"]
     assert before.isdisjoint(project.of("servers"))
     assert project.of("load_balancers") == balancers
     assert spec.api_endpoint == described.spec.api_endpoint
@@ -265,9 +265,9 @@ def test_late_lack_of_capacity_and_a_taken_address_are_worked_around(commands: C
     commands.succeed("cluster", "prod", "--nodes=4")
 
     commands.require_converged()
-    found = {one["name"]: one["private_net"][0]["ip"] for one in project.of("servers").values()}
-    assert found == {host.name: host.address for host in commands.cluster.spec.hosts}
-    assert found["prod-4"] == "10.90.32.0"
+    addresses = {server["name"]: server["private_net"][0]["ip"] for server in project.of("servers").values()}
+    assert addresses == {host.name: host.address for host in commands.cluster.spec.hosts}
+    assert addresses["prod-4"] == "10.90.32.0"
 
 
 @pytest.mark.parametrize(
@@ -340,6 +340,6 @@ def test_rerun_converges_after_a_fault_at_any_call(commands: Commands, project: 
     fail_at_single_calls(commands, OPEN, project.faults.schedule, project.made, fault=fault)
 
 
-@pytest.mark.parametrize("fault", ["lost", *(pytest.param(one, marks=long_run) for one in ("rejected", "outage"))])
+@pytest.mark.parametrize("fault", ["lost", *(pytest.param(fault, marks=long_run) for fault in ("rejected", "outage"))])
 def test_reruns_converge_although_every_change_fails_once(commands: Commands, project: Project, fault: str) -> None:
     fail_at_every_write(commands, OPEN, project.faults.schedule, project.made, fault=fault)

@@ -26,7 +26,11 @@ def running_pod(plane: ControlPlane, name: str, **spec: Any) -> None:
 
 
 def true_conditions(plane: ControlPlane, path: str) -> set[str]:
-    return {one["type"] for one in call(plane, path)["status"].get("conditions", ()) if one["status"] == "True"}
+    return {
+        condition["type"]
+        for condition in call(plane, path)["status"].get("conditions", ())
+        if condition["status"] == "True"
+    }
 
 
 def test_first_request_finds_the_defaults(plane: ControlPlane) -> None:
@@ -46,8 +50,8 @@ def test_service_gets_an_endpoint_for_each_pod(plane: ControlPlane) -> None:
 
     def addresses() -> set[str]:
         path = "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=kubernetes.io/service-name=web"
-        found = [one for piece in call(plane, path)["items"] for one in piece.get("endpoints") or ()]
-        return {one["addresses"][0] for one in found if one["conditions"]["ready"]}
+        endpoints = [endpoint for piece in call(plane, path)["items"] for endpoint in piece.get("endpoints") or ()]
+        return {endpoint["addresses"][0] for endpoint in endpoints if endpoint["conditions"]["ready"]}
 
     eventually(lambda: len(addresses()) == 4, "four different addresses")
 

@@ -52,15 +52,15 @@ def test_snapshot_can_be_restored_with_the_private_key(filled: str, tmp_path: Pa
     done = taken(filled, folder)
 
     assert done.returncode == 0, done.stderr
-    [found] = snapshots_in(folder)
-    label = label_of(found.path, PRIVATE)
-    assert (label.cluster, label.revision, label.objects) == ("dev", found.revision, KEYS)
-    assert abs(dt.datetime.now(dt.UTC) - found.taken) < dt.timedelta(minutes=1)
+    [snapshot] = snapshots_in(folder)
+    label = label_of(snapshot.path, PRIVATE)
+    assert (label.cluster, label.revision, label.objects) == ("dev", snapshot.revision, KEYS)
+    assert abs(dt.datetime.now(dt.UTC) - snapshot.taken) < dt.timedelta(minutes=1)
     assert f"{KEYS} objects" in done.stdout
-    assert [entry.name for entry in folder.iterdir()] == [found.name]
+    assert [entry.name for entry in folder.iterdir()] == [snapshot.name]
     assert folder.stat().st_mode & 0o777 == 0o700
     raw = tmp_path / "raw.db"
-    raw.write_bytes(b"".join(opened(found.path, PRIVATE)))
+    raw.write_bytes(b"".join(opened(snapshot.path, PRIVATE)))
     etcdutl = Path(etcd_program()).with_name("etcdutl")
     restored = subprocess.run(
         [etcdutl, "snapshot", "restore", raw, f"--data-dir={tmp_path / 'data'}"], capture_output=True, check=False
@@ -77,7 +77,7 @@ def test_old_snapshots_are_pruned_only_after_a_successful_one(filled: str, tmp_p
 
     time.sleep(1)  # file names have one-second resolution
     assert taken(filled, folder, keep=2).returncode == 0
-    assert [one.name for one in snapshots_in(folder)][:-1] == [before[-1].name]
+    assert [snapshot.name for snapshot in snapshots_in(folder)][:-1] == [before[-1].name]
 
 
 def test_new_snapshot_is_kept_when_the_clock_went_back(filled: str, tmp_path: Path) -> None:
@@ -87,7 +87,7 @@ def test_new_snapshot_is_kept_when_the_clock_went_back(filled: str, tmp_path: Pa
     (folder / tomorrow).touch()
 
     assert taken(filled, folder, keep=1).returncode == 0
-    assert [one.name for one in snapshots_in(folder)][1:] == [tomorrow]
+    assert [snapshot.name for snapshot in snapshots_in(folder)][1:] == [tomorrow]
 
 
 @pytest.mark.timing_sensitive(reason="the snapshot must fail without a long wait")
@@ -112,9 +112,9 @@ def test_killed_run_leaves_no_partial_snapshot(filled: str, tmp_path: Path) -> N
         time.sleep(chance.uniform(0.2, 1) * whole)
         process.kill()
         process.wait()
-        for one in snapshots_in(folder):
-            assert label_of(one.path, PRIVATE).revision == one.revision
-            assert sum(map(len, opened(one.path, PRIVATE))) > KEYS * SIZE
+        for snapshot in snapshots_in(folder):
+            assert label_of(snapshot.path, PRIVATE).revision == snapshot.revision
+            assert sum(map(len, opened(snapshot.path, PRIVATE))) > KEYS * SIZE
 
     # Orphaned child processes exit soon, because their output directory was deleted.
     assert taken(filled, folder).returncode == 0

@@ -32,16 +32,16 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def site(folder: Path) -> Iterator[StubbedSite]:
-    found = StubbedSite(folder)
-    with found.stubbed():
-        yield found
+    stubbed_site = StubbedSite(folder)
+    with stubbed_site.stubbed():
+        yield stubbed_site
 
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_status_shows_the_command_that_completes_a_killed_run(site: StubbedSite, folder: Path, command: str) -> None:
     typed = command.format(folder=folder)
     points = random.Random(f"{SEED} {command}").sample(range(1, site.edges(typed) + 1), POINTS_EACH)
-    in_the_end = [one["command"] for one in site.unfinished()]  # CA rotation needs one more manual step
+    in_the_end = [entry["command"] for entry in site.unfinished()]  # CA rotation needs one more manual step
 
     for point in points:
         where = f"killed at edge {point}"
@@ -51,7 +51,7 @@ def test_status_shows_the_command_that_completes_a_killed_run(site: StubbedSite,
         if not reported:
             assert set(site.did()) <= {"snapshot"}, f"{where}: status does not report the unfinished work"
             reported = [{"command": typed}]
-        for one in reported:
-            ended = site.run(one["command"])
-            assert ended.code == 0, f"{where}: `{one['command']}`: {ended.out}"
-        assert [one["command"] for one in site.unfinished()] == in_the_end, where
+        for operation in reported:
+            ended = site.run(operation["command"])
+            assert ended.code == 0, f"{where}: `{operation['command']}`: {ended.out}"
+        assert [entry["command"] for entry in site.unfinished()] == in_the_end, where

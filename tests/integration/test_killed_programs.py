@@ -39,11 +39,11 @@ def test_child_process_and_its_mounts_end_with_a_killed_run(tmp_path: Path) -> N
 
 
 def _processes_matching(text: str) -> set[int]:
-    found = set()
+    pids = set()
     for entry in Path("/proc").iterdir():
         try:
             if entry.name.isdigit() and text.encode() in (entry / "cmdline").read_bytes():
-                found.add(int(entry.name))
+                pids.add(int(entry.name))
         except OSError:  # the process exited
             continue
-    return found
+    return pids

@@ -44,12 +44,12 @@ class Receiver:
 
 @pytest.fixture
 async def receiver() -> AsyncIterator[tuple[Receiver, int]]:
-    found, app = Receiver(), web.Application()
-    app.router.add_post("/logs", found.take)
+    collector, app = Receiver(), web.Application()
+    app.router.add_post("/logs", collector.take)
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    yield found, runner.addresses[0][1]
+    yield collector, runner.addresses[0][1]
     await runner.cleanup()
 
 
@@ -68,7 +68,7 @@ async def shipping(*flags: str) -> AsyncIterator[asyncio.subprocess.Process]:
 async def test_lines_arrive_with_pod_metadata_after_the_shipper_is_killed(
     receiver: tuple[Receiver, int], tmp_path: Path
 ) -> None:
-    found, port = receiver
+    collector, port = receiver
     async with running(Settings(secure_port=0)) as plane, ApiClient(load_kubeconfig(plane.kubeconfig)) as client:
         spec = {"nodeName": "n1", "containers": [{"name": "main", "image": "web:1"}]}
         metadata = {"name": "web", "namespace": "default", "labels": {"app": "shop", "hash": "x"}}
@@ -95,17 +95,17 @@ async def test_lines_arrive_with_pod_metadata_after_the_shipper_is_killed(
 
         write(0)
         async with shipping(*flags):
-            await found.wait_for(1)
+            await collector.wait_for(1)
         (folder / "0.log").rename(folder / "0.log.20261222-060000")
         write(LINES)
         async with shipping(*flags) as process:
-            await found.wait_for(2 * LINES)
+            await collector.wait_for(2 * LINES)
             process.terminate()
             assert await process.wait() == 0
-    assert {line["message"] for line in found.got} == {f"{n} Grüße" for n in range(2 * LINES)}
-    one = found.got[0]
-    assert (one["@timestamp"], one["cluster"]) == ("2026-12-22T06:00:00.000000000Z", "prod")
-    assert one["kubernetes"] == {
+    assert {line["message"] for line in collector.got} == {f"{n} Grüße" for n in range(2 * LINES)}
+    record = collector.got[0]
+    assert (record["@timestamp"], record["cluster"]) == ("2026-12-22T06:00:00.000000000Z", "prod")
+    assert record["kubernetes"] == {
         "namespace_name": "default",
         "pod_name": "web",
         "pod_id": pod["metadata"]["uid"],

@@ -73,7 +73,9 @@ async def test_pod_discovery_decodes_only_annotated_pods(etcd_url: str, tmp_path
 
         _, targets = await api.call("GET", "/metrics/pods")
 
-        assert [(one["labels"]["pod"], one["targets"]) for one in targets] == [("scraped", ["10.244.0.5:9100"])]
+        assert [(target["labels"]["pod"], target["targets"]) for target in targets] == [
+            ("scraped", ["10.244.0.5:9100"])
+        ]
         assert api.server.cache.register("pods").get("discovery", "plain")._decoded is None
 
 

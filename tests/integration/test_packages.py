@@ -69,10 +69,10 @@ def test_wheel_and_sdist_contain_all_source_and_generated_files(source: pathlib.
 
     assert {name for name in committed if "/decisions/" not in name} <= packed.keys()
     assert committed <= carried
-    made = {str(path.relative_to(ROOT)) for path in ROOT.glob("cluster/**/generated/*.*")}
-    assert made
-    assert {name for name in packed if "/generated/" in name} == made
-    assert {name for name in carried if "/generated/" in name} == made
+    generated = {str(path.relative_to(ROOT)) for path in ROOT.glob("cluster/**/generated/*.*")}
+    assert generated
+    assert {name for name in packed if "/generated/" in name} == generated
+    assert {name for name in carried if "/generated/" in name} == generated
 
 
 def test_the_sdist_builds_the_same_wheel_as_the_clone(

@@ -26,7 +26,7 @@ async def test_admin_token_has_full_access_and_viewer_token_cannot_read_secrets(
     viewer = await page_login(home, 1, view=True)
 
     assert admin.url == f"{hanse_control_plane.url}/ui/"
-    assert [len(one.split(":")) for one in viewer.fingerprints] == [32]
+    assert [len(fingerprint.split(":")) for fingerprint in viewer.fingerprints] == [32]
     servers, ca_file = (hanse_control_plane.url,), hanse_control_plane.ca_file
     async with ApiClient(ClientConfig(servers=servers, ca_file=ca_file, token=admin.token)) as client:
         await client.list(resources.SECRETS)

@@ -39,7 +39,7 @@ def provider(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Provid
     from werkzeug.serving import make_server
 
     monkeypatch.setattr(AuthorizationCodeGrant, "TOKEN_ENDPOINT_AUTH_METHODS", ["none"])
-    found = Provider()
+    identity_provider = Provider()
     app = oidc_provider_mock.app()
     # The package's own layout loads a style sheet from the internet.
     layout = '<!doctype html><link rel="icon" href="data:,">{% block content %}{% endblock %}'
@@ -48,19 +48,19 @@ def provider(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Provid
     @app.after_request
     def allow_cors(response):
         if flask.request.path == "/oauth2/token":
-            found.token_requests.append(flask.request.form.to_dict())
-        if found.allows_cors:
+            identity_provider.token_requests.append(flask.request.form.to_dict())
+        if identity_provider.allows_cors:
             response.access_control_allow_origin = "*"
         return response
 
-    found.client = app.test_client()
+    identity_provider.client = app.test_client()
     write_certificates(tmp_path, "127.0.0.1")
     tls = (str(tmp_path / "server.crt"), str(tmp_path / "server.key"))
     server = make_server("127.0.0.1", 0, app, threaded=True, ssl_context=tls)
-    found.url = f"https://127.0.0.1:{server.server_port}"
+    identity_provider.url = f"https://127.0.0.1:{server.server_port}"
     thread = threading.Thread(target=server.serve_forever)
     thread.start()
-    yield found
+    yield identity_provider
     server.shutdown()
     thread.join()
     server.server_close()

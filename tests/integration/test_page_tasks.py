@@ -213,8 +213,8 @@ async def test_edit_survives_a_status_update_but_conflicts_with_a_spec_update(ad
     def kubectl(*words: str, **patch: object) -> str:
         return run_program(plane, KUBECTL, *words, *(["--type=merge", "-p", json.dumps(patch)] if patch else []))
 
-    made = {**CERTIFICATE, "metadata": {"name": "edited"}, "spec": {"host": "a.example.com", "days": 1}}
-    await asyncio.to_thread(run_program, plane, KUBECTL, "create", "-f", "-", stdin=json.dumps(made))
+    certificate = {**CERTIFICATE, "metadata": {"name": "edited"}, "spec": {"host": "a.example.com", "days": 1}}
+    await asyncio.to_thread(run_program, plane, KUBECTL, "create", "-f", "-", stdin=json.dumps(certificate))
     await look_at(admin, "certificates.v1.hanse.test/shop/edited/yaml")
     await edit(admin, "days: 1", "days: 2")
     await asyncio.to_thread(kubectl, "patch", "certificate/edited", status={"round": 1})
@@ -223,8 +223,8 @@ async def test_edit_survives_a_status_update_but_conflicts_with_a_spec_update(ad
     await asyncio.to_thread(kubectl, "patch", "certificate/edited", status={"round": 2})
     await press_button(admin, "Apply")
     await shows(admin, "edited updated.")
-    found = json.loads(await asyncio.to_thread(kubectl, "get", "certificate/edited", "-o", "json"))
-    assert (found["spec"]["days"], found["status"]["round"]) == (2, 2)
+    stored = json.loads(await asyncio.to_thread(kubectl, "get", "certificate/edited", "-o", "json"))
+    assert (stored["spec"]["days"], stored["status"]["round"]) == (2, 2)
 
     await edit(admin, "days: 2", "days: 3")
     await asyncio.to_thread(kubectl, "patch", "certificate/edited", spec={"host": "b.example.com"})
@@ -242,8 +242,8 @@ async def test_edit_preserves_other_fields(admin: Page, plane: ControlPlane) -> 
     await press_button(admin, "Preview")
     await press_button(admin, "Apply")
     await shows(admin, "settings updated.")
-    found = json.loads(await asyncio.to_thread(run_program, plane, KUBECTL, "get", "configmap/settings", "-o", "json"))
-    assert found["data"] == {"answer": "y", "build": "1e3", "colour": "blue", "app.toml": "[server]\nport: 8080\n"}
+    stored = json.loads(await asyncio.to_thread(run_program, plane, KUBECTL, "get", "configmap/settings", "-o", "json"))
+    assert stored["data"] == {"answer": "y", "build": "1e3", "colour": "blue", "app.toml": "[server]\nport: 8080\n"}
 
 
 async def test_drain_lists_unmanaged_pods_and_can_be_stopped(admin: Page, plane: ControlPlane) -> None:
@@ -265,12 +265,12 @@ async def test_drain_lists_unmanaged_pods_and_can_be_stopped(admin: Page, plane:
 async def test_every_page_fits_in_every_language(admin: Page, plane: ControlPlane, language: str, theme: str) -> None:
     await admin.run(f"localStorage['hanse-ui-language'] = '{language}'; localStorage['hanse-ui-theme'] = '{theme}'")
     await admin.open(f"{plane.url}/ui/?{language}")
-    found = {}
+    problems = {}
     for address in (*PLACES, *OBJECTS):
         await look_at(admin, address)
         await admin.until("!/Loading …|加载中…/.test(document.getElementById('page').innerText)")
         for width in (1400, 1250, 870, 375):
             await admin.size(width, 812)
-            found[f"{address} {width}"] = await text_problems(admin)
-        found[address] = await accessibility_problems(admin)
-    assert {address: reported for address, reported in found.items() if reported} == {}
+            problems[f"{address} {width}"] = await text_problems(admin)
+        problems[address] = await accessibility_problems(admin)
+    assert {address: reported for address, reported in problems.items() if reported} == {}

@@ -95,6 +95,6 @@ def test_claim_is_deleted_after_its_last_pod_and_with_its_namespace() -> None:
         eventually(lambda: not call(plane, VOLUMES)["items"], "no volume is left")
 
         def existing() -> list[str]:
-            return [found["metadata"]["name"] for found in call(plane, "/api/v1/namespaces")["items"]]
+            return [namespace["metadata"]["name"] for namespace in call(plane, "/api/v1/namespaces")["items"]]
 
         eventually(lambda: "many" not in existing(), "the namespace is gone")

@@ -64,17 +64,19 @@ def lost(was: Any, now: Any, location: str = "") -> Iterator[str]:
         yield f"{location} was {was!r}, is {now!r}"
 
 
-def steady(one: dict[str, Any]) -> dict[str, Any]:
+def steady(obj: dict[str, Any]) -> dict[str, Any]:
     """Return an object without the fields that controllers update."""
-    metadata = {key: value for key, value in one["metadata"].items() if key not in SPARE}
-    return {**{key: value for key, value in one.items() if key != "status"}, "metadata": metadata}
+    metadata = {key: value for key, value in obj["metadata"].items() if key not in SPARE}
+    return {**{key: value for key, value in obj.items() if key != "status"}, "metadata": metadata}
 
 
 def test_every_object_is_preserved(left: pathlib.Path) -> None:
-    wanted = json.loads((left / "objects.json").read_text())
-    assert len(wanted) > 50
+    expected = json.loads((left / "objects.json").read_text())
+    assert len(expected) > 50
     with control_plane(left / "data") as api:
-        faults = [fault for location, was in wanted.items() for fault in lost(steady(was), api.ask(location), location)]
+        faults = [
+            fault for location, was in expected.items() for fault in lost(steady(was), api.ask(location), location)
+        ]
     assert faults == []
 
 
@@ -85,7 +87,7 @@ def test_state_directory_is_fully_readable(home: ClusterHome) -> None:
     assert (record.provider, record.nodes, record.quorum_formed) == ("local", 2, True)
     assert kept is not None
     assert (kept.current.versions.kubernetes, kept.earlier) == ("1.36.2", None)
-    assert [made.kind for made in Journal(home.journal).entries()] == ["bridge", "nft_table", "machine", "machine"]
+    assert [entry.kind for entry in Journal(home.journal).entries()] == ["bridge", "nft_table", "machine", "machine"]
     entries = list(read_entries(home.ledger))
     assert len(entries) == len(home.ledger.read_text().splitlines())
     assert {entry.event for entry in entries} >= {"run-begun", "begun", "done", "run-ended"}
@@ -97,12 +99,12 @@ def test_state_files_can_be_updated_by_this_version(home: ClusterHome, tmp_path:
     copied = ClusterHome(tmp_path / "home", NAME)
     record = copied.read_record()
     assert record is not None
-    made = Journal(copied.journal).entries()
+    entries = Journal(copied.journal).entries()
     with copied.lock():
         copied.write_record(record)
         Journal(copied.journal).record_creation("directory", "/d")
     assert copied.read_record() == record
-    assert [one.name for one in Journal(copied.journal).entries()] == [*(one.name for one in made), "/d"]
+    assert [entry.name for entry in Journal(copied.journal).entries()] == [*(entry.name for entry in entries), "/d"]
 
 
 def test_snapshot_decrypts_to_a_valid_etcd_snapshot(home: ClusterHome, tmp_path: pathlib.Path) -> None:

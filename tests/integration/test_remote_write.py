@@ -64,14 +64,16 @@ async def test_influxdb_receives_the_samples_of_prometheus(influxd: str, tmp_pat
                 f"--web.listen-address=127.0.0.1:{port}",
                 f"--storage.tsdb.path={tmp_path}/prometheus",
             ):
-                found: dict[str, Any] = {}
-                while len(found) < SERIES:
-                    found = await _arrived(requested, influx)
-                for name, (at, value) in sorted(found.items())[:SERIES]:
+                arrived: dict[str, Any] = {}
+                while len(arrived) < SERIES:
+                    arrived = await _arrived(requested, influx)
+                for name, (at, value) in sorted(arrived.items())[:SERIES]:
                     query = f'{{__name__="{name}"}}[1m]'
                     response = await requested(f"{prometheus}/query", query=query, time=str(time.time()))
                     kept = [
-                        (moment, float(seen)) for one in response["data"]["result"] for moment, seen in one["values"]
+                        (moment, float(seen))
+                        for series in response["data"]["result"]
+                        for moment, seen in series["values"]
                     ]
                     assert (at / 1000, float(value)) in kept, name
 
@@ -82,4 +84,4 @@ async def _arrived(requested: Any, influx: str) -> dict[str, tuple[int, float]]:
         influx, db="metrics", epoch="ms", q="SELECT value FROM /^(go|process|prometheus)_/ LIMIT 1"
     )
     [result] = response["results"]
-    return {one["name"]: (one["values"][0][0], one["values"][0][1]) for one in result.get("series", ())}
+    return {series["name"]: (series["values"][0][0], series["values"][0][1]) for series in result.get("series", ())}

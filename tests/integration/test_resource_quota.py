@@ -29,7 +29,7 @@ def ask(talk: Connection, method: str, path: str, body: object = None) -> Any:
 
 
 def wait_for_object(talk: Connection, path: str, holds: Callable[[Any], bool]) -> Any:
-    result = eventually(lambda: holds(found := ask(talk, "GET", path)) and found, path)
+    result = eventually(lambda: holds(obj := ask(talk, "GET", path)) and obj, path)
     ask(talk, "GET", f"{NAMESPACE}/resourcequotas")  # a list waits for the cache, which admission reads
     return result
 
@@ -42,12 +42,12 @@ def pod(name: str) -> dict[str, Any]:
 def test_quota_is_initialized_enforced_and_released(plane: ControlPlane) -> None:
     with Connection(plane) as talk:
         ask(talk, "POST", "/api/v1/namespaces", {"metadata": {"name": "small"}})
-        wait_for_object(talk, f"{NAMESPACE}/serviceaccounts", lambda found: bool(found["items"]))
+        wait_for_object(talk, f"{NAMESPACE}/serviceaccounts", lambda accounts: bool(accounts["items"]))
         ask(talk, "POST", f"{NAMESPACE}/configmaps", {"metadata": {"name": "before"}})
         hard = {"pods": "2", "requests.cpu": "1", "configmaps": "3"}
         ask(talk, "POST", f"{NAMESPACE}/resourcequotas", {"metadata": {"name": "all"}, "spec": {"hard": hard}})
         path = f"{NAMESPACE}/resourcequotas/all"
-        taken = wait_for_object(talk, path, lambda found: found.get("status", {}).get("hard") == hard)
+        taken = wait_for_object(talk, path, lambda obj: obj.get("status", {}).get("hard") == hard)
         # The root CA ConfigMap is published only if a CA is configured.
         assert taken["status"]["used"] == {"pods": "0", "requests.cpu": "0", "configmaps": "1"}
 
@@ -58,7 +58,7 @@ def test_quota_is_initialized_enforced_and_released(plane: ControlPlane) -> None
         assert b"exceeded quota: all, requested: pods=1,requests.cpu=500m, used: pods=2,requests.cpu=1" in rejected.body
 
         ask(talk, "DELETE", f"{NAMESPACE}/pods/first?gracePeriodSeconds=0")
-        wait_for_object(talk, path, lambda found: found["status"]["used"]["pods"] == "1")
+        wait_for_object(talk, path, lambda obj: obj["status"]["used"]["pods"] == "1")
         ask(talk, "POST", f"{NAMESPACE}/pods", pod("third"))
 
 

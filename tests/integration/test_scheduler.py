@@ -33,10 +33,10 @@ def test_higher_priority_pod_preempts_for_a_device_and_others_wait_for_claims() 
 
         call(plane, PODS, pod("greater", limits=one_gpu, priorityClassName="important"))
         eventually(lambda: node_of(plane, "greater") == "node-1", "the more important one has it")
-        names = [one["metadata"]["name"] for one in call(plane, PODS)["items"]]
+        names = [obj["metadata"]["name"] for obj in call(plane, PODS)["items"]]
         assert names == ["greater"]
         events = "/api/v1/namespaces/default/events"
-        eventually(lambda: any(one["reason"] == "Preempted" for one in call(plane, events)["items"]), "the Event")
+        eventually(lambda: any(event["reason"] == "Preempted" for event in call(plane, events)["items"]), "the Event")
 
         claim: dict[str, Any] = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
         claim["storageClassName"] = ""  # static binding, with no matching volume
@@ -110,6 +110,6 @@ def test_second_scheduler_uses_its_own_profiles(tmp_path: Path) -> None:
             call(plane, PODS, pod(f"second-{number}", schedulerName="second-node"))
 
         def placed() -> list[str]:
-            return [one["spec"].get("nodeName", "") for one in call(plane, PODS)["items"]]
+            return [obj["spec"].get("nodeName", "") for obj in call(plane, PODS)["items"]]
 
         eventually(lambda: placed() == ["node-1", "node-1", "node-2", "node-2"], "all are where their profiles say")

@@ -136,7 +136,7 @@ def test_external_suite_gets_the_fixtures_through_the_entry_point(tmp_path: Path
 
 def kill(plane: ControlPlane) -> None:
     started = f"--kubeconfig-out={plane.kubeconfig}"
-    (process,) = [one for one in psutil.Process().children() if started in one.cmdline()]
+    (process,) = [child for child in psutil.Process().children() if started in child.cmdline()]
     process.kill()
     os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # leave the exit status for the parent
 

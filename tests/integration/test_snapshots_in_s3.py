@@ -57,7 +57,7 @@ def test_snapshots_round_trip_and_are_pruned_per_cluster(bucket: S3Folder, serve
     for path in (*own, others):
         bucket.put(path)
 
-    assert [one.revision for one in bucket.snapshots("dev")] == [100, 101, 102]
+    assert [snapshot.revision for snapshot in bucket.snapshots("dev")] == [100, 101, 102]
     assert len(bucket.snapshots()) == 4
     fetched = bucket.fetch(own[0].name, tmp_path / "back")
     assert fetched.read_bytes() == own[0].read_bytes()
@@ -66,7 +66,7 @@ def test_snapshots_round_trip_and_are_pruned_per_cluster(bucket: S3Folder, serve
     assert S3Folder("s3://backups", endpoint=server).snapshots() == [], "folders are apart"
 
     assert bucket.prune("dev", 1) == [own[1].name, own[2].name]
-    assert [one.name for one in bucket.snapshots()] == [others.name, own[0].name]
+    assert [snapshot.name for snapshot in bucket.snapshots()] == [others.name, own[0].name]
 
 
 @pytest.mark.parametrize("amazon", [False, True])
@@ -126,7 +126,7 @@ class HostWithSnapshots(FakeTransport):
         super().__init__("m1")
         self.files = files
         listing = "".join(f"{len(content)} ./{name}\n" for name, content in files.items())
-        self.answers["sh"] = lambda argv, given: CommandResult(0, f"inactive\n1772000000\n{listing}", "")
+        self.answers["sh"] = lambda argv, stdin: CommandResult(0, f"inactive\n1772000000\n{listing}", "")
 
     async def stream_out(self, argv: Sequence[str], take: Callable[[bytes], None]) -> CommandResult:
         take(self.files[pathlib.Path(argv[1]).name])
@@ -152,10 +152,10 @@ async def test_host_snapshots_are_fetched_and_uploaded_once(bucket: S3Folder, tm
     assert (chosen.name, os.listdir(home.snapshots)) == (newest, [newest])
     done = await collect_snapshots(run, keep=4, bucket=bucket)
 
-    assert [one.name for one in done.fetched] == [first, third]
+    assert [snapshot.name for snapshot in done.fetched] == [first, third]
     assert "cannot decrypt" in done.wrong[damaged]
     assert sorted(os.listdir(home.snapshots)) == [first, third, newest]
-    assert list(done.stored) == [one.name for one in bucket.snapshots("c")] == [first, third, newest]
+    assert list(done.stored) == [snapshot.name for snapshot in bucket.snapshots("c")] == [first, third, newest]
     again = await collect_snapshots(run, keep=4, bucket=bucket)
     assert (again.fetched, again.stored, list(again.wrong)) == ((), (), [damaged])
 

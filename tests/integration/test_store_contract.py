@@ -53,16 +53,16 @@ def nothing(_control: WatchControl) -> None:
 
 async def seen(store: Backend, prefix: bytes, start: int, number: int) -> list[tuple[int, bytes, bytes, int]]:
     """Return the first events from revision `start` as (type, key, value, revision)."""
-    found: list[tuple[int, bytes, bytes, int]] = []
+    events: list[tuple[int, bytes, bytes, int]] = []
     stream = store.watch(prefix, range_end(prefix), start, nothing)
     async with asyncio.timeout(TIMEOUT), contextlib.aclosing(stream):  # type: ignore[type-var]
         async for response in stream:
             for event in response.events:
                 kv = event.kv
-                found.append((event.type, kv.key[len(prefix) :], kv.value, kv.mod_revision))
-            if len(found) >= number:
+                events.append((event.type, kv.key[len(prefix) :], kv.value, kv.mod_revision))
+            if len(events) >= number:
                 break
-    return found
+    return events
 
 
 class Following:
@@ -102,27 +102,27 @@ async def follow(store: Backend, prefix: bytes) -> AsyncIterator[Callable[[int],
         return running[-1]
 
     yield begin
-    for one in running:
-        await one.stop()
+    for watcher in running:
+        await watcher.stop()
 
 
 async def test_a_transaction_writes_only_when_its_conditions_hold(store: Backend, prefix: bytes) -> None:
     key = prefix + b"a"
-    made = await store.txn([backend.compare_mod(key, 0)], [backend.put(key, b"1")], [backend.get(key)])
-    assert made.succeeded
+    created = await store.txn([backend.compare_mod(key, 0)], [backend.put(key, b"1")], [backend.get(key)])
+    assert created.succeeded
     rejected = await store.txn([backend.compare_mod(key, 0)], [backend.put(key, b"2")], [backend.get(key)])
     assert not rejected.succeeded
     (existing,) = rejected.responses[0].response_range.kvs
-    assert (existing.value, existing.mod_revision) == (b"1", made.header.revision)
-    assert rejected.header.revision == made.header.revision
+    assert (existing.value, existing.mod_revision) == (b"1", created.header.revision)
+    assert rejected.header.revision == created.header.revision
 
 
 async def test_transaction_uses_one_revision(store: Backend, prefix: bytes) -> None:
     before = await store.current_revision()
     response = await store.txn([], [backend.put(prefix + b"a", b"1"), backend.put(prefix + b"b", b"2")])
     assert response.header.revision == before + 1 == await store.current_revision()
-    found = await store.range(prefix, range_end(prefix))
-    assert [kv.mod_revision for kv in found.kvs] == [before + 1, before + 1]
+    listed = await store.range(prefix, range_end(prefix))
+    assert [kv.mod_revision for kv in listed.kvs] == [before + 1, before + 1]
 
 
 async def test_a_transaction_reads_what_it_wrote(store: Backend, prefix: bytes) -> None:
@@ -143,9 +143,9 @@ async def test_conditions_support_every_field_and_operator(store: Backend, prefi
     lower, higher = (b"l", b"n") if field == "value" else (have - 1, have + 1)
     holding = [(0, have), (1, lower), (2, higher), (3, lower)]
     failing = [(0, lower), (1, have), (1, higher), (2, have), (2, lower), (3, have)]
-    for result, wanted in holding + failing:
-        compare = pb.Compare(key=key, target=target, result=result, **{field: wanted})
-        assert (await store.txn([compare], [])).succeeded == ((result, wanted) in holding), (result, wanted)
+    for result, operand in holding + failing:
+        compare = pb.Compare(key=key, target=target, result=result, **{field: operand})
+        assert (await store.txn([compare], [])).succeeded == ((result, operand) in holding), (result, operand)
 
 
 async def test_missing_key_compares_as_zero_and_has_no_value(store: Backend, prefix: bytes) -> None:
@@ -292,11 +292,11 @@ async def test_resumed_watch_misses_no_events(store: Backend, prefix: bytes) -> 
             await put(store, prefix + b"a", b"%d" % number)
 
     writing = asyncio.create_task(write())
-    found: list[tuple[int, bytes, bytes, int]] = []
-    while len(found) < 60:
-        found += await seen(store, prefix, found[-1][3] + 1 if found else start, 1)
+    events: list[tuple[int, bytes, bytes, int]] = []
+    while len(events) < 60:
+        events += await seen(store, prefix, events[-1][3] + 1 if events else start, 1)
     await writing
-    assert [int(value) for _, _, value, _ in found] == list(range(60))
+    assert [int(value) for _, _, value, _ in events] == list(range(60))
 
 
 async def test_watch_reports_progress_on_request(

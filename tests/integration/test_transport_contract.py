@@ -76,7 +76,7 @@ async def test_streamed_output_is_complete(transports: tuple[Transport, Transpor
     pieces: list[bytes] = []
     transport = transports[0]
     if isinstance(transport, FakeTransport):
-        transport.answers["seq"] = lambda argv, given: CommandResult(
+        transport.answers["seq"] = lambda argv, stdin: CommandResult(
             0, "".join(f"{n}\n" for n in range(1, 300_001)), ""
         )
 

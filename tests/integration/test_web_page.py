@@ -155,7 +155,7 @@ async def add_hostile(api: ApiClient) -> list[str]:
     binding["roleRef"] = {"apiGroup": rbac, "kind": "ClusterRole", "name": HOSTILE_NAME}
     await api.create(resources.named(f"clusterrolebindings.{rbac}"), binding)
     objects = [f"{kind}/{space}/bad" for kind in ("deployments", "pods", "configmaps", "secrets")]
-    tabs = [f"{one}/{tab}" for one in objects[:2] for tab in ("logs", "events", "yaml")]
+    tabs = [f"{path}/{tab}" for path in objects[:2] for tab in ("logs", "events", "yaml")]
     roles = [f"clusterroles/-/{quote(HOSTILE_NAME)}", f"clusterrolebindings/-/{quote(HOSTILE_NAME)}"]
     return [*objects, *tabs, *roles, f"pods/{space}/{quote(HOSTILE)}", "custom/clusterroles", "nodes/-/node-1"]
 
@@ -223,14 +223,14 @@ async def test_every_page_is_accessible(page: Page, plane: ControlPlane, api: Ap
     await page.run(f"localStorage.setItem('hanse-ui-theme', '{theme}')")
     await page.open(f"{plane.url}/ui/?{theme}")
     await page.until("document.getElementById('sign-in')?.hidden === false")
-    found = {"sign-in": await accessibility_problems(page)}
+    problems = {"sign-in": await accessibility_problems(page)}
     await sign_in(page, plane.url, plane.token)
     tabs = [f"deployments/{space}/web{tab}" for tab in ("", "/logs", "/events", "/yaml")]
     for width in (1400, 375):
         await page.size(width, 812)
         for address in (*PLACES, *tabs, f"deployments/{space}/greedy", "nodes/-/node-1", "pods/default/none"):
             await look_at(page, address)
-            found[f"{address} {width}"] = await accessibility_problems(page)
+            problems[f"{address} {width}"] = await accessibility_problems(page)
         await page.run("document.getElementById('menu').open = true")
-        found[f"menu {width}"] = await accessibility_problems(page)
-    assert {address: reported for address, reported in found.items() if reported} == {}
+        problems[f"menu {width}"] = await accessibility_problems(page)
+    assert {address: reported for address, reported in problems.items() if reported} == {}

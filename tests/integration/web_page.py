@@ -23,10 +23,10 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 @pytest.fixture
 async def page(browser: str) -> AsyncIterator[Page]:
-    async with chromium.page(browser) as found:
-        await found.size(1400, 900)
-        yield found
-        assert "\n".join(found.complaints) == ""
+    async with chromium.page(browser) as tab:
+        await tab.size(1400, 900)
+        yield tab
+        assert "\n".join(tab.complaints) == ""
 
 
 async def sign_in(page: Page, url: str, token: str) -> None:
@@ -50,14 +50,14 @@ async def look_at(page: Page, address: str) -> None:
 
 async def text_problems(page: Page) -> list[str]:
     """Return the UI strings that are clipped or untranslated."""
-    found: list[str] = await page.run(_WORDS.read_text())
-    return found
+    problems: list[str] = await page.run(_WORDS.read_text())
+    return problems
 
 
 async def press_button(page: Page, words: str) -> None:
-    found = f"[...document.querySelectorAll('button')].findLast((one) => one.textContent === {json.dumps(words)})"
-    await page.until(f"{found} && !{found}.disabled")
-    await page.run(f"{found}.click()")
+    button = f"[...document.querySelectorAll('button')].findLast((one) => one.textContent === {json.dumps(words)})"
+    await page.until(f"{button} && !{button}.disabled")
+    await page.run(f"{button}.click()")
 
 
 async def confirm(page: Page) -> None:
@@ -66,5 +66,5 @@ async def confirm(page: Page) -> None:
 
 
 async def shows(page: Page, *words: str) -> None:
-    for one in words:
-        await page.until(f"document.body.innerText.includes({json.dumps(one)})")
+    for word in words:
+        await page.until(f"document.body.innerText.includes({json.dumps(word)})")

@@ -29,15 +29,15 @@ def main() -> int:
     parser.add_argument("--masters", type=int, default=1, choices=[1, 3])
     parser.add_argument("--verbs", default=",".join(names), help="commands to kill")
     parser.add_argument("--home", type=Path, default=Path("/var/tmp/hanse-kill-points"))
-    given = parser.parse_args()
+    arguments = parser.parse_args()
     report = play(
-        given.home,
-        given.seed,
-        given.rounds,
-        masters=given.masters,
-        wanted=given.verbs.split(","),
-        seconds=given.seconds,
-        most=given.blows,
+        arguments.home,
+        arguments.seed,
+        arguments.rounds,
+        masters=arguments.masters,
+        wanted=arguments.verbs.split(","),
+        seconds=arguments.seconds,
+        most=arguments.blows,
     )
     print("\n".join(report.lines()))
     return 1 if report.findings else 0

@@ -75,7 +75,7 @@ def play(
 
 
 def _live(
-    world: World, rng: random.Random | None, wanted: Sequence[str], most: int, report: Report, title: str
+    world: World, rng: random.Random | None, titles: Sequence[str], most: int, report: Report, title: str
 ) -> bool:
     """Run one lifecycle and return whether it had no findings."""
     for verb in VERBS:
@@ -83,7 +83,7 @@ def _live(
         where = f"{title}, {verb.name}"
         if rng is None:
             _trace(world, verb, report)
-        elif not wanted or verb.name in wanted:
+        elif not titles or verb.name in titles:
             where += f" ({_strike(world, verb, rng, most, report)})"
         faults = _converge(world, verb)
         if faults:
@@ -132,7 +132,7 @@ def _converge(world: World, verb: Verb) -> list[str]:
     if verb.gone:
         site.provision(*verb.arguments(world))
         existing = [str(path) for path in (site.state.path,) if path.exists()]
-        return [f"{one} still exists" for one in existing] + site.left_here()
+        return [f"{name} still exists" for name in existing] + site.left_here()
     if not _is_done(world, verb):
         done = site.provision(*verb.arguments(world))
         if done.code != 0:

@@ -103,14 +103,14 @@ class Site:
         """Return the partial files, processes and directories left by finished runs."""
         folders = [self.state.path, self.home / "cache"]
         skipped = ("machines", "releases", "layers") if self.state.path.exists() else ("layers",)
-        found = [
+        leftovers = [
             str(path.relative_to(self.home))
             for folder in folders
             if folder.exists()
             for path in _below(folder, skipped)
             if _is_half(path)
         ]
-        return found + [
+        return leftovers + [
             str(path) for path in Path("/dev/shm").glob("hanse-ansible-*") if self._is_from_finished_run(path)
         ]
 
@@ -132,18 +132,20 @@ class Site:
             f"/opt/hanse/current/bin/etcdctl --endpoints=https://127.0.0.1:2379 --cacert={pki}/ca.crt "
             f"--cert={pki}/healthcheck-client.crt --key={pki}/healthcheck-client.key member list -w json",
         )
-        return sorted((one.get("name", ""), one.get("isLearner", False)) for one in json.loads(message)["members"])
+        return sorted(
+            (member.get("name", ""), member.get("isLearner", False)) for member in json.loads(message)["members"]
+        )
 
 
 def _below(folder: Path, skipped: tuple[str, ...]) -> list[Path]:
-    found = []
+    paths = []
     for path in folder.iterdir():
         if path.name in skipped or path.name.startswith("machine-"):
             continue
-        found.append(path)
+        paths.append(path)
         if path.is_dir() and not path.is_symlink():
-            found += _below(path, skipped)
-    return found
+            paths += _below(path, skipped)
+    return paths
 
 
 def _is_half(path: Path) -> bool:

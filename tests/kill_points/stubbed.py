@@ -216,8 +216,8 @@ async def _each_host(run: Run, *_: object) -> None:
 async def _quorum(*_: object, **__: object) -> tuple[Quorum, FakeTransport]:
     members = [name for name in HOSTS if name.startswith("m")]
     ids = {name: f"{number:x}" for number, name in enumerate(members, 1)}
-    found = tuple(Member(name, voter=True, healthy=True) for name in members)
-    return Quorum(found, ids, {}, members[0]), FakeTransport(members[0])
+    voters = tuple(Member(name, voter=True, healthy=True) for name in members)
+    return Quorum(voters, ids, {}, members[0]), FakeTransport(members[0])
 
 
 async def _connect(host: HostSpec, _: object) -> FakeTransport:
@@ -226,8 +226,8 @@ async def _connect(host: HostSpec, _: object) -> FakeTransport:
     return transport
 
 
-def _facts(_: Sequence[str], given: bytes) -> CommandResult:
-    if given != facts_script.SOURCE:
+def _facts(_: Sequence[str], stdin: bytes) -> CommandResult:
+    if stdin != facts_script.SOURCE:
         return CommandResult(127, "", "")
     unit = {"active": "active", "started": "1", "running_inputs": "", "wanted_inputs": ""}
     reported: dict[str, Any] = {

@@ -121,10 +121,10 @@ def _is_stopped(process: int) -> bool:
 def _descendants(process: int) -> list[int]:
     """Return a process's descendants. Machines are daemonized and not included."""
     parents = {int(entry.name): _stat(int(entry.name))[1] for entry in Path("/proc").iterdir() if entry.name.isdigit()}
-    found, looking = [], [process]
+    descendants, looking = [], [process]
     while looking:
         parent = looking.pop()
         children = [child for child, its in parents.items() if its == parent]
-        found += children
+        descendants += children
         looking += children
-    return found
+    return descendants

@@ -45,50 +45,57 @@ class World:
         self.containers = self.found_containers()
 
     def found_containers(self) -> dict[str, str]:
-        found = {}
+        containers = {}
         for pod in self.site.objects("pods"):
             [status] = pod["status"].get("containerStatuses") or [{}]
-            found[pod["metadata"]["name"]] = f"{status.get('containerID')} {status.get('restartCount')}"
-        return found
+            containers[pod["metadata"]["name"]] = f"{status.get('containerID')} {status.get('restartCount')}"
+        return containers
 
     def write(self, value: str) -> None:
-        made = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "written"}, "data": {"value": value}}
-        self.site.kubectl("apply", "-f", "-", stdin=json.dumps(made))
+        config_map = {
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": "written"},
+            "data": {"value": value},
+        }
+        self.site.kubectl("apply", "-f", "-", stdin=json.dumps(config_map))
         self.written = value
 
     def faults(self) -> list[str]:
         """Return all deviations from the expected state."""
         site = self.site
         status = site.settled_status()
-        found = [] if status["healthy"] else [f"not healthy: {json.dumps(status)}"]
+        problems = [] if status["healthy"] else [f"not healthy: {json.dumps(status)}"]
         if not status.get("hosts"):
-            return found
+            return problems
         hosts = sorted(host["name"] for host in status["hosts"])
         etcd = sorted(host["name"] for host in status["hosts"] if "etcd" in host["roles"])
         if (members := site.members()) != [(name, False) for name in etcd]:
-            found.append(f"etcd members are {members}")
+            problems.append(f"etcd members are {members}")
         if (nodes := sorted(node["metadata"]["name"] for node in site.objects("nodes"))) != hosts:
-            found.append(f"nodes are {nodes}, hosts {hosts}")
+            problems.append(f"nodes are {nodes}, hosts {hosts}")
         if cordoned := [n["metadata"]["name"] for n in site.objects("nodes") if n["spec"].get("unschedulable")]:
-            found.append(f"{cordoned} are cordoned")
+            problems.append(f"{cordoned} are cordoned")
         if self.runs and (runs := {host["release"] for host in status["hosts"]}) != {self.runs}:
-            found.append(f"hosts run {runs}, not {self.runs}")
+            problems.append(f"hosts run {runs}, not {self.runs}")
         now = self.found_containers()
-        found += [f"{pod} is {now.get(pod)}, was {was}" for pod, was in self.containers.items() if now.get(pod) != was]
+        problems += [
+            f"{pod} is {now.get(pod)}, was {was}" for pod, was in self.containers.items() if now.get(pod) != was
+        ]
         if self.written:
             value = site.kubectl("get", "configmap", "written", "-o", "jsonpath={.data.value}")
-            found += [] if value == self.written else [f"stored value is {value}, expected {self.written}"]
+            problems += [] if value == self.written else [f"stored value is {value}, expected {self.written}"]
         again = site.provision("cluster", site.name)
         if "Nothing to do" not in again.out:
-            found.append(f"a second run made changes: {again.err}{again.out}")
-        return found + self.remains()
+            problems.append(f"a second run made changes: {again.err}{again.out}")
+        return problems + self.remains()
 
     def remains(self) -> list[str]:
         site = self.site
         hosts = site.left_on_hosts() if site.state.read_record() else []
-        found = [f"left: {one}" for one in (*hosts, *site.left_here())]
+        leftovers = [f"left: {leftover}" for leftover in (*hosts, *site.left_here())]
         with site.state.lock():  # raises if a process still holds the lock
-            return found
+            return leftovers
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,8 +134,8 @@ def _removed(world: World) -> None:
 
 
 def _next_release(world: World) -> None:
-    one, other = world.releases
-    world.runs = other if world.runs == one else one
+    first, other = world.releases
+    world.runs = other if world.runs == first else first
 
 
 def _grown(world: World) -> None:

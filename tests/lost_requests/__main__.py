@@ -68,12 +68,12 @@ def main() -> int:
     parser.add_argument(
         "--verbs", default="", help="comma-separated title substrings (`;` matches a title's end); default: all"
     )
-    given = parser.parse_args()
-    site = Site(given.home, given.name)
+    options = parser.parse_args()
+    site = Site(options.home, options.name)
     print("| Verb | s | Service lost | API lost | longest gap of the API, s |\n|---|---|---|---|---|", flush=True)
-    wanted = [verb for verb in VERBS if any(word in f"{verb.title};" for word in given.verbs.split(","))]
+    selected = [verb for verb in VERBS if any(word in f"{verb.title};" for word in options.verbs.split(","))]
     failed = False
-    for verb in wanted:
+    for verb in selected:
         verb.before(site)
         site.kubectl("apply", "-f", "-", stdin=_WORKLOAD)
         site.kubectl("rollout", "status", "deployment/asked", "--timeout=120s")
@@ -106,7 +106,7 @@ def _targets(site: Site) -> tuple[Target, Target]:
     def write(number: int) -> bytes:
         return http("PATCH", path, host, {"data": {"n": str(number)}}, Content_Type="application/merge-patch+json")
 
-    nodes = tuple(one["address"] for one in site.status()["hosts"])
+    nodes = tuple(entry["address"] for entry in site.status()["hosts"])
     service = Target(device, nodes, port, lambda _: page, SERVICE_TIMEOUT)
     return service, Target(device, (host,), 6443, write, API_TIMEOUT, _Tls(site.state.kubeconfig))
 

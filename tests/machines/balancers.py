@@ -28,22 +28,24 @@ Listening = Callable[[], Mapping[int, Sequence[Target]]]
 
 def of_aws() -> Mapping[int, Sequence[Target]]:
     elb, ec2 = boto3.client("elbv2"), boto3.client("ec2")
-    reported = [one for group in ec2.describe_instances()["Reservations"] for one in group["Instances"]]
-    addresses = {one["InstanceId"]: one.get("PrivateIpAddress", "") for one in reported}
-    found = {}
+    reported = [instance for group in ec2.describe_instances()["Reservations"] for instance in group["Instances"]]
+    addresses = {instance["InstanceId"]: instance.get("PrivateIpAddress", "") for instance in reported}
+    targets_by_port = {}
     for balancer in elb.describe_load_balancers()["LoadBalancers"]:
-        for one in elb.describe_listeners(LoadBalancerArn=balancer["LoadBalancerArn"])["Listeners"]:
-            health = elb.describe_target_health(TargetGroupArn=one["DefaultActions"][0]["TargetGroupArn"])
-            targets = [each["Target"] for each in health["TargetHealthDescriptions"]]
-            found[one["Port"]] = [(addresses.get(each["Id"], each["Id"]), each["Port"]) for each in targets]
-    return found
+        for listener in elb.describe_listeners(LoadBalancerArn=balancer["LoadBalancerArn"])["Listeners"]:
+            health = elb.describe_target_health(TargetGroupArn=listener["DefaultActions"][0]["TargetGroupArn"])
+            targets = [description["Target"] for description in health["TargetHealthDescriptions"]]
+            targets_by_port[listener["Port"]] = [
+                (addresses.get(target["Id"], target["Id"]), target["Port"]) for target in targets
+            ]
+    return targets_by_port
 
 
 def of_hetzner(project: Project) -> Listening:
     def listening() -> Mapping[int, Sequence[Target]]:
         with project.lock:
-            masters = [one for one in project.of("servers").values() if MASTER_LABEL in one["labels"]]
-            targets = [(part["ip"], API_PORT) for one in masters for part in one["private_net"]]
+            masters = [server for server in project.of("servers").values() if MASTER_LABEL in server["labels"]]
+            targets = [(part["ip"], API_PORT) for master in masters for part in master["private_net"]]
             return {API_PORT: targets} if project.of("load_balancers") else {}
 
     return listening
@@ -103,7 +105,7 @@ class _Balancers:
                     self._servers[port] = await asyncio.start_server(self._take, self._address, port)
             for port in self._servers.keys() - self._behind.keys():
                 self._servers.pop(port).close()
-            await asyncio.gather(*(self._check(one) for targets in self._behind.values() for one in targets))
+            await asyncio.gather(*(self._check(target) for targets in self._behind.values() for target in targets))
             await asyncio.sleep(1)
         for server in self._servers.values():
             server.close()

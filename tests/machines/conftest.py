@@ -174,7 +174,7 @@ def run_runbook(cluster: Operator, name: str, **variables: str) -> Done:
 
 
 def address_of(node: Any) -> str:
-    [address] = [one["address"] for one in node["status"]["addresses"] if one["type"] == "InternalIP"]
+    [address] = [entry["address"] for entry in node["status"]["addresses"] if entry["type"] == "InternalIP"]
     return str(address)
 
 
@@ -199,12 +199,12 @@ def on_host(cluster: Operator, number: int, script: str, *, address: str = "") -
 
 def ansible_of(home: pathlib.Path) -> list[str]:
     """Return the command lines of the Ansible processes that were started with this $HANSE_HOME."""
-    found = []
+    commands = []
     for process in pathlib.Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has exited
             if f"HANSE_HOME={home}".encode() in (process / "environ").read_bytes().split(b"\0"):
-                found.append((process / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace"))
-    return [argv for argv in found if "ansible" in argv]
+                commands.append((process / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace"))
+    return [argv for argv in commands if "ansible" in argv]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -229,8 +229,10 @@ class Traces:
         links = [line.split()[0].partition("@")[0] for line in run(["ip", "-br", "link"]).out.splitlines()]
         mounts = [line.split()[1] for line in pathlib.Path("/proc/mounts").read_text().splitlines()]
         return {
-            "links": [link for link in links if link in {self.bridge, *(f"vb-{one}" for one in self.machines)}],
-            "nft": [one for one in run(["nft", "list", "tables"]).out.splitlines() if one.endswith(self.bridge[-5:])],
+            "links": [link for link in links if link in {self.bridge, *(f"vb-{machine}" for machine in self.machines)}],
+            "nft": [
+                line for line in run(["nft", "list", "tables"]).out.splitlines() if line.endswith(self.bridge[-5:])
+            ],
             "mounts": [mount for mount in mounts if mount.startswith(f"{self.folder}/")],
             "processes": [process for process in pathlib.Path("/proc").glob("[0-9]*") if self._has(process)],
         }

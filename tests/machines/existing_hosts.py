@@ -49,12 +49,12 @@ def hosts(person: Operator) -> Iterator[Hosts]:
     machines = NspawnMachines(home, subnet, share_releases=False)
     try:
         asyncio.run(machines.create(spec.hosts, print))
-        made = Hosts(spec, machines, home)
+        plain_hosts = Hosts(spec, machines, home)
         for number in range(2):
-            made.await_boot(number)
+            plain_hosts.await_boot(number)
             # Set a restrictive umask, as hardening guides recommend. Services must still be able to read their files.
-            made.sh(number, "echo 'session optional pam_umask.so umask=077' >> /etc/pam.d/common-session")
-        yield made
+            plain_hosts.sh(number, "echo 'session optional pam_umask.so umask=077' >> /etc/pam.d/common-session")
+        yield plain_hosts
     finally:
         asyncio.run(machines.destroy(print))
 

@@ -65,15 +65,15 @@ def at_aws(region: str = "") -> Look:
     ec2, reported = boto3.client("ec2", region_name=region or None), dict[str, str]()
 
     def check() -> Mapping[str, Instance]:
-        found = {}
-        for one in (one for group in ec2.describe_instances()["Reservations"] for one in group["Instances"]):
-            state, name = one["State"]["Name"], one["InstanceId"]
+        instances = {}
+        for instance in (entry for group in ec2.describe_instances()["Reservations"] for entry in group["Instances"]):
+            state, name = instance["State"]["Name"], instance["InstanceId"]
             if state not in ("shutting-down", "terminated"):
                 if name not in reported:
                     response = ec2.describe_instance_attribute(InstanceId=name, Attribute="userData")
                     reported[name] = base64.b64decode(response["UserData"]["Value"]).decode()
-                found[name] = Instance(one["PrivateIpAddress"], reported[name], state == "running")
-        return found
+                instances[name] = Instance(instance["PrivateIpAddress"], reported[name], state == "running")
+        return instances
 
     return check
 
@@ -82,9 +82,11 @@ def at_hetzner(project: Project) -> Look:
     def check() -> Mapping[str, Instance]:
         with project.lock:
             return {
-                str(number): Instance(one["private_net"][0]["ip"], one["user_data"], one["status"] == "running")
-                for number, one in project.of("servers").items()
-                if one["private_net"]
+                str(number): Instance(
+                    server["private_net"][0]["ip"], server["user_data"], server["status"] == "running"
+                )
+                for number, server in project.of("servers").items()
+                if server["private_net"]
             }
 
     return check
@@ -161,7 +163,7 @@ class Instances:
         existing = self._ask()
         for name in self._known.keys() - existing.keys():
             asyncio.run(self._machines.remove([self._known.pop(name)], lambda _: None))
-        powered = {name for name, one in existing.items() if one.has_power} - self._dark
+        powered = {name for name, instance in existing.items() if instance.has_power} - self._dark
         states = self._machines.observe([*self._known.values()])
         for name, host in self._known.items():
             if states[host.name] is MachineState.RUNNING and name not in powered:
@@ -177,9 +179,9 @@ class Instances:
 
     def _boot(self, instances: Mapping[str, Instance]) -> None:
         hosts = {}
-        for name, one in instances.items():
-            config = yaml.safe_load(one.user_data)
-            hosts[name] = HostSpec(name=config["hostname"], address=one.address)
+        for name, instance in instances.items():
+            config = yaml.safe_load(instance.user_data)
+            hosts[name] = HostSpec(name=config["hostname"], address=instance.address)
             self._give_identity(config["hostname"], config["ssh_keys"]["ed25519_private"])
             if self._asked:
                 reported = self._home.machines / config["hostname"] / "upper" / UNIT / "simulation.conf"

@@ -110,5 +110,5 @@ def killed_after_writes(cluster: Operator, masters: list[int], *kinds: str) -> I
 
 def writes_of(cluster: Operator, number: int) -> list[str]:
     """Return the method and path of each write after which it was killed."""
-    found: list[str] = json.loads(on_host(cluster, number, f"cat {FOLDER}/writes"))
-    return found
+    writes: list[str] = json.loads(on_host(cluster, number, f"cat {FOLDER}/writes"))
+    return writes

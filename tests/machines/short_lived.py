@@ -27,7 +27,7 @@ def renewed(
     """
     Reissue every leaf in a directory with this lifetime. Returns them by path, and writes them if `written` is set.
     """
-    found: dict[str, bytes] = {}
+    files: dict[str, bytes] = {}
     paths = folder.rglob("*.crt") if folder != pki else [pki / "admin.crt"]
     for path in sorted(paths):
         info = inspect_certificate(path.read_bytes())
@@ -37,5 +37,5 @@ def renewed(
             path.write_bytes(pair.certificate_pem)
             path.with_suffix(".key").write_bytes(pair.key_pem)
         name = str(path.relative_to(folder))
-        found |= {name: pair.certificate_pem, name.removesuffix("crt") + "key": pair.key_pem}
-    return found
+        files |= {name: pair.certificate_pem, name.removesuffix("crt") + "key": pair.key_pem}
+    return files

@@ -49,13 +49,17 @@ class Aws:
         monkeypatch.setenv("AWS_ACCESS_KEY_ID", "operator")
 
     def public_addresses(self) -> dict[str, str]:
-        private = {name: one.address for name, one in self.look().items()}
+        private = {name: instance.address for name, instance in self.look().items()}
         listed = self._ec2.describe_addresses()["Addresses"]
-        return {one["PublicIp"]: private[one["InstanceId"]] for one in listed if one.get("InstanceId") in private}
+        return {
+            address["PublicIp"]: private[address["InstanceId"]]
+            for address in listed
+            if address.get("InstanceId") in private
+        }
 
     def running(self) -> set[str]:
         """Return the IDs of the running instances."""
-        return {name for name, one in self.look().items() if one.has_power}
+        return {name for name, instance in self.look().items() if instance.has_power}
 
     def lose_all(self) -> None:
         boto3.client("ec2").terminate_instances(InstanceIds=sorted(self.running()))
@@ -79,10 +83,12 @@ class Hetzner:
     def public_addresses(self) -> dict[str, str]:
         with self.project.lock:
             servers = self.project.of("servers").values()
-            return {one["public_net"]["ipv4"]["ip"]: part["ip"] for one in servers for part in one["private_net"]}
+            return {
+                server["public_net"]["ipv4"]["ip"]: part["ip"] for server in servers for part in server["private_net"]
+            }
 
     def running(self) -> set[str]:
-        return {name for name, one in self.look().items() if one.has_power}
+        return {name for name, instance in self.look().items() if instance.has_power}
 
     def lose_all(self) -> None:
         with self.project.lock:
@@ -96,8 +102,8 @@ class Hetzner:
 def aws(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     """Run the AWS simulation and yield its URL."""
     with moto_server(tmp_path / "log") as url:
-        given = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "made-up", "AWS_SECRET_ACCESS_KEY": "made-up"}
-        for name, value in (given | {"AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": REGION}).items():
+        environment = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "made-up", "AWS_SECRET_ACCESS_KEY": "made-up"}
+        for name, value in (environment | {"AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": REGION}).items():
             monkeypatch.setenv(name, value)
         yield url
 
@@ -144,4 +150,4 @@ def left(region: str) -> tuple[list[str], list[str]]:
     """Return the networks and disks that remain in a region."""
     ec2 = boto3.client("ec2", region_name=region)
     vpcs = ec2.describe_vpcs(Filters=[{"Name": "is-default", "Values": ["false"]}])["Vpcs"]
-    return [one["VpcId"] for one in vpcs], [one["VolumeId"] for one in ec2.describe_volumes()["Volumes"]]
+    return [vpc["VpcId"] for vpc in vpcs], [volume["VolumeId"] for volume in ec2.describe_volumes()["Volumes"]]

@@ -100,7 +100,7 @@ def _listens(address: str, port: int) -> bool:
 def _push(repository: str, ca: pathlib.Path, archive: bytes) -> None:
     login = {"Authorization": f"Basic {b64encode(':'.join(LOGIN).encode()).decode()}"}
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
-        files = {one.name: file.read() for one in tar if (file := tar.extractfile(one))}
+        files = {member.name: file.read() for member in tar if (file := tar.extractfile(member))}
     [descriptor] = json.loads(files["index.json"])["manifests"]
     manifest = files.pop(f"blobs/{descriptor['digest'].replace(':', '/')}")
     for name in (name for name in files if name.startswith("blobs/")):

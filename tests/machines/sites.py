@@ -33,8 +33,8 @@ class Site(KubectlUser):
 
     def provision(self, inventory, *options, code=0):
         hosts = [
-            {"name": f"n{number}", "address": self.address(number), **given}
-            for number, given in enumerate(inventory["hosts"])
+            {"name": f"n{number}", "address": self.address(number), **host}
+            for number, host in enumerate(inventory["hosts"])
         ]
         document = {**inventory, "name": self.name, "ssh": {"key": str(self.hosts.home.ssh_key)}, "hosts": hosts}
         path = self.folder / "cluster.yaml"

@@ -50,7 +50,7 @@ def test_preflight_passes_on_provisioned_hosts(cluster: Operator) -> None:
     done = cluster.provision("preflight", NAME, "--json")
 
     reported = [json.loads(line) for line in done.out.splitlines()]
-    errors = [one for one in reported if one["event"] == "finding" and one["severity"] == "error"]
+    errors = [event for event in reported if event["event"] == "finding" and event["severity"] == "error"]
     assert (done.code, errors) == (0, [])
     assert reported[-1]["event"] == "checked"
     assert reported[-1]["checks"] >= 60

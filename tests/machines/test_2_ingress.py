@@ -80,7 +80,9 @@ def test_tls_host_is_served_by_an_ingress_and_a_gateway(
 
     def addresses() -> list[str]:
         ingress = (status("ingress").get("loadBalancer") or {}).get("ingress") or ()
-        return [one["ip"] for one in ingress] + [one["value"] for one in status("gateway").get("addresses") or ()]
+        return [entry["ip"] for entry in ingress] + [
+            entry["value"] for entry in status("gateway").get("addresses") or ()
+        ]
 
     eventually(lambda: len(set(addresses())) == 2, "both have an address")
     for host, address in zip(HOSTS.values(), addresses(), strict=True):

@@ -33,8 +33,8 @@ def test_network_policy_applies_to_new_pods_immediately(cluster: Operator) -> No
         }
         closed = {"podSelector": {"matchLabels": {"may": "not"}}, "policyTypes": ["Egress"]}
         objects = [
-            {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": name}, "spec": each}
-            for name, each in (("open", talks), ("closed", closed))
+            {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": name}, "spec": spec}
+            for name, spec in (("open", talks), ("closed", closed))
         ]
         # One Pod has a long timeout and one a short timeout; each makes a single attempt.
         objects += [pod(f"talk-{n}", {"may": "talk"}, TRY.format(seconds=30, address=address)) for n in range(3)]
@@ -42,10 +42,10 @@ def test_network_policy_applies_to_new_pods_immediately(cluster: Operator) -> No
         cluster.kubectl("apply", "-n", namespace, "-f", "-", stdin=yaml.safe_dump_all(objects))
 
         def phases() -> dict[str, set[str]]:
-            found: dict[str, set[str]] = {}
-            for each in cluster.get("pods", "-n", namespace, "-l", "may")["items"]:
-                found.setdefault(each["metadata"]["labels"]["may"], set()).add(each["status"]["phase"])
-            return found
+            by_label: dict[str, set[str]] = {}
+            for obj in cluster.get("pods", "-n", namespace, "-l", "may")["items"]:
+                by_label.setdefault(obj["metadata"]["labels"]["may"], set()).add(obj["status"]["phase"])
+            return by_label
 
         def ended() -> bool:
             return not {"Pending", "Running"} & set().union(*phases().values())

@@ -107,8 +107,8 @@ def test_top_shows_what_a_metrics_server_measures(cluster: Operator, tmp_path: p
     eventually(lambda: len(top(cluster, "nodes")) == len(nodes), "the cluster's own figures", timeout=90)
     with in_a_thread(server, host, context):
         objects = [obj for _, obj in service_objects(namespace, host, server.port)]
-        wanted = [*objects, api_service(server, namespace, authorities)]
-        cluster.kubectl("apply", "-f", "-", stdin=json.dumps({"kind": "List", "apiVersion": "v1", "items": wanted}))
+        manifests = [*objects, api_service(server, namespace, authorities)]
+        cluster.kubectl("apply", "-f", "-", stdin=json.dumps({"kind": "List", "apiVersion": "v1", "items": manifests}))
         try:
             expected = sorted(node["metadata"]["name"] for node in nodes)
 

@@ -40,14 +40,14 @@ def place(cluster: Operator) -> Iterator[str]:
 
 @pytest.fixture
 async def api(cluster: Operator) -> AsyncIterator[Any]:
-    made = await kr8s.asyncio.api(kubeconfig=str(cluster.kubeconfig))
-    yield made
-    await made._session.aclose()
+    kr8s_api = await kr8s.asyncio.api(kubeconfig=str(cluster.kubeconfig))
+    yield kr8s_api
+    await kr8s_api._session.aclose()
 
 
 def test_the_official_client_runs_programs(cluster: Operator, place: str) -> None:
-    with config.new_client_from_config(str(cluster.kubeconfig)) as made:
-        core = client.CoreV1Api(made)
+    with config.new_client_from_config(str(cluster.kubeconfig)) as api_client:
+        core = client.CoreV1Api(api_client)
         session = stream(
             core.connect_get_namespaced_pod_exec, "web", place, command=ECHO, stdin=True, stdout=True, stderr=True,
             tty=False, _preload_content=False,
@@ -99,10 +99,10 @@ def test_ansibles_kubernetes_modules(cluster: Operator, place: str, tmp_path: pa
 
 
 def test_lightkube_runs_programs(cluster: Operator, place: str) -> None:
-    with lightkube.Client(config=lightkube.KubeConfig.from_file(str(cluster.kubeconfig))) as made:
-        done = made.exec("web", namespace=place, command=ECHO, stdin="you\n", stdout=True, stderr=True)
+    with lightkube.Client(config=lightkube.KubeConfig.from_file(str(cluster.kubeconfig))) as api_client:
+        done = api_client.exec("web", namespace=place, command=ECHO, stdin="you\n", stdout=True, stderr=True)
         assert (done.stdout, done.stderr, done.exit_code) == ("heard you\n", "aside\n", 7)
-        assert made.get(Pod, "web", namespace=place).status.phase == "Running"
+        assert api_client.get(Pod, "web", namespace=place).status.phase == "Running"
 
 
 async def test_kr8s_runs_programs(api: Any, place: str) -> None:

@@ -53,8 +53,8 @@ def in_the_background(person: Operator, env: dict[str, str], telling: str, *args
     assert process.stdout is not None
     try:
         for line in process.stdout:
-            if found := re.search(telling, line):
-                yield found[1]
+            if match := re.search(telling, line):
+                yield match[1]
                 break
         else:
             pytest.fail(f"kubectl {' '.join(args)} never said {telling}")

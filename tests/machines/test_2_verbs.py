@@ -73,8 +73,8 @@ def test_a_node_is_debugged_from_a_pod(person: Operator, namespace: str) -> None
 
     def finished() -> str:
         pods = person.get("pods", "-n", namespace)["items"]
-        found = [p for p in pods if p["metadata"]["name"].startswith("node-debugger-")]
-        return next((p["metadata"]["name"] for p in found if p["status"]["phase"] == "Succeeded"), "")
+        debuggers = [p for p in pods if p["metadata"]["name"].startswith("node-debugger-")]
+        return next((p["metadata"]["name"] for p in debuggers if p["status"]["phase"] == "Succeeded"), "")
 
     assert person.kubectl("logs", eventually(finished, "the debugger ends"), "-n", namespace).strip() == node
 
@@ -91,8 +91,8 @@ def test_node_serves_its_logs_config_and_running_pods(person: Operator, namespac
     assert f" {node} " in message[0]
     assert "Started kubelet.service" in page("logs/?query=kubelet&pattern=^Started")
     assert json.loads(page("configz"))["kubeletconfig"]["authorization"] == {"mode": "Webhook"}
-    running = [one["metadata"] for one in json.loads(page("runningpods/"))["items"]]
-    assert (namespace, pod) in [(one["namespace"], one["name"]) for one in running]
+    running = [item["metadata"] for item in json.loads(page("runningpods/"))["items"]]
+    assert (namespace, pod) in [(metadata["namespace"], metadata["name"]) for metadata in running]
 
 
 def test_permissions_are_listed_and_reconciled(person: Operator, namespace: str) -> None:
@@ -197,9 +197,9 @@ def test_a_certificate_is_approved_and_another_denied(person: Operator, namespac
     def issued() -> str:
         return str(person.get("csr", f"{namespace}-approve")["status"].get("certificate", ""))
 
-    made = x509.load_pem_x509_certificate(base64.b64decode(eventually(issued, "the certificate")))
-    assert made.subject == name
-    assert made.public_key() == key.public_key()
+    certificate = x509.load_pem_x509_certificate(base64.b64decode(eventually(issued, "the certificate")))
+    assert certificate.subject == name
+    assert certificate.public_key() == key.public_key()
     assert "Denied" in person.kubectl("get", "csr", f"{namespace}-deny")
     person.kubectl("delete", "csr", f"{namespace}-approve", f"{namespace}-deny")
 

@@ -67,10 +67,10 @@ subjects: [{kind: ServiceAccount, name: viewer}]
 
 @pytest.fixture(params=[(1400, 900), (375, 812)], ids=["wide", "phone"])
 async def page(browser: str, request: pytest.FixtureRequest) -> AsyncIterator[Page]:
-    async with chromium.page(browser) as found:
-        await found.size(*request.param)
-        yield found
-        assert "\n".join(found.complaints) == ""
+    async with chromium.page(browser) as tab:
+        await tab.size(*request.param)
+        yield tab
+        assert "\n".join(tab.complaints) == ""
 
 
 @pytest.fixture
@@ -86,19 +86,19 @@ def shop(cluster: Operator) -> Iterator[str]:
 
 
 def status_of_crashing(cluster: Operator, namespace: str) -> dict[str, Any]:
-    found: dict[str, Any] = cluster.get("pod", "crashing", "-n", namespace)["status"]["containerStatuses"][0]
-    return found
+    status: dict[str, Any] = cluster.get("pod", "crashing", "-n", namespace)["status"]["containerStatuses"][0]
+    return status
 
 
 def pods_of(cluster: Operator, namespace: str) -> list[dict[str, Any]]:
-    found = cluster.get("pods", "-n", namespace, "-l", "app=shop")["items"]
-    return [one for one in found if not one["metadata"].get("deletionTimestamp")]
+    pods = cluster.get("pods", "-n", namespace, "-l", "app=shop")["items"]
+    return [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
 
 
 async def offers(page: Page, *words: str) -> list[str]:
     """Return which of these buttons exist."""
-    found = await page.run("[...document.querySelectorAll('button')].map((one) => one.textContent)")
-    return [one for one in words if one in found]
+    labels = await page.run("[...document.querySelectorAll('button')].map((one) => one.textContent)")
+    return [word for word in words if word in labels]
 
 
 async def filter_lines(page: Page, text: str) -> None:
@@ -129,9 +129,9 @@ async def reads_logs(page: Page, space: str, pod: str, folder: pathlib.Path) -> 
 
 
 async def press_toggle(page: Page, words: str) -> None:
-    found = f"[...document.querySelectorAll('.toggle')].find((one) => one.textContent === {json.dumps(words)})"
-    await page.until(f"{found}?.querySelector('input')")
-    await page.run(f"{found}.querySelector('input').click()")
+    toggle = f"[...document.querySelectorAll('.toggle')].find((one) => one.textContent === {json.dumps(words)})"
+    await page.until(f"{toggle}?.querySelector('input')")
+    await page.run(f"{toggle}.querySelector('input').click()")
 
 
 async def looks_around(page: Page, space: str, pod: str) -> None:
@@ -151,7 +151,7 @@ async def test_administrator_performs_everyday_tasks(
 ) -> None:
     login = json.loads(cluster.provision("ui", cluster.kubeconfig.parent.name, "--json").out)
     pod = pods_of(cluster, shop)[0]["metadata"]["name"]
-    node = next(one["metadata"]["name"] for one in cluster.get("nodes")["items"] if not one["spec"].get("taints"))
+    node = next(item["metadata"]["name"] for item in cluster.get("nodes")["items"] if not item["spec"].get("taints"))
     await sign_in(page, login["url"].removesuffix("/ui/"), login["token"])
     await looks_around(page, shop, pod)
     await reads_logs(page, shop, pod, tmp_path)

@@ -20,8 +20,8 @@ def test_every_dashboard_panel_has_data(cluster: Operator, equipped: None, autos
     ]
 
     def empty() -> list[str]:
-        found = seen(cluster, [query.replace("$__rate_interval", "2m") for _, query in requested], minutes=30)
-        full = {panel for (panel, _), series in zip(requested, found, strict=True) if series}
+        results = seen(cluster, [query.replace("$__rate_interval", "2m") for _, query in requested], minutes=30)
+        full = {panel for (panel, _), series in zip(requested, results, strict=True) if series}
         return sorted({panel for panel, _ in requested} - full)
 
     deadline = time.monotonic() + 180  # when run alone, rates need a second scrape of every target

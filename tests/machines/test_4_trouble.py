@@ -209,9 +209,9 @@ def manifests(hosts: Hosts, password: Password) -> list[set[str]]:
 
 
 def manifest(hosts: Hosts, number: int) -> set[str]:
-    found = hosts.sh(number, MANIFEST).splitlines()
-    assert len(found) > 1000
-    return {line for line in found if not line.startswith(KEPT_BY_THE_SYSTEM)}
+    lines = hosts.sh(number, MANIFEST).splitlines()
+    assert len(lines) > 1000
+    return {line for line in lines if not line.startswith(KEPT_BY_THE_SYSTEM)}
 
 
 def test_a_run_is_killed_while_the_bundle_is_sent(
@@ -364,6 +364,6 @@ def left_on(hosts: Hosts, number: int, bare: list[list[str]]) -> list[str]:
     (process,) = inits(hosts.root(number))
     tables = run(["nsenter", f"--target={process}", "--net", "nft", "list", "tables"])
     assert tables.code == 0, tables.err
-    found = hosts.sh(number, SNAPSHOT).splitlines()
-    assert found
-    return [line for line in found if line not in bare[number]] + tables.out.splitlines()
+    lines = hosts.sh(number, SNAPSHOT).splitlines()
+    assert lines
+    return [line for line in lines if line not in bare[number]] + tables.out.splitlines()

@@ -162,9 +162,9 @@ def planned(text: str) -> list[str]:
 def test_dry_run_matches_the_real_run_and_changes_nothing(story: Story) -> None:
     root = story.person.home / "clusters" / NAME / "machines" / f"{NAME}-1" / "root"
     edited, unit = root / "etc/kubernetes/scheduler.conf", root / "etc/systemd/system/kube-proxy.service"
-    wanted = unit.read_text()
+    original = unit.read_text()
     edited.write_text(edited.read_text() + "# by hand\n")
-    unit.write_text(wanted.replace("HANSE_INPUTS=", "HANSE_INPUTS=0"))
+    unit.write_text(original.replace("HANSE_INPUTS=", "HANSE_INPUTS=0"))
     command = ("cluster", NAME, "--nodes", "2")  # adding a worker taints the master
 
     plan = story.person.provision(*command, "--dry-run")
@@ -178,28 +178,28 @@ def test_dry_run_matches_the_real_run_and_changes_nothing(story: Story) -> None:
     } <= set(planned(plan.out))
     assert "restart kube-proxy" not in planned(plan.out), "it already runs with the repaired file's content"
     assert edited.read_text().endswith("# by hand\n")
-    assert unit.read_text() != wanted
+    assert unit.read_text() != original
     done = story.person.provision(*command)
     assert done.code == 0, done.err
-    assert unit.read_text() == wanted
+    assert unit.read_text() == original
     assert planned(done.err) == planned(plan.out)
 
 
 def canaries(folder: pathlib.Path) -> list[str]:
     """Return the lines of every private key's body, and of the entire file as encoded in JSON or a kubeconfig."""
-    found = []
+    secrets = []
     for path in (*folder.glob("pki/**/*.key"), folder / "ssh" / "id_ed25519"):
         if path.name == "snapshot-public.key":
             continue
         if path.name == "snapshot.key":  # 32 bytes, not PEM
-            found.append(base64.b64encode(path.read_bytes()).decode().rstrip("="))
+            secrets.append(base64.b64encode(path.read_bytes()).decode().rstrip("="))
             continue
         body = [line for line in path.read_text().splitlines() if len(line) > 40 and "PRIVATE" not in line]
         # The OpenSSH format starts with a common header and the public key.
-        found += body[2:3] if path.name == "id_ed25519" else body[:2]
-        found.append(base64.b64encode(path.read_bytes()).decode()[60:130])
-    assert len(found) > 20
-    return found
+        secrets += body[2:3] if path.name == "id_ed25519" else body[:2]
+        secrets.append(base64.b64encode(path.read_bytes()).decode()[60:130])
+    assert len(secrets) > 20
+    return secrets
 
 
 def test_no_key_is_in_any_file_output_or_argument(story: Story, listeners: Listeners, tmp_path: pathlib.Path) -> None:
@@ -210,12 +210,12 @@ def test_no_key_is_in_any_file_output_or_argument(story: Story, listeners: Liste
     # Keys belong in pki/, ssh/ and kubeconfigs. Skip the machines' disks, whose keys are also in pki/.
     skipped = ["pki", "root", "proc", "sys", "releases"]
     names = ["kubeconfig", "admin.conf", "merged-kubeconfig", "id_ed25519"]
-    found = run(
+    search = run(
         ["grep", "-rlFf", str(tmp_path / "canaries"), *(f"--exclude-dir={name}" for name in skipped),
          *(f"--exclude={name}" for name in names), str(story.person.home)]
     )  # fmt: skip
 
-    assert (found.out, found.code) == ("", 1), found.err
+    assert (search.out, search.code) == ("", 1), search.err
     message = "".join(story.said)
     assert [secret for secret in secrets if secret in message] == []
     received = b"\n".join(listeners.heard)

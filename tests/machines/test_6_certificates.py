@@ -9,10 +9,10 @@ from tests.machines.conftest import NAME, Operator
 def test_status_lists_every_certificate(cluster: Operator) -> None:
     done = cluster.provision("certs", "status", NAME, "--json")
 
-    found = [json.loads(line) for line in done.out.splitlines()]
+    certificates = [json.loads(line) for line in done.out.splitlines()]
     assert done.code == 0, done.err
-    assert len({one["host"] for one in found}) == 6
-    assert not any(one["due"] for one in found)
+    assert len({certificate["host"] for certificate in certificates}) == 6
+    assert not any(certificate["due"] for certificate in certificates)
 
 
 def test_rotate_renews_all_certificates_without_restarts(cluster: Operator) -> None:

@@ -30,8 +30,8 @@ def files_on_host(cut: int | None) -> None:
 
 def look(cluster: Operator, address: str, cut: int | None = None) -> dict[str, str]:
     script = f"python3 - <<'END'\n{inspect.getsource(files_on_host)}\nfiles_on_host({cut})\nEND\n"
-    found: dict[str, str] = json.loads(on_host(cluster, 0, script, address=address))
-    return found
+    files: dict[str, str] = json.loads(on_host(cluster, 0, script, address=address))
+    return files
 
 
 @pytest.mark.parametrize("cut", [0, *(pytest.param(cut, marks=long_run) for cut in (1, 2, 3))])

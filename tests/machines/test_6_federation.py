@@ -42,15 +42,15 @@ QUICK_FAILOVER = {
 
 @pytest.fixture(scope="module")
 def trial(operator: Operator) -> Iterator[Trial]:
-    found = Trial(name="many", zone="fed.example.com", hosts=3, home=operator.home, regions=(EAST, WEST))
+    federation_trial = Trial(name="many", zone="fed.example.com", hosts=3, home=operator.home, regions=(EAST, WEST))
     if not KEEP:
-        found.destroy()
+        federation_trial.destroy()
     try:
-        found.up()
-        yield found
+        federation_trial.up()
+        yield federation_trial
     finally:
         if not KEEP:
-            found.destroy()
+            federation_trial.destroy()
 
 
 @pytest.fixture(autouse=True)
@@ -78,7 +78,7 @@ class Answers:
 
     def now(self) -> set[str]:
         """Return the regions of the addresses in the current response."""
-        return {self._regions[str(one)] for one in self.records()}
+        return {self._regions[str(record)] for record in self.records()}
 
     def records(self) -> Any:
         try:
@@ -98,8 +98,8 @@ class Answers:
     def _listen(self) -> None:
         while not self._ended.wait(0.2):
             with contextlib.suppress(dns.exception.DNSException):  # ignore a server that is being killed
-                if (found := self.now()) != self.seen[-1]:
-                    self.seen.append(found)
+                if (regions := self.now()) != self.seen[-1]:
+                    self.seen.append(regions)
 
 
 def addresses(trial: Trial, region: str) -> list[str]:
@@ -220,8 +220,8 @@ def test_api_dns_and_controllers_survive_a_federation_host_failure(trial: Trial)
 
 
 def hosts(trial: Trial) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = json.loads(trial.federate("status", trial.name, "--json"))["hosts"]
-    return found
+    reported: list[dict[str, Any]] = json.loads(trial.federate("status", trial.name, "--json"))["hosts"]
+    return reported
 
 
 def api_writes(trial: Trial) -> bool:

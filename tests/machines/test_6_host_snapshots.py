@@ -29,23 +29,27 @@ def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> No
     # The host's snapshots can be decrypted only on the operator's machine.
     assert on_host(cluster, 2, "ls -A /var/lib/hanse/etcd-snapshots").split()[0].endswith(".snapshot")
     # The timers keep running, so another member can take a newer snapshot at any time.
-    newest = [one for one in listed(cluster) if one["places"] == [f"{NAME}-2"]][-1]
+    newest = [snapshot for snapshot in listed(cluster) if snapshot["places"] == [f"{NAME}-2"]][-1]
     status, since = cluster.provision("status", NAME).out, listed(cluster)
-    names = [one["snapshot"] for one in since]
-    assert any(f"on {one['places'][0]}" in status for one in since[names.index(newest["snapshot"]) :]), status
+    names = [entry["snapshot"] for entry in since]
+    assert any(f"on {entry['places'][0]}" in status for entry in since[names.index(newest["snapshot"]) :]), status
     on_host(cluster, 1, "systemctl start etcd-snapshot")
 
     collected = cluster.provision("etcd", "collect", NAME, "--json")
     assert collected.code == 0, collected.err + collected.out
     assert newest["snapshot"] in json.loads(collected.out.splitlines()[-1])["fetched"]
-    places = {Path(one["snapshot"]).name: one["places"] for one in listed(cluster)}
+    places = {Path(snapshot["snapshot"]).name: snapshot["places"] for snapshot in listed(cluster)}
     assert places[newest["snapshot"]] == ["here", f"{NAME}-2"]
     again = cluster.provision("etcd", "collect", NAME, "--json")
     assert not any("here" in places.get(name, ()) for name in json.loads(again.out.splitlines()[-1])["fetched"])
 
     verified = cluster.provision("etcd", "snapshots", NAME, "--verify", "--json")
     assert verified.code == 0, verified.err + verified.out
-    good = {one["snapshot"] for one in json.loads(verified.out.splitlines()[-1])["snapshots"] if not one["wrong"]}
+    good = {
+        snapshot["snapshot"]
+        for snapshot in json.loads(verified.out.splitlines()[-1])["snapshots"]
+        if not snapshot["wrong"]
+    }
     assert newest["snapshot"] in good
 
 

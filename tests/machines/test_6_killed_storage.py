@@ -43,7 +43,7 @@ def masters_of(cluster: Operator) -> list[int]:
 def volumes_of(cluster: Operator, claims: str) -> list[Any]:
     """Return the volumes of the claims whose names have this prefix."""
     volumes = cluster.get("pv")["items"]
-    return [one for one in volumes if one["spec"].get("claimRef", {}).get("name", "").startswith(claims)]
+    return [volume for volume in volumes if volume["spec"].get("claimRef", {}).get("name", "").startswith(claims)]
 
 
 def test_a_binder_that_is_killed_after_each_of_its_writes_binds_each_claim_once(cluster: Operator) -> None:
@@ -51,18 +51,20 @@ def test_a_binder_that_is_killed_after_each_of_its_writes_binds_each_claim_once(
         cluster.kubectl("apply", "-f", "-", stdin=STATEFUL)
         ready = ("get", "statefulset", "kept", "-o", "jsonpath={.status.readyReplicas}")
         eventually(lambda: cluster.kubectl(*ready) == "3", "all run", timeout=300)
-        claims = {one["metadata"]["name"]: one for one in cluster.get("pvc", "-l", "app=kept")["items"]}
+        claims = {claim["metadata"]["name"]: claim for claim in cluster.get("pvc", "-l", "app=kept")["items"]}
         assert sorted(claims) == ["data-kept-0", "data-kept-1", "data-kept-2"]
         volumes = volumes_of(cluster, "data-kept-")
-        assert {one["status"]["phase"] for one in (*claims.values(), *volumes)} == {"Bound"}
-        assert sorted(one["spec"]["claimRef"]["name"] for one in volumes) == sorted(claims)
-        assert {one["metadata"]["name"] for one in volumes} == {one["spec"]["volumeName"] for one in claims.values()}
+        assert {obj["status"]["phase"] for obj in (*claims.values(), *volumes)} == {"Bound"}
+        assert sorted(volume["spec"]["claimRef"]["name"] for volume in volumes) == sorted(claims)
+        assert {volume["metadata"]["name"] for volume in volumes} == {
+            claim["spec"]["volumeName"] for claim in claims.values()
+        }
 
         cluster.kubectl("delete", "statefulset/kept")
         cluster.kubectl("delete", "pvc", "-l", "app=kept", "--timeout=200s")
         eventually(lambda: not volumes_of(cluster, "data-kept-"), "their volumes are gone", timeout=200)
         killed = writes_of(cluster, master)
-    print(f"killed {len(killed)} times:", *sorted({one.split()[0] for one in killed}))
+    print(f"killed {len(killed)} times:", *sorted({write.split()[0] for write in killed}))
     assert len(killed) >= 12
 
 
@@ -146,7 +148,7 @@ def test_a_kubelet_that_is_killed_at_each_call_mounts_nothing_twice_and_leaves_n
         return on_host(cluster, number, f"grep -E 'csi|{DRIVER}' /proc/mounts | cut -d' ' -f2 || true").split()
 
     # Container-based machines start without loop devices.
-    loops = "; ".join(f"test -e /dev/loop{each} || mknod /dev/loop{each} b 7 {each}" for each in range(8))
+    loops = "; ".join(f"test -e /dev/loop{device} || mknod /dev/loop{device} b 7 {device}" for device in range(8))
     on_host(cluster, number, f"test -e /dev/loop-control || mknod /dev/loop-control c 10 237; {loops}")
     before = mounts()
     with attached_volumes(cluster, [number], kills=2) as attacher:

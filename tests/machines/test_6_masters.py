@@ -42,14 +42,14 @@ class Masters(KubectlUser):
         """Return the masters' names in numeric order."""
         reported = json.loads(self.kubectl("get", "nodes", "-l", label, "-o", "json"))
         return sorted(
-            (item["metadata"]["name"] for item in reported["items"]), key=lambda one: int(one.rpartition("-")[2])
+            (item["metadata"]["name"] for item in reported["items"]), key=lambda name: int(name.rpartition("-")[2])
         )
 
     def on(self, name: str, script: str) -> str:
         """Run a script on a machine and return its output."""
         home = self.person.home / "clusters" / NAME
         addresses = self.node(name)["status"]["addresses"]
-        [address] = [one["address"] for one in addresses if one["type"] == "InternalIP"]
+        [address] = [entry["address"] for entry in addresses if entry["type"] == "InternalIP"]
         argv = ["ssh", "-i", str(home / "ssh" / "id_ed25519"), f"-oUserKnownHostsFile={home / 'known_hosts'}"]
         done = run([*argv, f"root@{address}", "sh", "-s"], stdin=script, timeout=60)
         assert done.code == 0, done.err

@@ -119,14 +119,14 @@ def test_temporary_loss_of_quorum(cluster: Operator) -> None:
         time.sleep(2)
         with peers_cut(cluster, MASTERS):
             time.sleep(5)
-            for one in where:
+            for address in where:
                 began = time.monotonic()
                 done = run(
-                    [cluster.kubectl_binary, f"--kubeconfig={cluster.kubeconfig}", f"--server=https://{one}:6443",
+                    [cluster.kubectl_binary, f"--kubeconfig={cluster.kubeconfig}", f"--server=https://{address}:6443",
                      "create", "configmap", "no-quorum", "--from-literal=a=b"], timeout=90,
                 )  # fmt: skip
                 assert done.code != 0, "a write succeeded without quorum"
-                print(f"{one}: refused after {time.monotonic() - began:.1f} s: {done.err.strip()[-160:]}")
+                print(f"{address}: refused after {time.monotonic() - began:.1f} s: {done.err.strip()[-160:]}")
         eventually(lambda: writes.since(3), "writes continue by themselves", timeout=60)
 
     assert_no_writes_lost("no quorum for a while", writes)

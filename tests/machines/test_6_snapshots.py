@@ -30,14 +30,15 @@ def test_status_reports_every_member(cluster: Operator) -> None:
     members = [json.loads(line) for line in done.out.splitlines() if '"healthy"' in line]
     assert done.code == 0, done.err + done.out
     assert len(members) == 3
-    assert sum(one["state"]["is_leader"] for one in members) == 1
+    assert sum(member["state"]["is_leader"] for member in members) == 1
 
 
 def test_restore_reverts_objects_but_not_resource_versions(cluster: Operator) -> None:
     cluster.create_namespace("kept")
     cluster.kubectl("-n", "kept", "create", "-f", "-", stdin=a_list(OBJECTS))
     before = {
-        one["metadata"]["name"]: one["metadata"]["uid"] for one in cluster.get("-n", "kept", "configmaps")["items"]
+        config_map["metadata"]["name"]: config_map["metadata"]["uid"]
+        for config_map in cluster.get("-n", "kept", "configmaps")["items"]
     }
 
     taken = cluster.provision("etcd", "snapshot", NAME, "--json")
@@ -65,9 +66,9 @@ def test_restore_reverts_objects_but_not_resource_versions(cluster: Operator) ->
         watcher.terminate()
 
     assert restored.code == 0, restored.err + restored.out
-    found = served(cluster)
-    assert {one["metadata"]["name"]: one["metadata"]["uid"] for one in found["items"]} == before
-    assert int(found["metadata"]["resourceVersion"]) > newest
+    listed = served(cluster)
+    assert {config_map["metadata"]["name"]: config_map["metadata"]["uid"] for config_map in listed["items"]} == before
+    assert int(listed["metadata"]["resourceVersion"]) > newest
     gone = cluster.try_kubectl(
         "get", "--raw", f"/api/v1/namespaces/kept/configmaps?watch=1&resourceVersion={newest}&timeoutSeconds=2"
     )

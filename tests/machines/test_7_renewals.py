@@ -60,8 +60,12 @@ def started(cluster: Operator, number: int, address: str) -> str:
 def shown(cluster: Operator) -> dict[tuple[str, str], float]:
     """Return (host, certificate) -> days left, for all certificates that hosts renew."""
     done = cluster.provision("certs", "status", NAME, "--json")
-    found = [json.loads(line) for line in done.out.splitlines()]
-    return {(one["host"], one["name"]): one["days_left"] for one in found if one["renewal"] in ("host", "request")}
+    certificates = [json.loads(line) for line in done.out.splitlines()]
+    return {
+        (certificate["host"], certificate["name"]): certificate["days_left"]
+        for certificate in certificates
+        if certificate["renewal"] in ("host", "request")
+    }
 
 
 @long_run

@@ -146,7 +146,7 @@ def _ending(authority: Authority, *, seconds: float) -> bytes:
 
 def _address(cluster: Operator, number: int) -> str:
     node = cluster.get("node", f"{NAME}-{number}")
-    [address] = [one["address"] for one in node["status"]["addresses"] if one["type"] == "InternalIP"]
+    [address] = [entry["address"] for entry in node["status"]["addresses"] if entry["type"] == "InternalIP"]
     return str(address)
 
 

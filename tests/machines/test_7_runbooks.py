@@ -72,7 +72,7 @@ def test_etcd_loses_its_quorum(cluster: Operator) -> None:
     assert cluster.get("configmap", "before-the-loss")["metadata"]["uid"] == uid
     assert served_version(cluster) > newest
     members = [json.loads(line) for line in cluster.provision("etcd", "status", NAME, "--json").out.splitlines()]
-    assert sum(one.get("healthy", False) for one in members) == 3
+    assert sum(member.get("healthy", False) for member in members) == 3
     gone = cluster.try_kubectl("get", "--raw", f"/api/v1/configmaps?watch=1&resourceVersion={newest}&timeoutSeconds=2")
     assert "too old resource version" in gone.out + gone.err
     cluster.kubectl("delete", "configmap", "before-the-loss")

@@ -57,14 +57,14 @@ def folder(tmp_path_factory, hosts):
 @pytest.fixture(scope="module")
 def person(operator, folder):
     env = {"HANSE_SSH_PASSWORD_FILE": str(folder / "password"), "HANSE_SSH_CONFIG": str(folder / "ssh_config")}
-    with new_operators(operator, NAME, 1, env) as [found]:
+    with new_operators(operator, NAME, 1, env) as [only]:
         create = ("cluster", f"--inventory={folder}", "--accept-new-host-keys")
-        refused = found.try_provision(*create, HANSE_SSH_PASSWORD_FILE="")
+        refused = only.try_provision(*create, HANSE_SSH_PASSWORD_FILE="")
         assert (refused.code, "--ask-pass" in refused.err) == (4, True), refused.err
-        done = found.try_provision(*create)
+        done = only.try_provision(*create)
         assert done.code == 0, done.err + done.out
         assert PASSWORD not in done.err + done.out
-        yield found
+        yield only
 
 
 def hooks_run(hosts, number):

@@ -45,7 +45,9 @@ def test_a_cloud_cluster_with_a_pool_and_disks(person, cloud, tmp_path, monkeypa
     def trusted_first_boot_keys():
         pins = site.state.known_hosts.read_text()
         assert len(pins.splitlines()) == len(cloud.running())
-        return [name for name, one in cloud.look().items() if first_boot_pin(one, tmp_path) in pins]
+        return [
+            name for name, booted_instance in cloud.look().items() if first_boot_pin(booted_instance, tmp_path) in pins
+        ]
 
     with booted(hosts):
         created = must(
@@ -70,9 +72,15 @@ def test_a_cloud_cluster_with_a_pool_and_disks(person, cloud, tmp_path, monkeypa
         assert (len(cloud.running()), trusted_first_boot_keys()) == (2, [])
         if is_aws:
             ec2, instance = boto3.client("ec2"), node["spec"]["providerID"].rpartition("/")[2]
-            [found] = ec2.describe_instances(InstanceIds=[instance])["Reservations"][0]["Instances"]
-            [disk] = ec2.describe_volumes(VolumeIds=[found["BlockDeviceMappings"][0]["Ebs"]["VolumeId"]])["Volumes"]
-            assert (found["InstanceType"], found.get("InstanceLifecycle"), disk["Size"]) == (kind, "spot", 40)
+            [description] = ec2.describe_instances(InstanceIds=[instance])["Reservations"][0]["Instances"]
+            [disk] = ec2.describe_volumes(VolumeIds=[description["BlockDeviceMappings"][0]["Ebs"]["VolumeId"]])[
+                "Volumes"
+            ]
+            assert (description["InstanceType"], description.get("InstanceLifecycle"), disk["Size"]) == (
+                kind,
+                "spot",
+                40,
+            )
 
         must("destroy", NAME, "--purge")
         assert cloud.left() == before

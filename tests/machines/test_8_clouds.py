@@ -75,9 +75,9 @@ def test_cloud_cluster_lifecycle(person: Operator, cloud: Aws | Hetzner, tmp_pat
 
     def identities() -> set[str]:
         """Return the Node names, checking that each has a running instance."""
-        found = nodes(person)
-        assert {node["spec"]["providerID"].rpartition("/")[2] for node in found} == cloud.running()
-        return {node["metadata"]["name"] for node in found}
+        listed = nodes(person)
+        assert {node["spec"]["providerID"].rpartition("/")[2] for node in listed} == cloud.running()
+        return {node["metadata"]["name"] for node in listed}
 
     with booted(hosts):
         # The hosts cannot reach the simulation.
@@ -131,23 +131,23 @@ def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(pers
     def rules() -> list[Any]:
         """Return the rules that controllers opened to the Internet."""
         requested = [{"Name": f"tag:kubernetes.io/cluster/{NAME}", "Values": ["owned"]}]
-        return [rule for one in ec2.describe_security_groups(Filters=requested)["SecurityGroups"]
-                for rule in one["IpPermissions"]]  # fmt: skip
+        return [rule for group in ec2.describe_security_groups(Filters=requested)["SecurityGroups"]
+                for rule in group["IpPermissions"]]  # fmt: skip
 
     def web_runs_on() -> set[str]:
         pods = json.loads(kubectl("get", "pods", "-l", "app=web", "-o", "json"))["items"]
         return {pod["spec"].get("nodeName", "") for pod in pods if not pod["metadata"].get("deletionTimestamp")}
 
     with booted(hosts), balanced(router):
-        wanted = ["--nodes=5", "--spot-workers", *Aws.options, *options(hosts)]
-        reported = must("cluster", NAME, *wanted, "--dry-run").out
+        arguments = ["--nodes=5", "--spot-workers", *Aws.options, *options(hosts)]
+        reported = must("cluster", NAME, *arguments, "--dry-run").out
         assert "USD per month" in reported
         assert not check()
-        must("cluster", NAME, *wanted)
+        must("cluster", NAME, *arguments)
         must("verify", NAME)
 
-        zones = {one["InstanceId"]: one["Placement"]["AvailabilityZone"] for group in
-                 ec2.describe_instances()["Reservations"] for one in group["Instances"]}  # fmt: skip
+        zones = {entry["InstanceId"]: entry["Placement"]["AvailabilityZone"] for group in
+                 ec2.describe_instances()["Reservations"] for entry in group["Instances"]}  # fmt: skip
         for name, node in found().items():
             zone, id_ = node["spec"]["providerID"].removeprefix("aws:///").split("/")
             labels = node["metadata"]["labels"]
@@ -208,7 +208,9 @@ def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(pers
                    for line in path.read_text().splitlines()[1:-1]]  # fmt: skip
         assert secrets
         for file in person.home.glob(f"clusters/{NAME}/*"):
-            assert not file.is_file() or not [one for one in secrets if one.encode() in file.read_bytes()], file
+            assert not file.is_file() or not [secret for secret in secrets if secret.encode() in file.read_bytes()], (
+                file
+            )
 
         done = must("destroy", NAME, "--purge")
         assert f"volume {disk} is kept: 1 GiB" in done.err + done.out
@@ -229,8 +231,8 @@ def test_three_location_hetzner_cluster_survives_a_location_outage(person: Opera
         must("cluster", NAME, "--nodes=5", *hetzner.options, *options(hosts))
         must("verify", NAME)
         with project.lock:
-            existing = {str(number): one for number, one in project.of("servers").items()}
-        lost = {number for number, one in existing.items() if one["location"]["name"] == "a1"}
+            existing = {str(number): server for number, server in project.of("servers").items()}
+        lost = {number for number, server in existing.items() if server["location"]["name"] == "a1"}
         dark = {existing[number]["name"] for number in lost}
         assert dark == {f"{NAME}-1", f"{NAME}-4"}
         with writing(person.home / "clusters" / NAME / "kubeconfig", rate=5) as writes:
@@ -244,7 +246,7 @@ def test_three_location_hetzner_cluster_survives_a_location_outage(person: Opera
         assert len(nodes(person)) == 5
         must("verify", NAME)
         must("destroy", NAME, "--purge")
-    assert {kind: found for kind, found in project.things.items() if found} == before
+    assert {kind: resources for kind, resources in project.things.items() if resources} == before
 
 
 def answers(url: str) -> bool:
@@ -271,12 +273,12 @@ def test_a_federation_in_a_cloud_has_members_in_two_regions(person: Operator) ->
 
     def must(*argv: str, stdin: str = "") -> str:
         done = run(list(argv), env=person.env, timeout=900, stdin=stdin)
-        assert done.code == 0, f"{done.err}\n{done.out}\n{[one.failures for one in sites.values()]}"
+        assert done.code == 0, f"{done.err}\n{done.out}\n{[hosts_.failures for hosts_ in sites.values()]}"
         return done.out
 
     with contextlib.ExitStack() as stack:
-        for one in sites.values():
-            stack.enter_context(booted(one))
+        for site in sites.values():
+            stack.enter_context(booted(site))
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda name: must(*command(name)), sites))
         for name in ("east", "west"):

@@ -54,8 +54,8 @@ def older(operator: Operator, work: pathlib.Path, installed: str) -> str:
 
 @pytest.fixture(scope="module")
 def three(operator: Operator, older: str) -> Iterator[Operator]:
-    made = ["cluster", THREE, "--nodes=3", "--masters=3", f"--release={older}", "--no-merge"]
-    done = operator.provision(*made, timeout=900)
+    arguments = ["cluster", THREE, "--nodes=3", "--masters=3", f"--release={older}", "--no-merge"]
+    done = operator.provision(*arguments, timeout=900)
     assert done.code == 0, done.err + done.out
     yield operator
     if not KEEP:
@@ -69,9 +69,9 @@ def etcd_versions(three: Operator) -> list[str]:
 
 
 def releases(three: Operator) -> set[str]:
-    told = json.loads(three.provision("status", THREE, "--json").out.splitlines()[-1])
-    assert told["healthy"], told
-    return {host["release"] for host in told["hosts"]}
+    status = json.loads(three.provision("status", THREE, "--json").out.splitlines()[-1])
+    assert status["healthy"], status
+    return {host["release"] for host in status["hosts"]}
 
 
 def kubectl_command(three: Operator, *arguments: str) -> list[str]:

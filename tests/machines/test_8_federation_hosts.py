@@ -53,25 +53,25 @@ class Federation:
 
 @contextlib.contextmanager
 def made(operator: Operator, name: str, hosts: int) -> Iterator[Federation]:
-    found = Federation(operator, name)
-    found.must("init", "NAME", f"--nodes={hosts}", f"--dns-zone={ZONE}")
+    federation = Federation(operator, name)
+    federation.must("init", "NAME", f"--nodes={hosts}", f"--dns-zone={ZONE}")
     try:
-        yield found
+        yield federation
     finally:
         if not KEEP:
-            found.must("destroy", "NAME")
+            federation.must("destroy", "NAME")
 
 
 @pytest.fixture(scope="module")
 def one(operator: Operator) -> Iterator[Federation]:
-    with made(operator, f"{NAME}-fed1", 1) as found:
-        yield found
+    with made(operator, f"{NAME}-fed1", 1) as federation:
+        yield federation
 
 
 @pytest.fixture(scope="module")
 def three(operator: Operator) -> Iterator[Federation]:
-    with made(operator, f"{NAME}-fed3", 3) as found:
-        yield found
+    with made(operator, f"{NAME}-fed3", 3) as federation:
+        yield federation
 
 
 @pytest.fixture(scope="module")

@@ -122,8 +122,11 @@ def test_a_pool_is_added_scaled_changed_and_removed_without_losing_a_request(sit
         [listed] = pools(site, "list")["pools"]
         assert (listed["state"], listed["updated"], len(listed["members"])) == ("changing", 1, 3)
         assert pools(site, "update", "web")["removed"] == ["pooled-web-1", "pooled-web-2"]
-        found = [node["metadata"]["labels"] for node in members(site, "web").values()]
-        places = {(one["node.kubernetes.io/instance-type"], one["topology.kubernetes.io/zone"]) for one in found}
+        node_labels = [node["metadata"]["labels"] for node in members(site, "web").values()]
+        places = {
+            (labels["node.kubernetes.io/instance-type"], labels["topology.kubernetes.io/zone"])
+            for labels in node_labels
+        }
         assert places == {("large", "a"), ("large", "b")}
 
         assert pools(site, "scale", "web", "--nodes=1")["nodes"] == ["pooled-web-3"]
@@ -135,8 +138,8 @@ def test_a_pool_is_added_scaled_changed_and_removed_without_losing_a_request(sit
     assert client.service.answered
     assert (client.service.lost, client.api.lost) == ([], [])
     assert {node["metadata"]["name"] for node in site.objects("nodes")} == {"pooled-1", "pooled-next-5"}
-    assert {one.name for one in site.state.machines.iterdir()} == {"pooled-1", "pooled-next-5"}
-    assert [one["state"] for one in pools(site, "list")["pools"]] == ["up-to-date"]
+    assert {path.name for path in site.state.machines.iterdir()} == {"pooled-1", "pooled-next-5"}
+    assert [pool["state"] for pool in pools(site, "list")["pools"]] == ["up-to-date"]
 
 
 def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path: pathlib.Path):
@@ -151,7 +154,7 @@ def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path
         pools(site, "update", "db", "--label=a-", "--label=c=d", "--taint=db-", "--taint=x:NoSchedule")["added"] == []
     )
     node = members(site, "db")["pooled-db-1"]
-    assert (node["metadata"]["labels"].keys() & {"a", "c"}, [one["key"] for one in node["spec"]["taints"]]) == (
+    assert (node["metadata"]["labels"].keys() & {"a", "c"}, [taint["key"] for taint in node["spec"]["taints"]]) == (
         {"c"},
         ["x"],
     )
@@ -182,4 +185,4 @@ def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path
     site.must("nodes", "replace", NAME, name)
     assert members(site, "db").keys() == {"pooled-db-3"}
     site.must("nodes", "remove", NAME, "pooled-db-3")
-    assert [(one["nodes"], one["state"]) for one in pools(site, "list")["pools"]] == [(0, "up-to-date")]
+    assert [(pool["nodes"], pool["state"]) for pool in pools(site, "list")["pools"]] == [(0, "up-to-date")]

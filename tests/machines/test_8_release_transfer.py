@@ -28,8 +28,8 @@ def hosts(operator):
 
 @pytest.fixture(scope="module")
 def person(operator):
-    with new_operators(operator, NAME, 1, {}) as [found]:
-        yield found
+    with new_operators(operator, NAME, 1, {}) as [user]:
+        yield user
 
 
 def inventory(hosts, count, folder):

@@ -95,7 +95,7 @@ def requests_to_the_service(cluster):
 
     def send():
         while not stop.wait(0.2):
-            results.update(run(["curl", "-sf", "-m", "20", f"http://{one}:30080/"]).code for one in addresses)
+            results.update(run(["curl", "-sf", "-m", "20", f"http://{address}:30080/"]).code for address in addresses)
 
     thread = threading.Thread(target=send)
     thread.start()
@@ -136,7 +136,7 @@ def test_upgrade_loses_no_object_volume_or_request(old):
         old.must("upgrade", OLD)
 
     assert writer.failed == []
-    assert set(writer.acknowledged) <= {one["metadata"]["name"] for one in old.get("configmaps")["items"]}
+    assert set(writer.acknowledged) <= {config_map["metadata"]["name"] for config_map in old.get("configmaps")["items"]}
     assert set(requests) == {0}, requests
     eventually(lambda: old.runtimes() == {"containerd://2."}, "all nodes run containerd 2")
     assert old.containers() == containers

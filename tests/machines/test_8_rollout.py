@@ -48,13 +48,15 @@ POLICY = {
 def trial(operator: Operator) -> Iterator[Trial]:
     secure_port, dns_port = free_ports(2)
     regions = tuple(Region(name, 1) for name in NAMES)
-    found = Trial(name="stages", home=operator.home, regions=regions, secure_port=secure_port, dns_port=dns_port)
+    federation_trial = Trial(
+        name="stages", home=operator.home, regions=regions, secure_port=secure_port, dns_port=dns_port
+    )
     try:
-        found.up()
-        yield found
+        federation_trial.up()
+        yield federation_trial
     finally:
         if not KEEP:
-            found.destroy()
+            federation_trial.destroy()
 
 
 class Clients:
@@ -81,7 +83,7 @@ class Clients:
         chance = random.Random(1)
         while not self._ended.wait(0.05):
             try:
-                addresses = [str(one) for one in self._resolver.resolve(self._name, "A")]
+                addresses = [str(record) for record in self._resolver.resolve(self._name, "A")]
             except dns.exception.DNSException:
                 addresses = []
             tries = (number for number in range(2) if addresses and _answers(chance.choice(addresses)))

@@ -180,7 +180,7 @@ def max_pods(site):
 
 
 def runtime_classes(site):
-    return [one["handler"] for one in site.get("runtimeclasses")["items"]]
+    return [runtime_class["handler"] for runtime_class in site.get("runtimeclasses")["items"]]
 
 
 def runtime_of(site, pod):
@@ -324,7 +324,10 @@ def test_change_settings(site, second, registry, issuer, proxy):
     assert max_pods(site) == ["40", "40"]
     assert node["metadata"]["labels"].items() >= {"tier": "b", "by-hand": "yes"}.items()
     assert "node-role.kubernetes.io/worker" not in node["metadata"]["labels"]
-    assert {(one["key"], one.get("value")) for one in node["spec"]["taints"]} == {("by-hand", None), ("dedicated", "b")}
+    assert {(taint["key"], taint.get("value")) for taint in node["spec"]["taints"]} == {
+        ("by-hand", None),
+        ("dedicated", "b"),
+    }
     assert site.hosts.sh(WORKER, "cat /proc/sys/net/core/somaxconn /etc/site/*") == "2345\nsecond secret"
     eventually(lambda: runtime_classes(site) == ["other"], "the RuntimeClass is replaced", timeout=120)
 
@@ -381,7 +384,7 @@ def test_remove_settings(site, bare, registry, issuer):
     node = site.get("node", "n1")
     assert max_pods(site) == ["110", "110"]
     assert "tier" not in node["metadata"]["labels"]
-    assert [one["key"] for one in node["spec"]["taints"]] == ["by-hand"]
+    assert [taint["key"] for taint in node["spec"]["taints"]] == ["by-hand"]
     left = "cat /proc/sys/net/core/somaxconn; ls -A /etc/site; ls /etc/containerd; systemctl show -P EnvironmentFiles"
     assert site.hosts.sh(WORKER, f"{left} containerd").split() == ["4096", "config.toml"]
     eventually(lambda: not runtime_classes(site), "the RuntimeClass is removed", timeout=120)

@@ -42,16 +42,16 @@ class Cluster(KubectlUser):
         return self.person.home / "clusters" / self.name / "kubeconfig"
 
     def roll(self, *what: str) -> None:
-        for one in what:
-            assert self.try_kubectl("rollout", "restart", one).code == 0
-            done = self.try_kubectl("rollout", "status", one, "--timeout=100s")
+        for workload in what:
+            assert self.try_kubectl("rollout", "restart", workload).code == 0
+            done = self.try_kubectl("rollout", "status", workload, "--timeout=100s")
             assert done.code == 0, done.err
 
     def addresses(self) -> set[str]:
         """Return the addresses of the Ingress and the Gateway."""
         ingress = (self.get("ingress", "shop")["status"].get("loadBalancer") or {}).get("ingress") or ()
         gateway = (self.get("gateway", "shop").get("status") or {}).get("addresses") or ()
-        return {one["ip"] for one in ingress} | {one["value"] for one in gateway}
+        return {entry["ip"] for entry in ingress} | {entry["value"] for entry in gateway}
 
 
 @pytest.fixture(scope="module")

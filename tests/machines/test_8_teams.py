@@ -46,8 +46,8 @@ def people(operator, folder):
         "AWS_DEFAULT_REGION": "us-east-1",
         "AWS_EC2_METADATA_DISABLED": "true",
     }
-    with new_operators(operator, TEAM, 3, env) as found:
-        yield found
+    with new_operators(operator, TEAM, 3, env) as operators:
+        yield operators
 
 
 @pytest.fixture(scope="module")

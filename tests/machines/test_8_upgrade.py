@@ -62,11 +62,11 @@ def test_upgrade_pauses_and_blocks_other_changes(cluster: Operator, work: pathli
     assert done.code == 0, done.err
     assert f"is paused after {NAME}-1. Done: {NAME}-1; remaining: {NAME}-2" in done.out
     status = cluster.provision("status", NAME, "--json")
-    told = json.loads(status.out.splitlines()[-1])
+    report = json.loads(status.out.splitlines()[-1])
     assert status.code == 0, "it serves"
-    assert [host["release"] for host in told["hosts"]] == [digest] + [now] * 4
-    wanted = {"going_to": digest, "back_to": now, "paused_after": f"{NAME}-1", "there": [f"{NAME}-1"]}
-    assert {key: told["upgrade"][key] for key in wanted} == wanted
+    assert [host["release"] for host in report["hosts"]] == [digest] + [now] * 4
+    expected = {"going_to": digest, "back_to": now, "paused_after": f"{NAME}-1", "there": [f"{NAME}-1"]}
+    assert {key: report["upgrade"][key] for key in expected} == expected
     refused = cluster.provision("cluster", NAME)
     assert refused.code == 1
     assert f"is paused after {NAME}-1. Run `provision upgrade {NAME}` to resume" in refused.err
@@ -83,8 +83,8 @@ def test_upgrade_of_all_hosts_loses_no_write(cluster: Operator, work: pathlib.Pa
     print(f"{len(writer.acknowledged)} writes, the longest gap {writer.longest_gap:.1f} s")
     assert writer.failed == []
     assert releases(cluster) == {digest}
-    found = {one["metadata"]["name"] for one in cluster.get("configmaps")["items"]}
-    assert set(writer.acknowledged) <= found
+    names = {config_map["metadata"]["name"] for config_map in cluster.get("configmaps")["items"]}
+    assert set(writer.acknowledged) <= names
     assert {pod["metadata"]["uid"] for pod in cluster.get("pods", "-A")["items"]} >= pods
     again = cluster.provision(*documented("upgrade", "Run the upgrade"), "--to", digest)
     assert (again.code, again.out) == (0, f"Nothing to do: Cluster {NAME} runs release {digest}.\n"), again.err
@@ -134,7 +134,7 @@ table inet air-gap-{NAME} {{
 
     def counted() -> int:
         listed = json.loads(run(["nft", "--json", "list", "table", "inet", f"air-gap-{NAME}"]).out)
-        [rule] = [one["rule"] for one in listed["nftables"] if "rule" in one]
+        [rule] = [entry["rule"] for entry in listed["nftables"] if "rule" in entry]
         return sum(part["counter"]["packets"] for part in rule["expr"] if "counter" in part)
 
     yield counted

@@ -45,7 +45,7 @@ class Writes:
 
     def __str__(self) -> str:
         """Summarize the writes, with the most common error stripped of object names."""
-        reasons = collections.Counter(one.partition(": ")[2][:160] for one in self.why)
+        reasons = collections.Counter(failure.partition(": ")[2][:160] for failure in self.why)
         most = "".join(f", most by {reason}" for reason, _ in reasons.most_common(1))
         return f"{len(self.acknowledged)} writes, {self.failed} failed{most}; the longest gap {self.longest_gap:.1f} s"
 

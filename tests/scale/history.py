@@ -51,7 +51,9 @@ class History:
 
     async def follow(self, store: EtcdClient) -> None:
         """Run until cancelled. Raises EtcdError if a watch breaks."""
-        await asyncio.gather(*(self._follow(store, collection_prefix(one).encode()) for one in ("minions", "leases")))
+        await asyncio.gather(
+            *(self._follow(store, collection_prefix(collection).encode()) for collection in ("minions", "leases"))
+        )
 
     async def _follow(self, store: EtcdClient, prefix: bytes) -> None:
         async for response in store.watch(prefix, range_end(prefix), 1, lambda _: None):

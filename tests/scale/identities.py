@@ -23,8 +23,8 @@ class Identities:
         (pki / "etcd").mkdir(mode=0o700, parents=True)
         self._authorities = {entry.name: make_authority(entry.common_name, now=self._now) for entry in AUTHORITIES}
         for authority in AUTHORITIES:
-            made = self._authorities[authority.name]
-            self._write(authority.path, made.certificate_pem, made.key_pem)
+            issuer = self._authorities[authority.name]
+            self._write(authority.path, issuer.certificate_pem, issuer.key_pem)
         for entry in certificates_for(_MASTER):
             self._issue(entry.path, entry.content(_MASTER, ClusterFacts()), entry.authority)
         private, public = make_service_account_key()

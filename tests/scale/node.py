@@ -127,7 +127,7 @@ class SimulatedNode:
         """Report the Pod as ContainerCreating, then as Running and Ready."""
         if "spec" not in pod:
             return  # an earlier write succeeded, but its response was lost
-        waiting = {one.name: Waiting("ContainerCreating", "") for one in all_containers(pod)}
+        waiting = {container.name: Waiting("ContainerCreating", "") for container in all_containers(pod)}
         inputs = StatusInputs(dt.datetime.now(dt.UTC), (ADDRESS,), waiting=waiting)
         pod = await self._write_status(pod, build_status(pod, Observation(), inputs))
         self._started += 1

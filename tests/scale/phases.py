@@ -56,7 +56,7 @@ class Phases:
             figures = {
                 "seconds": round(time.monotonic() - began, 1),
                 "cpu_seconds": cpu,
-                "resident_mib": {one.name: one.resident_bytes() >> 20 for one in self._services},
+                "resident_mib": {service.name: service.resident_bytes() >> 20 for service in self._services},
                 "peak_resident_mib": {service: peak >> 20 for service, peak in self._peak.items()},
                 "simulator_lag": percentiles(self._lags),
             }

@@ -9,19 +9,21 @@ Report = dict[str, Any]
 
 def problems(report: Report) -> list[str]:
     """Return the correctness properties that do not hold. Latencies are not judged."""
-    found = [f"the test was aborted: {report['aborted']}"] if "aborted" in report else []
-    found += [f"{name} exited: {exits[0]}" for name, exits in report["unexpected_exits"].items()]
-    found += [f"{name} did not keep its Lease" for name in LEADERS if report["leader_transitions"].get(name) != 0]
+    messages = [f"the test was aborted: {report['aborted']}"] if "aborted" in report else []
+    messages += [f"{name} exited: {exits[0]}" for name, exits in report["unexpected_exits"].items()]
+    messages += [f"{name} did not keep its Lease" for name in LEADERS if report["leader_transitions"].get(name) != 0]
     if marked := report["nodes_marked_not_ready"]:
-        found.append(f"{len(marked)} nodes were marked NotReady, for example {marked[0]}")
+        messages.append(f"{len(marked)} nodes were marked NotReady, for example {marked[0]}")
     if report["pods"] < report["settings"]["pods"]:
-        found.append(f"only {report['pods']} Pods were created in time")
+        messages.append(f"only {report['pods']} Pods were created in time")
     if "aborted" not in report:
         if report["node_revisions_seen"] < report["nodes"]:
-            found.append("the history lacks some Nodes")
+            messages.append("the history lacks some Nodes")
         if not report["pods"] == report["pods_found"] == report["pods_ready"]:
-            found.append(f"{report['pods_ready']} of {report['pods_found']} Pods are Ready, expected {report['pods']}")
-    return found
+            messages.append(
+                f"{report['pods_ready']} of {report['pods_found']} Pods are Ready, expected {report['pods']}"
+            )
+    return messages
 
 
 def extrapolate(report: Report, nodes: int = 5000, pods: int = 150_000) -> Report:

@@ -93,7 +93,7 @@ class _Test:
             "longest_renewal_gap_seconds": history.longest_gap,
             "node_revisions_seen": history.node_revisions,
             "nodes_marked_not_ready": sorted(history.not_ready),
-            "unexpected_exits": {one.name: one.exits for one in self._plane.services if one.exits},
+            "unexpected_exits": {service.name: service.exits for service in self._plane.services if service.exits},
         }
 
     async def _all_phases(self) -> None:

@@ -16,8 +16,10 @@ def percentiles(seconds: Sequence[float]) -> dict[str, float]:
     """Return the count, and the nearest-rank percentiles in milliseconds."""
     ordered = sorted(seconds)
     shares = {"p50_ms": 0.5, "p99_ms": 0.99, "max_ms": 1.0} if ordered else {}
-    found = {name: round(1000 * ordered[math.ceil(share * len(ordered)) - 1], 1) for name, share in shares.items()}
-    return {"count": len(ordered), **found}
+    milliseconds = {
+        name: round(1000 * ordered[math.ceil(share * len(ordered)) - 1], 1) for name, share in shares.items()
+    }
+    return {"count": len(ordered), **milliseconds}
 
 
 @dataclass

@@ -47,11 +47,11 @@ def _object(resource: resources.Resource, key: Key, spec: Object) -> Object:
     return {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, "spec": spec}
 
 
-def _is_complete(found: Object | None, generation: int) -> bool:
-    if found is None or (status := found.get("status") or {}).get("observedGeneration", 0) < generation:
+def _is_complete(obj: Object | None, generation: int) -> bool:
+    if obj is None or (status := obj.get("status") or {}).get("observedGeneration", 0) < generation:
         return False
     counts = ("replicas", "updatedReplicas", "availableReplicas")
-    return all(status.get(count) == found["spec"]["replicas"] for count in counts)
+    return all(status.get(count) == obj["spec"]["replicas"] for count in counts)
 
 
 class Workload:
@@ -76,7 +76,7 @@ class Workload:
         return set(self._unfinished)
 
     def available(self) -> int:
-        return sum((one.get("status") or {}).get("availableReplicas", 0) for one in self.deployments.list())
+        return sum((obj.get("status") or {}).get("availableReplicas", 0) for obj in self.deployments.list())
 
     async def fill(self, pending: int, seconds: float) -> None:
         """

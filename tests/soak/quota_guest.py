@@ -49,22 +49,22 @@ def fill(volume: Path) -> tuple[int, int]:
 async def play() -> dict[str, object]:
     directories = LocalDirectories(DISK / "volumes")
     first = await directories.make("pvc-1", 4 * MIB)
-    found: dict[str, object] = {"made": fill(first)}
+    results: dict[str, object] = {"made": fill(first)}
     await directories.make("pvc-1", 8 * MIB)
-    found["grown"] = fill(first)
+    results["grown"] = fill(first)
     while (second := await directories.copy("pvc-2", 12 * MIB, "pvc-1")) is None:  # noqa: ASYNC110  (polls like a controller)
         await asyncio.sleep(0.05)
-    found["copied"] = fill(second)
+    results["copied"] = fill(second)
     while (snapshot := await directories.copy("snap-1", MIB, "pvc-1")) is None:  # noqa: ASYNC110
         await asyncio.sleep(0.05)
-    found["snapshot"] = limit_of(snapshot)
+    results["snapshot"] = limit_of(snapshot)
     await directories.delete("pvc-2")
     removing = asyncio.create_task(directories.run())
     while any((DISK / "volumes" / ".deleted").iterdir()):  # noqa: ASYNC110
         await asyncio.sleep(0.05)
     removing.cancel()
-    found["made again"] = fill(await directories.make("pvc-2", 2 * MIB))
-    return found
+    results["made again"] = fill(await directories.make("pvc-2", 2 * MIB))
+    return results
 
 
 if __name__ == "__main__":

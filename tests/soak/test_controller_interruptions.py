@@ -18,8 +18,8 @@ def test_scenario_converges_wherever_controllers_are_killed(story: Story) -> Non
     expected, writes, _ = run_story(story, [Faults()])
     wrong = []
     for number, write in enumerate(writes, 1):
-        found, _, findings = run_story(story, [Faults(dies_after=number), Faults()])
-        wrong += [f"killed after {number}, {write}: {what}" for what in (*findings, *differences(expected, found))]
+        outcome, _, findings = run_story(story, [Faults(dies_after=number), Faults()])
+        wrong += [f"killed after {number}, {write}: {what}" for what in (*findings, *differences(expected, outcome))]
 
     assert wrong == [], "\n".join(wrong)
 
@@ -34,7 +34,7 @@ def test_scenario_converges_over_unreliable_connections(story: Story) -> None:
         faults = Faults(
             chance.randrange(2**32), chance.choice([0, 7, 40]), chance.uniform(0, 5), chance.uniform(0, 0.3)
         )
-        found, _, findings = run_story(story, [faults, Faults(faults.seed, 0, faults.delay, faults.breaks)])
-        wrong += [f"{faults}: {what}" for what in (*findings, *differences(expected, found))]
+        outcome, _, findings = run_story(story, [faults, Faults(faults.seed, 0, faults.delay, faults.breaks)])
+        wrong += [f"{faults}: {what}" for what in (*findings, *differences(expected, outcome))]
 
     assert wrong == [], "\n".join(wrong)

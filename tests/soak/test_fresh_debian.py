@@ -71,7 +71,7 @@ federate --version
 def root() -> Iterator[pathlib.Path]:
     """Yield a minimal Debian 12 with python3, git, the source in /srv/hanse, and this machine's registry settings."""
     with tempfile.TemporaryDirectory(prefix="hanse-fresh-", dir="/var/tmp") as folder:
-        made = pathlib.Path(folder, "root")
+        directory = pathlib.Path(folder, "root")
         packages = "python3,python3-venv,git,ca-certificates"
         argv = [
             "mmdebstrap",
@@ -80,13 +80,13 @@ def root() -> Iterator[pathlib.Path]:
             "--variant=minbase",
             f"--include={packages}",
             "bookworm",
-            str(made),
+            str(directory),
         ]
         call(*killed_with_parent(argv), timeout=1800)
-        cloned(made / "srv" / "hanse")
+        cloned(directory / "srv" / "hanse")
         for file in ("etc/resolv.conf", "etc/ssl/certs/ca-certificates.crt"):
-            shutil.copy(pathlib.Path("/", file), made / file)
-        yield made
+            shutil.copy(pathlib.Path("/", file), directory / file)
+        yield directory
 
 
 @pytest.mark.parametrize("install", [FROM_WHEEL, FROM_GIT], ids=["wheel", "git"])

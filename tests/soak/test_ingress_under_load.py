@@ -41,8 +41,8 @@ def route(value: str) -> Route:
 
 
 async def test_thirty_reloads_lose_no_request(front: Front) -> None:
-    async with pods("one", "two") as made:
-        traffic = Traffic((front.listener,), (route("0"),), endpoints={WEB: tuple(pod.endpoint for pod in made)})
+    async with pods("one", "two") as backends:
+        traffic = Traffic((front.listener,), (route("0"),), endpoints={WEB: tuple(pod.endpoint for pod in backends)})
         await front.manager.apply(traffic)
         before = front.manager.reloads
         async with load(f"http://127.0.0.1:{front.port}/") as results:
@@ -83,13 +83,13 @@ async def load_after(front: Front) -> AsyncIterator[Counter[str]]:
 
 
 async def test_thousand_ingresses_from_cold_start(front: Front) -> None:
-    async with pods("one") as (one,):
+    async with pods("one") as (pod,):
         routes = [
             Route("ingress", Owner("1", "shop", f"web-{number}"), Host(f"host-{number}"), shares=(Share(service),))
             for number in range(1000)
             for service in (ServicePort("shop", f"web-{number}", "80"),)
         ]
-        endpoints = {share.target: (one.endpoint,) for each in routes for share in each.shares}
+        endpoints = {share.target: (pod.endpoint,) for backend in routes for share in backend.shares}
         began = time.monotonic()
         await front.manager.apply(Traffic((front.listener,), tuple(routes), endpoints=endpoints))  # type: ignore[arg-type]
         print(f"{time.monotonic() - began:.2f} s, {front.manager.reloads} reloads")

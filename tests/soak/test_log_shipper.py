@@ -34,21 +34,21 @@ class Receiver:
 
 @pytest.fixture
 async def receiver() -> AsyncIterator[tuple[Receiver, int]]:
-    found, app = Receiver(), web.Application(client_max_size=2**30)
-    app.router.add_post("/logs", found.take)
+    collector, app = Receiver(), web.Application(client_max_size=2**30)
+    app.router.add_post("/logs", collector.take)
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    yield found, runner.addresses[0][1]
+    yield collector, runner.addresses[0][1]
     await runner.cleanup()
 
 
 def inodes(paths: Iterable[Path]) -> set[int]:
-    found = set()
+    numbers = set()
     for path in paths:
         with contextlib.suppress(FileNotFoundError):  # deleted in the meantime
-            found.add(path.stat().st_ino)
-    return found
+            numbers.add(path.stat().st_ino)
+    return numbers
 
 
 async def rotate(writer: LogWriter) -> None:
@@ -72,7 +72,7 @@ async def quiet(receiver: Receiver) -> None:
 
 @pytest.mark.timeout(3600)
 async def test_a_million_lines_over_rotations_and_kills(receiver: tuple[Receiver, int], tmp_path: Path) -> None:
-    found, port = receiver
+    collector, port = receiver
     writer, process = LogWriter(tmp_path / "pods", kept=4), await start_log_shipper(tmp_path, port)
     for number in range(1000):
         writer.write(LINES // 1000)
@@ -82,12 +82,12 @@ async def test_a_million_lines_over_rotations_and_kills(receiver: tuple[Receiver
             process.kill()
             await process.wait()
             process = await start_log_shipper(tmp_path, port)
-    await quiet(found)
+    await quiet(collector)
     process.terminate()
     assert await process.wait() == 0
-    twice = found.got.total() - len(found.got)
-    sys.stderr.write(f"\n{LINES} lines, {LINES - len(found.got)} missing, {twice} sent twice\n")
-    assert len(found.got) == LINES
+    twice = collector.got.total() - len(collector.got)
+    sys.stderr.write(f"\n{LINES} lines, {LINES - len(collector.got)} missing, {twice} sent twice\n")
+    assert len(collector.got) == LINES
     assert twice <= LINES // 100
 
 
@@ -96,14 +96,14 @@ async def test_a_million_lines_over_rotations_and_kills(receiver: tuple[Receiver
 async def test_long_receiver_outage(
     receiver: tuple[Receiver, int], tmp_path: Path, megabytes: int, loses: bool, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    found, port = receiver
-    found.dead = True
+    collector, port = receiver
+    collector.dead = True
     writer, process = LogWriter(tmp_path / "pods", kept=4), await start_log_shipper(tmp_path, port)
     for _ in range(megabytes // 10):
         writer.write(160_000)  # 10 MB
         await rotate(writer)
-    found.dead = False
-    await quiet(found)
+    collector.dead = False
+    await quiet(collector)
     process.terminate()
     await process.wait()
     message = [
@@ -111,4 +111,4 @@ async def test_long_receiver_outage(
     ]
     lost = sum(int(line.partition(": ")[2].split()[1]) for line in message)
     assert (lost > 0) == loses
-    assert writer.lines == len(found.got) + lost
+    assert writer.lines == len(collector.got) + lost

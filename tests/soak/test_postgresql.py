@@ -114,10 +114,10 @@ def database(cluster: Operator) -> Database:
     cluster.kubectl("apply", "-f", "-", stdin=MANIFESTS)
     cluster.kubectl("wait", "pod/postgresql-0", "--for=condition=PodScheduled", "--timeout=120s")
     cluster.kubectl("uncordon", f"{NAME}-1")
-    found = Database(cluster)
-    found.wait_until_replicating()
-    assert found.query(PODS[0], "create table entries (id bigint primary key)") is not None
-    return found
+    postgresql = Database(cluster)
+    postgresql.wait_until_replicating()
+    assert postgresql.query(PODS[0], "create table entries (id bigint primary key)") is not None
+    return postgresql
 
 
 def test_no_acknowledged_row_is_ever_missing(cluster: Operator, database: Database) -> None:

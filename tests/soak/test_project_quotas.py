@@ -46,8 +46,8 @@ def test_volume_is_limited_to_requested_size(programs: Path, tmp_path: Path, kin
 
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300, check=False)
 
-    found = [line.partition(" ")[2] for line in done.stdout.splitlines() if line.startswith("FOUND ")]
-    assert len(found) == 1, done.stdout
-    assert json.loads(found[0]) == {
+    reports = [line.partition(" ")[2] for line in done.stdout.splitlines() if line.startswith("FOUND ")]
+    assert len(reports) == 1, done.stdout
+    assert json.loads(reports[0]) == {
         "made": [4, 4], "grown": [8, 8], "copied": [12, 12], "snapshot": 0, "made again": [2, 2],
     }  # fmt: skip

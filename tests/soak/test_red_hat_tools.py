@@ -43,7 +43,7 @@ def firewall_findings(person: Operator, inventory: str) -> dict[str, str]:
     done = person.provision("preflight", OTHER, f"--inventory={inventory}", "--accept-new-host-keys", "--json")
     events = [json.loads(line) for line in done.out.splitlines()]
     assert events[-1]["event"] == "checked", done.out + done.err
-    return {one["check"]: one["cure"] for one in events if one.get("check") in ("net.firewall", "fleet.ports")}
+    return {event["check"]: event["cure"] for event in events if event.get("check") in ("net.firewall", "fleet.ports")}
 
 
 def test_the_cluster_works_after_the_firewalld_commands_that_preflight_prints(

@@ -11,13 +11,13 @@ from cluster.cli_support.grafana.render import FEDERATION_DASHBOARDS, FOLDER, da
 
 @pytest.mark.parametrize("name", FEDERATION_DASHBOARDS)
 def test_panels_do_not_overlap_and_filter_by_cluster(name: str) -> None:
-    made = dashboard(name)
-    places = [panel["gridPos"] for panel in made["panels"]]
+    board = dashboard(name)
+    places = [panel["gridPos"] for panel in board["panels"]]
     taken = [(x, y) for p in places for x in range(p["x"], p["x"] + p["w"]) for y in range(p["y"], p["y"] + p["h"])]
     assert len(taken) == len(set(taken))
     assert max(x for x, _ in taken) < 24
-    variables = {one["name"] for one in made["templating"]["list"]}
-    for panel in made["panels"]:
+    variables = {variable["name"] for variable in board["templating"]["list"]}
+    for panel in board["panels"]:
         for target in panel["targets"]:
             assert "$cluster" in target["expr"]
             assert target["datasource"]["uid"] == "${source}"

@@ -36,8 +36,8 @@ def test_help_imports_no_command() -> None:
         "assert CliRunner().invoke(federate, ['--help']).exit_code == 0; "
         "print([name for name in sys.modules if name.startswith('federation.')])"
     )
-    found = subprocess.run([sys.executable, "-c", requested], capture_output=True, text=True, check=True)
-    assert found.stdout.strip() == "['federation.cli']"
+    output = subprocess.run([sys.executable, "-c", requested], capture_output=True, text=True, check=True)
+    assert output.stdout.strip() == "['federation.cli']"
 
 
 def test_unknown_command_is_rejected() -> None:

@@ -22,7 +22,7 @@ CRLF, CR = TEXT.replace("\n", "\r\n"), TEXT.replace("\n", "\r")
         (codecs.BOM_UTF32_LE, "utf-32-le"),
         (codecs.BOM_UTF32_BE, "utf-32-be"),
     ],
-    ids=lambda given: given if isinstance(given, str) else "",
+    ids=lambda value: value if isinstance(value, str) else "",
 )
 def test_common_encodings_and_line_endings_decode_equally(ends: str, mark: bytes, encoding: str) -> None:
     assert text_file.decode(mark + ends.encode(encoding)) == TEXT

@@ -49,8 +49,8 @@ class Sender(asyncio.Protocol):
             return
         if self._left is None:
             self._head += data
-            head, found, data = self._head.partition(b"\r\n\r\n")
-            if not found:
+            head, separator, data = self._head.partition(b"\r\n\r\n")
+            if not separator:
                 return
             if head[9:10] != b"2":
                 self.done.set_exception(RuntimeError(f"{head[:20]!r}: {data[:600]!r}"))

@@ -59,10 +59,10 @@ class Server:
         return [parent := psutil.Process(self.pid), *parent.children()]
 
     def cpu_seconds(self) -> float:
-        return sum(sum(one.cpu_times()[:2]) for one in self._processes())
+        return sum(sum(process.cpu_times()[:2]) for process in self._processes())
 
     def resident_mebibytes(self) -> float:
-        return sum(one.memory_info().rss for one in self._processes()) / 2**20
+        return sum(process.memory_info().rss for process in self._processes()) / 2**20
 
 
 def hanse(*python_flags: str) -> list[str]:

@@ -36,16 +36,16 @@ async def run(server: servers.Server, load: Load) -> Result:
     await client.connect(server.port, [*senders, *watchers])
     try:
         async with asyncio.timeout(120):
-            await asyncio.gather(*(one.opened for _, one in watchers))
+            await asyncio.gather(*(watcher.opened for _, watcher in watchers))
             cpu, own, began = server.cpu_seconds(), time.process_time(), time.perf_counter()
-            for _, one in senders:
-                one.send_next()
-            await asyncio.gather(*(one.done for _, one in (*senders, *watchers)))
+            for _, connection in senders:
+                connection.send_next()
+            await asyncio.gather(*(peer.done for _, peer in (*senders, *watchers)))
             seconds, own = time.perf_counter() - began, time.process_time() - own
             return Result(load.size / seconds, 1e6 * (server.cpu_seconds() - cpu) / load.size, own / seconds)
     finally:
-        for _, one in (*senders, *watchers):
-            one.transport.abort()
+        for _, connection in (*senders, *watchers):
+            connection.transport.abort()
 
 
 def compare(figures: Figures, commands: dict[str, list[str]], only: Collection[str] = (), rounds: int = ROUNDS) -> None:
@@ -54,9 +54,11 @@ def compare(figures: Figures, commands: dict[str, list[str]], only: Collection[s
         names = [name for name in rows if not only or name in only]
         with contextlib.ExitStack() as stack:
             running = {
-                key: stack.enter_context(servers.running(one, audit=audit)) for key, one in commands.items() if names
+                key: stack.enter_context(servers.running(command, audit=audit))
+                for key, command in commands.items()
+                if names
             }
-            loads = {key: Workloads(one) for key, one in running.items()}
+            loads = {key: Workloads(started) for key, started in running.items()}
             for key, server in running.items():
                 uvloop.run(run(server, loads[key].seed()))
             for name in names:
@@ -70,11 +72,11 @@ def compare(figures: Figures, commands: dict[str, list[str]], only: Collection[s
 
 
 def _report(figures: Figures, name: str, results: dict[str, list[Result]]) -> None:
-    best = [max(runs)._replace(cpu_microseconds=min(one[1] for one in runs)) for runs in results.values()]
-    for key, one in zip(results, best, strict=True):
-        figures.add(f"{name}: {key}", one.per_second, "/s")
-        figures.add(f"{name}: {key}, CPU", one.cpu_microseconds, "us")
-        figures.add(f"{name}: {key}, client busy", 100 * one.client_share, "%")
+    best = [max(runs)._replace(cpu_microseconds=min(result[1] for result in runs)) for runs in results.values()]
+    for key, fastest in zip(results, best, strict=True):
+        figures.add(f"{name}: {key}", fastest.per_second, "/s")
+        figures.add(f"{name}: {key}, CPU", fastest.cpu_microseconds, "us")
+        figures.add(f"{name}: {key}, client busy", 100 * fastest.client_share, "%")
     if len(best) == 2:
         figures.add(f"{name}: throughput ratio", best[0].per_second / best[1].per_second, "x")
         figures.add(f"{name}: CPU ratio", best[1].cpu_microseconds / best[0].cpu_microseconds, "x")

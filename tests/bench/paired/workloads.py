@@ -36,7 +36,11 @@ class Load:
 
     @property
     def size(self) -> int:
-        return sum(one[2] for one in self.watchers) if self.counts_events else sum(len(one[1]) for one in self.senders)
+        return (
+            sum(watcher[2] for watcher in self.watchers)
+            if self.counts_events
+            else sum(len(sender[1]) for sender in self.senders)
+        )
 
 
 class Workloads:
@@ -96,7 +100,7 @@ class Workloads:
 
     def patch_status(self, size: int) -> Load:
         """Each node patches the status of its own Pods."""
-        return Load([(one, self._statuses(at, size // NODES)) for at, one in enumerate(self._nodes)])
+        return Load([(node, self._statuses(at, size // NODES)) for at, node in enumerate(self._nodes)])
 
     def _statuses(self, node: int, size: int) -> list[bytes]:
         names = itertools.islice(itertools.cycle(range(node, LISTED, NODES)), size)
@@ -107,7 +111,8 @@ class Workloads:
         path, kind = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments", "application/apply-patch+yaml"
         bodies = (_deployment(f"web-{at % (4 * CONNECTIONS)}", next(self._numbers)) for at in range(size))
         return self._spread(
-            request("PATCH", f"{path}/{one['metadata']['name']}?fieldManager=bench", one, kind=kind) for one in bodies
+            request("PATCH", f"{path}/{body['metadata']['name']}?fieldManager=bench", body, kind=kind)
+            for body in bodies
         )
 
     def create_custom(self, size: int) -> Load:
@@ -130,7 +135,7 @@ class Workloads:
             beats = [self._heartbeat(at) for _ in range(3 * tenth)]
             reads = [request("GET", f"{CORE}/configmaps/a-{n % LISTED}", token=self._token) for n in range(4 * tenth)]
             pods = [envelope(_pod(self._name())) for _ in range(tenth)]
-            creates = [request("POST", f"{CORE}/pods", one, token=self._token, **_GO_CLIENT) for one in pods]
+            creates = [request("POST", f"{CORE}/pods", obj, token=self._token, **_GO_CLIENT) for obj in pods]
             senders += [(context, beats), (context, self._statuses(at, 2 * tenth))]
             senders += [(self._plain, reads), (self._plain, creates)]
         return Load(senders, self._watches(f"{CORE}/pods", 20, 3 * tenth * NODES))
@@ -176,7 +181,9 @@ def _pod(name: str, node: int | None = None) -> dict[str, Any]:
 
 def _status(number: int) -> dict[str, Any]:
     at = "2026-01-01T00:00:00Z"
-    conditions = [{"type": one, "status": "True", "lastTransitionTime": at} for one in ("Ready", "ContainersReady")]
+    conditions = [
+        {"type": condition, "status": "True", "lastTransitionTime": at} for condition in ("Ready", "ContainersReady")
+    ]
     state = {"image": "hanse.local/web:1", "imageID": "", "ready": True, "state": {"running": {"startedAt": at}}}
     containers = [{"name": name, "restartCount": number, **state} for name in ("first", "second")]
     return {"status": {"phase": "Running", "conditions": conditions, "containerStatuses": containers}}

@@ -34,11 +34,11 @@ class SimulatedHost(StubHost):
         self._started_with: dict[str, str] = {}
         """The release that each running unit was started with."""
 
-    async def run_session(self, command: str, given: bytes) -> tuple[int, str]:
-        if b"ANSIBALLZ" in given.upper():
-            [self._current] = set(re.findall(r'"releases/([0-9a-f]{16})', given.decode()))
+    async def run_session(self, command: str, stdin: bytes) -> tuple[int, str]:
+        if b"ANSIBALLZ" in stdin.upper():
+            [self._current] = set(re.findall(r'"releases/([0-9a-f]{16})', stdin.decode()))
             return 0, json.dumps({"changed": True, "paths": ["/opt/hanse/current"], "diff": []})
-        return await self._run(shlex.split(command)[len(remote_command([], None)) :], given)
+        return await self._run(shlex.split(command)[len(remote_command([], None)) :], stdin)
 
     async def _run(self, argv: Sequence[str], given: bytes) -> tuple[int, str]:
         match list(argv):

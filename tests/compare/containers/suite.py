@@ -28,7 +28,9 @@ async def observe(side: Side, selected: Sequence[Scenario]) -> Observations:
             # These run first, because other Pods would add metric families.
             first = [scenario for scenario in selected if scenario.name.startswith(endpoints.PREFIX)]
             observed = await run_scenarios(node, first, steps={**STEPS, **endpoints.STEPS})
-            return observed | await run_scenarios(node, [each for each in selected if each not in first], steps=STEPS)
+            return observed | await run_scenarios(
+                node, [scenario for scenario in selected if scenario not in first], steps=STEPS
+            )
 
 
 SUITE = Suite("containers", scenarios, observe)

@@ -51,7 +51,7 @@ def _mounted(name: str, sources: dict[str, Object], mounts: list[Object] | None 
 
 
 def _with(source: Object, **fields: object) -> Object:
-    return {kind: {**given, **fields} for kind, given in source.items()}
+    return {kind: {**defaults, **fields} for kind, defaults in source.items()}
 
 
 def _modes() -> Iterator[Scenario]:
@@ -165,7 +165,7 @@ def _contents() -> Iterator[Scenario]:
 
 def _nested() -> Iterator[Scenario]:
     for (outer, source), order in itertools.product(_ALL.items(), ("outer-first", "inner-first")):
-        inner = {name: given for name, given in _ALL.items() if name not in (outer, "host")}
+        inner = {name: definition for name, definition in _ALL.items() if name not in (outer, "host")}
         mounts = [mount(outer, "/etc/app"), *(mount(name, f"/etc/app/in/{name}") for name in inner)]
         context = _OWNERS["root" if order == "outer-first" else "fs-group"]
         mounts = mounts if order == "outer-first" else mounts[::-1]

@@ -232,13 +232,19 @@ async def _run_scenario(node: Node, scenario: Scenario, steps: Mapping[str, Step
         "$NAMESPACE": run.namespace,
         **more,
     }
-    given = substituted(scenario.input, {**variables, "$NODE_IP": node.host.gateway})
-    metadata = {"name": POD, **given.get("pod", {}).get("metadata", {})}
-    pods = [{**given["pod"], "kind": "Pod", "apiVersion": "v1", "metadata": metadata}] if "pod" in given else []
-    preparation = [{"create": body} for body in (*_namespace_objects(run.namespace), *given.get("objects", ()), *pods)]
+    scenario_input = substituted(scenario.input, {**variables, "$NODE_IP": node.host.gateway})
+    metadata = {"name": POD, **scenario_input.get("pod", {}).get("metadata", {})}
+    pods = (
+        [{**scenario_input["pod"], "kind": "Pod", "apiVersion": "v1", "metadata": metadata}]
+        if "pod" in scenario_input
+        else []
+    )
+    preparation = [
+        {"create": body} for body in (*_namespace_objects(run.namespace), *scenario_input.get("objects", ()), *pods)
+    ]
     observed: dict[str, Any] = {}
     async with _watching(run, metadata["name"]):
-        for step in [*preparation, *given["steps"]]:
+        for step in [*preparation, *scenario_input["steps"]]:
             (kind,) = step.keys() - {"as"}
             try:
                 async with asyncio.timeout(STEP_SECONDS):

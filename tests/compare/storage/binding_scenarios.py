@@ -107,8 +107,8 @@ def _scheduling() -> Scenarios:
     racks = [*_available("far", nodeAffinity=_in_rack("r2")), *_available("near", nodeAffinity=_in_rack("r1"))]
     yield "schedule/late-static", [*late, *racks, *claim(), *_pending(_LATE), *unplaced, *running(), *_BOUND]
     selected = wait(CLAIMS, "data", {"metadata": {"annotations": {annotations.STORAGE_PROVISIONER: DRIVER}}})
-    made = volume(claimRef={"namespace": "$NAMESPACE", "name": "data"}, nodeAffinity=_in_rack("r1"))
-    provisioned = [*unplaced, *selected, *snapshot("selected"), *made, *running(), *_BOUND]
+    persistent_volume = volume(claimRef={"namespace": "$NAMESPACE", "name": "data"}, nodeAffinity=_in_rack("r1"))
+    provisioned = [*unplaced, *selected, *snapshot("selected"), *persistent_volume, *running(), *_BOUND]
     yield "schedule/late-provisioned", [*late, *claim(), *provisioned]
     declined = patch(CLAIMS, "data", {"metadata": {"annotations": {annotations.SELECTED_NODE: None}}})
     retried = [*declined, *_unschedulable("provisioning failed")]

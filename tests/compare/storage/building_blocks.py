@@ -53,7 +53,7 @@ def snapshot(name: str, *, calls: bool = True) -> Steps:
 
 def events(*patterns: str | Object) -> Steps:
     """A string is a reason."""
-    return [{"events": [{"reason": each} if isinstance(each, str) else each for each in patterns]}]
+    return [{"events": [{"reason": pattern} if isinstance(pattern, str) else pattern for pattern in patterns]}]
 
 
 def script(method: str, action: str) -> Steps:
@@ -117,10 +117,10 @@ def pod(
     **spec: Any,
 ) -> Steps:
     """Create a Pod that mounts each of `sources`, or else each of `claims`, at /NAME."""
-    sources = sources or {each: {"persistentVolumeClaim": {"claimName": each}} for each in claims}
-    mounts = [{"name": each, "mountPath": f"/{each}"} for each in sources]
+    sources = sources or {claim_name: {"persistentVolumeClaim": {"claimName": claim_name}} for claim_name in claims}
+    mounts = [{"name": source_name, "mountPath": f"/{source_name}"} for source_name in sources]
     main = {"name": "main", "command": ["sleep", "3600"], "volumeMounts": mounts, **(container or {})}
-    volumes = [{"name": each, **source} for each, source in sources.items()]
+    volumes = [{"name": source_name, **source} for source_name, source in sources.items()]
     return create("Pod", name, spec={"hostNetwork": True, "containers": [main], "volumes": volumes, **spec})
 
 

@@ -211,10 +211,10 @@ class Storage:
             "nodes": by_name(await listed("nodes"), lambda node: observations.node_state(node, run.namespace)),
             "csiNode": _entry_of(await self._client.get(resources.named(CSI_NODES), self._node.name), run),
             "attachments": {
-                f"{each['spec']['source']['persistentVolumeName']} on {each['spec']['nodeName']}": (
-                    observations.object_state(each)
+                f"{attachment['spec']['source']['persistentVolumeName']} on {attachment['spec']['nodeName']}": (
+                    observations.object_state(attachment)
                 )
-                for each in await listed(ATTACHMENTS)
+                for attachment in await listed(ATTACHMENTS)
             },
         }
 

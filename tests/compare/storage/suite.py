@@ -27,8 +27,8 @@ def scenarios() -> list[Scenario]:
 
 async def observe(side: Side, selected: Sequence[Scenario]) -> Observations:
     """Run the scenarios that restart the kubelet last, and all at the same time."""
-    restarting = [each for each in selected if any("killKubelet" in step for step in each.input["steps"])]
-    others = [each for each in selected if each not in restarting]
+    restarting = [scenario for scenario in selected if any("killKubelet" in step for step in scenario.input["steps"])]
+    others = [scenario for scenario in selected if scenario not in restarting]
     async with running_node(side, _UPSTREAM_KUBELET if side == "upstream" else {}) as node:
         await _prepare_nodes(node)
         with running_controllers(side, node.api.kubeconfig, CONTROLLERS), running_scheduler(side, node.api.kubeconfig):

@@ -19,8 +19,8 @@ from tests.fakes.member.writes import Writes
 STATEFUL_SETS, JOBS = named("statefulsets.apps"), named("jobs.batch")
 DEFINITIONS = named("customresourcedefinitions.apiextensions.k8s.io")
 _WORKLOADS: Mapping[Place, Resource] = {
-    place_of(one): one
-    for one in (resources.DEPLOYMENTS, resources.REPLICA_SETS, STATEFUL_SETS, resources.DAEMON_SETS, JOBS)
+    place_of(resource): resource
+    for resource in (resources.DEPLOYMENTS, resources.REPLICA_SETS, STATEFUL_SETS, resources.DAEMON_SETS, JOBS)
 }
 SERVICE_LABEL = "kubernetes.io/service-name"
 
@@ -97,35 +97,35 @@ class Controllers:
         return left > 0
 
     def _workload_status(self, obj: Object) -> Object:
-        wanted = obj["spec"].get("replicas", 1) if obj["kind"] != "DaemonSet" else max(1, self._behaves.nodes)
-        ready = int(wanted * self._behaves.ready_share)
+        replicas = obj["spec"].get("replicas", 1) if obj["kind"] != "DaemonSet" else max(1, self._behaves.nodes)
+        ready = int(replicas * self._behaves.ready_share)
         generation = obj["metadata"].get("generation", 1)
         if obj["kind"] == "DaemonSet":
             numbers = {
-                "desiredNumberScheduled": wanted,
-                "currentNumberScheduled": wanted,
+                "desiredNumberScheduled": replicas,
+                "currentNumberScheduled": replicas,
                 "numberReady": ready,
                 "numberAvailable": ready,
-                "updatedNumberScheduled": wanted,
+                "updatedNumberScheduled": replicas,
                 "numberMisscheduled": 0,
             }
             return {"observedGeneration": generation, **numbers}
-        counts: Object = {"replicas": wanted, "readyReplicas": ready, "availableReplicas": ready}
+        counts: Object = {"replicas": replicas, "readyReplicas": ready, "availableReplicas": ready}
         if obj["kind"] == "StatefulSet":
             revision = f"{obj['metadata']['name']}-1"
-            counts |= {"updatedReplicas": wanted, "currentReplicas": wanted}
+            counts |= {"updatedReplicas": replicas, "currentReplicas": replicas}
             counts |= {"currentRevision": revision, "updateRevision": revision}
         if obj["kind"] == "ReplicaSet":
-            counts["fullyLabeledReplicas"] = wanted
+            counts["fullyLabeledReplicas"] = replicas
         if obj["kind"] == "Deployment":
-            counts["updatedReplicas"] = wanted
-            healthy = ready >= wanted
+            counts["updatedReplicas"] = replicas
+            healthy = ready >= replicas
             counts["conditions"] = [
                 _condition("Available", well=healthy, reason="MinimumReplicasAvailable", obj=obj),
                 _condition("Progressing", well=True, reason="NewReplicaSetAvailable", obj=obj),
             ]
-            if wanted > ready:
-                counts["unavailableReplicas"] = wanted - ready
+            if replicas > ready:
+                counts["unavailableReplicas"] = replicas - ready
         return {"observedGeneration": generation, **counts}
 
     # --- Services
@@ -135,9 +135,9 @@ class Controllers:
         if stored is None or not self._behaves.load_balancer:
             return
         service = stored.decode(resources.SERVICES)
-        wanted = [{"ip": self._behaves.load_balancer, "ipMode": "VIP"}]
+        ingress = [{"ip": self._behaves.load_balancer, "ipMode": "VIP"}]
         if service["spec"].get("type") == "LoadBalancer" and not (service.get("status") or {}).get("loadBalancer"):
-            service["status"] = {"loadBalancer": {"ingress": wanted}}
+            service["status"] = {"loadBalancer": {"ingress": ingress}}
             self._store.put(resources.SERVICES, service)
 
     def _endpoints_of_all(self, namespace: str) -> None:
@@ -152,11 +152,11 @@ class Controllers:
             return
         addresses = [f"10.244.{at // 250 % 250}.{at % 250 + 1}" for at in range(self._ready_behind(key, selector))]
         ports = [
-            {"name": one.get("name", ""), "port": one["port"], "protocol": "TCP"} for one in service["spec"]["ports"]
+            {"name": port.get("name", ""), "port": port["port"], "protocol": "TCP"} for port in service["spec"]["ports"]
         ]
         name, namespace = key.name, key.namespace
         endpoints = resources.ENDPOINTS
-        subsets = [{"addresses": [{"ip": one} for one in addresses], "ports": ports}] if addresses else []
+        subsets = [{"addresses": [{"ip": address} for address in addresses], "ports": ports}] if addresses else []
         labels = service["metadata"].get("labels") or {}  # Endpoints and slices inherit the Service's labels
         described: Object = {"metadata": {"name": name, "namespace": namespace, "labels": labels}, "subsets": subsets}
         self._put(endpoints, {"kind": "Endpoints", "apiVersion": "v1", **described})
@@ -171,19 +171,19 @@ class Controllers:
                 "apiVersion": slices.api_version,
                 "metadata": {"name": f"{name}-1", "namespace": namespace, "labels": {**labels, SERVICE_LABEL: name}},
                 "addressType": "IPv4",
-                "endpoints": [{"addresses": [one], "conditions": conditions} for one in addresses],
+                "endpoints": [{"addresses": [address], "conditions": conditions} for address in addresses],
                 "ports": ports,
             },
         )
 
     def _ready_behind(self, key: Key, selector: Mapping[str, str]) -> int:
         """Return the number of ready replicas that a Service selects."""
-        wanted, ready = Selector.from_labels(selector), 0
+        pod_selector, ready = Selector.from_labels(selector), 0
         for resource in _WORKLOADS.values():
             for stored in self._store.objects(resource, key.namespace):
                 obj = stored.decode(resource)
                 labels = (obj["spec"]["template"].get("metadata") or {}).get("labels")
-                if resource is not JOBS and wanted.matches(labels):
+                if resource is not JOBS and pod_selector.matches(labels):
                     status = obj.get("status") or {}
                     ready += status.get("readyReplicas") or status.get("numberReady") or 0
         return ready
@@ -221,7 +221,7 @@ class Controllers:
         names.setdefault("listKind", f"{names['kind']}List")
         kinds = ("NamesAccepted", "Established")
         conditions = [{"type": kind, "status": "True", "reason": "Accepted", "message": ""} for kind in kinds]
-        versions = [one["name"] for one in definition["spec"]["versions"] if one.get("storage")]
+        versions = [version["name"] for version in definition["spec"]["versions"] if version.get("storage")]
         definition["status"] = {"acceptedNames": names, "conditions": conditions, "storedVersions": versions}
         self._store.put(DEFINITIONS, definition)
 
@@ -230,10 +230,10 @@ def _condition(kind: str, *, well: bool, reason: str, obj: Object) -> Object:
     """Return a condition timestamped with the object's creation, so that it is stable."""
     when = obj["metadata"]["creationTimestamp"]
     known = (obj.get("status") or {}).get("conditions") or ()
-    for one in known:
-        if one["type"] == kind and one["status"] == str(well):
-            found: Object = one
-            return found
+    for entry in known:
+        if entry["type"] == kind and entry["status"] == str(well):
+            condition: Object = entry
+            return condition
     return {
         "type": kind, "status": str(well), "reason": reason, "message": "", "lastTransitionTime": when,
         "lastUpdateTime": when,
@@ -247,7 +247,7 @@ def _job_status(job: Object, now: str, *, runs: bool) -> Object:
     begun = before.get("startTime") or now
     if runs:
         return {"active": job["spec"].get("parallelism", 1), "startTime": begun}
-    wanted = job["spec"].get("completions") or job["spec"].get("parallelism") or 1
+    completions = job["spec"].get("completions") or job["spec"].get("parallelism") or 1
     complete = {"type": "Complete", "status": "True", "lastProbeTime": now, "lastTransitionTime": now}
     ended: Object = {"active": 0} if before.get("active") else {}
-    return {**ended, "succeeded": wanted, "startTime": begun, "completionTime": now, "conditions": [complete]}
+    return {**ended, "succeeded": completions, "startTime": begun, "completionTime": now, "conditions": [complete]}

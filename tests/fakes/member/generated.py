@@ -16,7 +16,7 @@ def nodes(behaves: Peculiarities) -> tuple[Resource, list[Stored]]:
 
 @functools.cache
 def _nodes(number: int, zones: tuple[str, ...], region: str) -> list[Stored]:
-    found = []
+    stored_nodes = []
     for at in range(number):
         labels = {"kubernetes.io/hostname": f"node-{at:04d}", "kubernetes.io/os": "linux"}
         labels |= {"topology.kubernetes.io/zone": zones[at % len(zones)]} if zones else {}
@@ -49,19 +49,19 @@ def _nodes(number: int, zones: tuple[str, ...], region: str) -> list[Stored]:
                 "nodeInfo": {"kubeletVersion": "v1.36.2", "operatingSystem": "linux", "architecture": "amd64"},
             },
         }
-        found.append(Stored(Key("", name), 1, orjson.dumps(content), labels))
-    return found
+        stored_nodes.append(Stored(Key("", name), 1, orjson.dumps(content), labels))
+    return stored_nodes
 
 
 def pods(number: int, prefix: str, namespace: str = "default") -> tuple[Resource, list[Stored]]:
     """Return running Pods of about 1.5 kB each. `prefix` makes the names unique per member."""
-    found = []
+    stored = []
     for at in range(number):
         name = f"{prefix}-{at:06d}"
         labels = {"app": f"app-{at % 100}", "pod-template-hash": "5d5fbd7d7"}
         content = _pod(name, namespace, labels, at)
-        found.append(Stored(Key(namespace, name), 1, orjson.dumps(content), labels))
-    return PODS, found
+        stored.append(Stored(Key(namespace, name), 1, orjson.dumps(content), labels))
+    return PODS, stored
 
 
 def _pod(name: str, namespace: str, labels: dict[str, str], at: int) -> Object:

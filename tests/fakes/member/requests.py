@@ -87,31 +87,33 @@ class Api:
 
     def _resources(self) -> Mapping[tuple[str, str, str], Resource]:
         if not self._by_path:
-            found: list[Resource] = [one for one in ALL if self.behaves.serves(one.group, one.version)]
+            served: list[Resource] = [
+                resource for resource in ALL if self.behaves.serves(resource.group, resource.version)
+            ]
             for stored in self.store.objects(DEFINITIONS):
                 for custom in definitions.served(stored.decode(DEFINITIONS)):
                     schemas().add_custom(custom.api_version, custom.kind, custom.schema)
-                    found.append(custom)
-            self._by_path = {(one.group, one.version, one.plural): one for one in found}
+                    served.append(custom)
+            self._by_path = {(resource.group, resource.version, resource.plural): resource for resource in served}
         return self._by_path
 
     def document(self, path: str, accept: str) -> Document | None:
         """Return the discovery document for a path, or None if there is none."""
         if self._discovery is None:
             self._discovery = Discovery(self._resources().values(), "192.0.2.1:6443")
-        found = self._discovery
+        discovery = self._discovery
         aggregated = self.behaves.aggregated_discovery and wants_aggregated(accept)
         match path.strip("/").split("/"):
             case ["api"]:
-                return found.core_aggregated if aggregated else found.core
+                return discovery.core_aggregated if aggregated else discovery.core
             case ["apis"]:
-                return found.groups_aggregated if aggregated else found.groups
+                return discovery.groups_aggregated if aggregated else discovery.groups
             case ["api", version]:
-                return found.group_version("", version)
+                return discovery.group_version("", version)
             case ["apis", group]:
-                return found.group(group)
+                return discovery.group(group)
             case ["apis", group, version]:
-                return found.group_version(group, version)
+                return discovery.group_version(group, version)
             case _:
                 pass
         return None
@@ -159,7 +161,7 @@ class Api:
             rest = self.store.continued(query["continue"])
         else:
             matches, listed = self.matches(resource, query), self.store.objects(resource, namespace)
-            chosen = listed if matches is None else [one for one in listed if matches(one)]
+            chosen = listed if matches is None else [stored for stored in listed if matches(stored)]
             rest = Rest(self.store.version, chosen)
         page, token = self.store.page(rest, int(query.get("limit") or 0))
         metadata: Object = {"resourceVersion": str(rest.version)}
@@ -170,7 +172,7 @@ class Api:
             kind, api_version = "PartialObjectMetadataList", "meta.k8s.io/v1"
         whole = partial or isinstance(resource, CustomResource)
         encode = self.encoder(resource, partial=partial)
-        items = b",".join([encode(one) for one in page] if whole else [one.body for one in page])
+        items = b",".join([encode(stored) for stored in page] if whole else [stored.body for stored in page])
         head = orjson.dumps({"kind": kind, "apiVersion": api_version, "metadata": metadata})
         return b'%s,"items":[%s]}' % (head[:-1], items)
 
@@ -277,10 +279,10 @@ class Api:
         self, resource: Resource, namespace: str, query: Mapping[str, str], options: Object, requested: WriteOptions
     ) -> bytes:
         matches = self.matches(resource, query)
-        chosen = [one for one in self.store.objects(resource, namespace) if matches is None or matches(one)]
-        for one in chosen:
-            self.writes.delete(resource, one.key, options, requested)
-        items = b",".join(one.body for one in chosen)
+        chosen = [entry for entry in self.store.objects(resource, namespace) if matches is None or matches(entry)]
+        for stored in chosen:
+            self.writes.delete(resource, stored.key, options, requested)
+        items = b",".join(entry.body for entry in chosen)
         metadata = b'{"resourceVersion":"%d"}' % self.store.version
         head = b'{"kind":"%sList","apiVersion":"%s"' % (resource.kind.encode(), resource.api_version.encode())
         return b'%s,"metadata":%s,"items":[%s]}' % (head, metadata, items)

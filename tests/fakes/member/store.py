@@ -98,19 +98,19 @@ class Store:
         return listed
 
     def _in_order(self, location: Place, namespace: str) -> Iterator[Stored]:
-        found, order = self._objects.get(location, {}), self._order.get(location, [])
+        objects, order = self._objects.get(location, {}), self._order.get(location, [])
         start = bisect.bisect_left(order, Key(namespace, "")) if namespace else 0
         for key in order[start:]:
             if namespace and key.namespace != namespace:
                 return
-            yield found[key]
+            yield objects[key]
 
     def places(self) -> list[Place]:
         return [location for location, objects in self._objects.items() if objects]
 
     def in_namespace(self, namespace: str) -> list[tuple[Place, Key]]:
-        found = ((location, key) for location, objects in self._objects.items() for key in objects)
-        return [(location, key) for location, key in found if key.namespace == namespace]
+        entries = ((location, key) for location, objects in self._objects.items() for key in objects)
+        return [(location, key) for location, key in entries if key.namespace == namespace]
 
     def since(self, version: int) -> list[Change]:
         """Return the changes after a version. Raises Gone if some were compacted."""
@@ -134,12 +134,12 @@ class Store:
 
     def continued(self, token: str) -> Rest:
         """Return the rest of a list for a continue token. Raises Gone or BadRequest."""
-        found = self._snapshots.get(token)
-        if found is None:
+        snapshot = self._snapshots.get(token)
+        if snapshot is None:
             if not token.startswith("eyJ"):
                 raise BadRequest("invalid continue token: continue key is not valid")
             raise Gone("The provided continue parameter is too old to display a consistent list result.")
-        return found
+        return snapshot
 
     # --- writing
 

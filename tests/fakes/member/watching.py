@@ -75,7 +75,7 @@ class Watcher:
                 if wait > 0:
                     await asyncio.sleep(wait)
                 if not behaves.watch_delay and not behaves.latency:
-                    line = b"".join(one for _, one in self._lines)
+                    line = b"".join(event for _, event in self._lines)
                     self._lines.clear()
                 else:
                     self._lines.popleft()

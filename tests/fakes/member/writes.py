@@ -87,7 +87,9 @@ class Writes:
             if (zero := rules.zero_status(resource)) is not None:
                 obj["status"] = copy_object(zero)
         if resource.plural == "customresourcedefinitions":
-            storing = [one["name"] for one in (obj.get("spec") or {}).get("versions") or () if one.get("storage")]
+            storing = [
+                version["name"] for version in (obj.get("spec") or {}).get("versions") or () if version.get("storage")
+            ]
             obj["status"] = {**(obj.get("status") or {}), "storedVersions": storing[:1]}
         metadata |= {"uid": str(uuid.uuid4()), "creationTimestamp": self.now()}
         if _has_generation(resource):
@@ -146,8 +148,8 @@ class Writes:
         check_preconditions(resource, obj, options.get("preconditions") or {})
         metadata = obj["metadata"]
         # There are no dependents here, so foreground deletion never waits.
-        wanted = finalizers_for(options, metadata.get("finalizers") or [], "Background")
-        held = [name for name in wanted if name not in ("orphan", "foregroundDeletion")]
+        finalizers = finalizers_for(options, metadata.get("finalizers") or [], "Background")
+        held = [name for name in finalizers if name not in ("orphan", "foregroundDeletion")]
         if asked.dry_run:
             return present, not held
         if not held and resource.qualified != NAMESPACES.qualified:
@@ -238,11 +240,11 @@ class Writes:
         name, uid, spec = job["metadata"]["name"], job["metadata"]["uid"], job["spec"]
         if spec.get("manualSelector"):
             return
-        made = {f"{prefix}{key}": value for prefix in ("", "batch.kubernetes.io/") for key, value in (
+        job_labels = {f"{prefix}{key}": value for prefix in ("", "batch.kubernetes.io/") for key, value in (
             ("controller-uid", uid), ("job-name", name)
         )}  # fmt: skip
         metadata = spec["template"].setdefault("metadata", {})
-        metadata["labels"] = {**(metadata.get("labels") or {}), **made}
+        metadata["labels"] = {**(metadata.get("labels") or {}), **job_labels}
         spec["selector"] = {"matchLabels": {"batch.kubernetes.io/controller-uid": uid}}
 
     def _allocate(self, spec: Object, before: Object) -> None:
@@ -282,13 +284,13 @@ class Writes:
             raise invalid(resource.group, resource.kind, "", causes)
         if not self._behaves.validates:
             return
-        found = (
+        errors = (
             rules.validate_create(resource, new)
             if old is None
             else rules.validate_update(resource, new, old, requested.subresource)
         )
-        if found:
-            causes = [(error.reason, error.message, error.field) for error in found]
+        if errors:
+            causes = [(error.reason, error.message, error.field) for error in errors]
             raise invalid(resource.group, resource.kind, name, causes)
 
 

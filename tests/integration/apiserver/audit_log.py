@@ -13,8 +13,8 @@ def flags(directory: Path, policy: str, *more: str) -> list[str]:
     return [f"--audit-policy-file={path}", f"--audit-log-path={directory / 'audit.log'}", *more]
 
 
-def events(directory: Path, **wanted: str) -> list[dict[str, Any]]:
+def events(directory: Path, **fields: str) -> list[dict[str, Any]]:
     """Return the logged events that have these top-level values."""
     lines = (directory / "audit.log").read_text().splitlines()
-    found = [json.loads(line) for line in lines]
-    return [event for event in found if all(event.get(key) == value for key, value in wanted.items())]
+    logged = [json.loads(line) for line in lines]
+    return [event for event in logged if all(event.get(key) == value for key, value in fields.items())]

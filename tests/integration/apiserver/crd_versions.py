@@ -6,7 +6,7 @@ CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 
 def version(name: str, *fields: str, storage: bool) -> dict[str, Any]:
-    spec = {"type": "object", "properties": {one: {"type": "string"} for one in fields}}
+    spec = {"type": "object", "properties": {field: {"type": "string"} for field in fields}}
     properties = {"spec": spec, "status": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     return {
         "name": name,

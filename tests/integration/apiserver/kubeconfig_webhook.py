@@ -30,10 +30,10 @@ class WebhookServer:
         self.authority_pem = b""
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        given = json.loads(await request.read())
-        self.asked.append(given)
+        review = json.loads(await request.read())
+        self.asked.append(review)
         await self.open.wait()
-        response = self.answer(given)
+        response = self.answer(review)
         if isinstance(response, int):
             return web.Response(status=response, text="no")
         return web.json_response(response)

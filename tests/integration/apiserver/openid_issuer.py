@@ -41,9 +41,9 @@ class Issuer:
     def published(self, key_id: str) -> dict[str, Any]:
         public = self.keys[key_id].public_key()
         kind = ECAlgorithm if isinstance(public, ec.EllipticCurvePublicKey) else RSAAlgorithm
-        found: dict[str, Any] = json.loads(kind.to_jwk(public))  # type: ignore[arg-type]
-        found.pop("key_ops", None)
-        return {"kid": key_id, "use": "sig", **found}
+        jwk: dict[str, Any] = json.loads(kind.to_jwk(public))  # type: ignore[arg-type]
+        jwk.pop("key_ops", None)
+        return {"kid": key_id, "use": "sig", **jwk}
 
     def claims(self, **change: Any) -> dict[str, Any]:
         now = int(time.time())
@@ -58,22 +58,26 @@ class Issuer:
 @contextlib.asynccontextmanager
 async def issuer(directory: Path) -> AsyncIterator[Issuer]:
     """Run an issuer."""
-    found, authority = Issuer(), new_authority("issuer-ca")
-    found.authority_pem = authority.certificate_pem
-    server = web.Server(found.handle, access_log=None)
+    provider, authority = Issuer(), new_authority("issuer-ca")
+    provider.authority_pem = authority.certificate_pem
+    server = web.Server(provider.handle, access_log=None)
     loop = asyncio.get_running_loop()
     listener = await loop.create_server(server, "127.0.0.1", 0, ssl=server_context(directory, authority))
-    found.url = f"https://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+    provider.url = f"https://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
     try:
-        yield found
+        yield provider
     finally:
         listener.close()
         await server.shutdown(0)
 
 
-def config(directory: Path, given: Issuer, **change: Any) -> str:
+def config(directory: Path, provider: Issuer, **change: Any) -> str:
     authenticator: dict[str, Any] = {
-        "issuer": {"url": given.url, "audiences": ["apiserver"], "certificateAuthority": given.authority_pem.decode()},
+        "issuer": {
+            "url": provider.url,
+            "audiences": ["apiserver"],
+            "certificateAuthority": provider.authority_pem.decode(),
+        },
         "claimMappings": {"username": {"claim": "sub", "prefix": "oidc:"}},
     }
     head = {"kind": "AuthenticationConfiguration", "apiVersion": "apiserver.config.k8s.io/v1"}

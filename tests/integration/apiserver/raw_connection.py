@@ -29,8 +29,8 @@ class RawConnection:
 
     async def answer(self, *, bodyless: bool = False) -> RawResponse:
         head = await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), TIMEOUT)
-        found = re.search(rb"content-length: (\d+)", head, re.I)
-        body = b"" if bodyless or found is None else await self.reader.readexactly(int(found[1]))
+        match = re.search(rb"content-length: (\d+)", head, re.I)
+        body = b"" if bodyless or match is None else await self.reader.readexactly(int(match[1]))
         return RawResponse(int(head.split(b" ", 2)[1]), head, body)
 
     async def ask(self, path: str, *headers: str, method: str = "GET", token: str = TOKEN) -> RawResponse:

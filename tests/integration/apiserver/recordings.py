@@ -45,8 +45,8 @@ def replay(
         for exchange, connection in zip(recording, itertools.cycle(opened)):
             actual = _send(connection, exchange, token)
             expected = {"status": exchange["status"], "answer": exchange["answer"]}
-            if found := list(_differences(_normalize(expected), _normalize(actual), "")):
-                mismatches[exchange["id"]] = found
+            if differences := list(_differences(_normalize(expected), _normalize(actual), "")):
+                mismatches[exchange["id"]] = differences
     return mismatches
 
 
@@ -99,7 +99,9 @@ def _normalize(value: Any) -> Any:
         return value
     fields = {name: item for name, item in value.items() if name != "selfLink"}
     if isinstance(sources := fields.get("sources"), list):
-        fields["sources"] = [one for one in sources if (one.get("configMap") or {}).get("name") != _DISTRIBUTION_CA]
+        fields["sources"] = [
+            source for source in sources if (source.get("configMap") or {}).get("name") != _DISTRIBUTION_CA
+        ]
     if "managedFields" in fields:
         entries = [{name: item for name, item in entry.items() if name != "time"} for entry in fields["managedFields"]]
         fields["managedFields"] = sorted(entries, key=lambda entry: json.dumps(entry, sort_keys=True))

@@ -55,23 +55,25 @@ class Supervised:
 
     def one_to_each(self) -> list[Connection]:
         """Return a connection to each worker, in the order of `workers`."""
-        found: dict[int, Connection] = {}
+        connections: dict[int, Connection] = {}
         workers = self.workers()
         for connection in (self.connect() for _ in range(100)):
-            found.setdefault(self.worker_of(connection).pid, connection)
-            if len(found) == len(workers):
+            connections.setdefault(self.worker_of(connection).pid, connection)
+            if len(connections) == len(workers):
                 break
-        return [found[one.pid] for one in workers]
+        return [connections[worker.pid] for worker in workers]
 
     def workers(self) -> list[psutil.Process]:
         """Return the workers, oldest first."""
         started = [int(pid) for pid in re.findall(r"started worker \d+ as process (\d+)", self.log())]
-        running = {one.pid: one for one in psutil.Process(self.process.pid).children()}
+        running = {child.pid: child for child in psutil.Process(self.process.pid).children()}
         return [running[pid] for pid in started if pid in running]
 
     def worker_of(self, connection: Connection) -> psutil.Process:
         ends = connection.sock.getpeername(), connection.sock.getsockname()
-        return next(one for one in self.workers() if any((to.laddr, to.raddr) == ends for to in one.net_connections()))
+        return next(
+            worker for worker in self.workers() if any((to.laddr, to.raddr) == ends for to in worker.net_connections())
+        )
 
     def log(self) -> str:
         return (self.directory / "log").read_text()

@@ -25,12 +25,12 @@ async def test_event_rate_limit_and_default_pod_security_level_are_applied(etcd_
     path = tmp_path / "admission.yaml"
     plugins = [{"name": "EventRateLimit", "configuration": RATE}, {"name": "PodSecurity", "configuration": SECURITY}]
     path.write_text(yaml.safe_dump({**HEAD, "plugins": plugins}))
-    given = [
+    server_flags = [
         "--enable-admission-plugins=EventRateLimit",
         f"--admission-control-config-file={path}",
         *flags(tmp_path, "kind: Policy\napiVersion: audit.k8s.io/v1\nrules: [{level: Metadata}]\n"),
     ]
-    async with serving(etcd_url, tmp_path, *given) as api:
+    async with serving(etcd_url, tmp_path, *server_flags) as api:
         core = await api.namespace("limited")
         event = {
             "kind": "Event", "apiVersion": "v1", "metadata": {"generateName": "e-"}, "reason": "R",
@@ -54,7 +54,7 @@ async def test_server_does_not_start_with_invalid_admission_configuration(etcd_u
     path.write_text(
         yaml.safe_dump({**HEAD, "plugins": [{"name": "EventRateLimit", "configuration": {**RATE, "limits": []}}]})
     )
-    given = ["--enable-admission-plugins=EventRateLimit", f"--admission-control-config-file={path}"]
+    server_flags = ["--enable-admission-plugins=EventRateLimit", f"--admission-control-config-file={path}"]
     with pytest.raises(ValueError, match="limits: Invalid value"):
-        async with serving(etcd_url, tmp_path, *given):
+        async with serving(etcd_url, tmp_path, *server_flags):
             raise AssertionError("it started")

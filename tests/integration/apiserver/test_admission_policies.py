@@ -321,10 +321,10 @@ async def test_kubectl_shows_policy_denials_and_warnings(
     denied = await asyncio.to_thread(kubectl, "create", "configmap", "x", "--from-literal=a=b")
     assert denied.returncode == 1
     assert "ValidatingAdmissionPolicy 'by-user' with binding 'by-user' denied request: not ok" in denied.stderr
-    made = await asyncio.to_thread(kubectl, "create", "configmap", "x", "--from-literal=ok=b")
-    assert made.returncode == 0, made.stderr
+    created = await asyncio.to_thread(kubectl, "create", "configmap", "x", "--from-literal=ok=b")
+    assert created.returncode == 0, created.stderr
     warned = "Validation failed for ValidatingAdmissionPolicy 'soft' with binding 'soft': better not"
-    assert f"Warning: {warned}" in made.stderr
+    assert f"Warning: {warned}" in created.stderr
 
 
 async def test_policies_are_exempt_from_policies_and_expensive_policy_does_not_block_requests(

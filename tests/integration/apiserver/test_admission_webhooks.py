@@ -69,8 +69,8 @@ class Configured:
             "apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": {"name": name},
             "webhooks": list(webhooks),
         }  # fmt: skip
-        status, made = await self._api.call("POST", path, body)
-        assert status == 201, made
+        status, created = await self._api.call("POST", path, body)
+        assert status == 201, created
         self._paths.append(f"{path}/{name}")
 
     async def remove_all(self) -> None:
@@ -80,9 +80,9 @@ class Configured:
 
 @pytest.fixture
 async def configured(api: "Api") -> AsyncIterator[Configured]:
-    made = Configured(api)
-    yield made
-    await made.remove_all()
+    configuration = Configured(api)
+    yield configuration
+    await configuration.remove_all()
 
 
 @pytest.fixture
@@ -105,8 +105,8 @@ async def test_mutating_webhooks_run_in_name_order_and_validating_webhooks_see_t
     await configured.add("mutating", "a-first", webhook(hook.client("/first"), "hooks-order", rules=written))
     await configured.add("validating", "check", webhook(hook.client("/check"), "hooks-order"))
 
-    status, made = await api.call("POST", f"{base}/configmaps?fieldManager=me", config_map(data={"k": "v"}))
-    assert (status, made["metadata"]["labels"]) == (201, {"first": "x", "second": "x"})
+    status, created = await api.call("POST", f"{base}/configmaps?fieldManager=me", config_map(data={"k": "v"}))
+    assert (status, created["metadata"]["labels"]) == (201, {"first": "x", "second": "x"})
     assert "labels" not in hook.asked("/first")[0]["object"]["metadata"]
     assert hook.asked("/second")[0]["object"]["metadata"]["labels"] == {"first": "x"}
     requested = hook.asked("/check")[0]
@@ -153,8 +153,8 @@ async def test_denial_reaches_the_client_and_nothing_is_stored(
     }
     await configured.add("validating", "deny", webhook(hook.client("/deny"), "default"))
 
-    found, rejected = await api.call("POST", f"{base}/configmaps", config_map("denied"))
-    assert (found, rejected.get("reason")) == (code, reason)
+    actual_status, rejected = await api.call("POST", f"{base}/configmaps", config_map("denied"))
+    assert (actual_status, rejected.get("reason")) == (code, reason)
     assert rejected["message"] == f'admission webhook "one.hooks.example.com" {message}'
     assert (await api.call("GET", f"{base}/configmaps/denied"))[0] == 404
     assert len(hook.asked("/deny")) == 1
@@ -212,8 +212,8 @@ async def test_webhook_is_reinvoked_after_a_later_mutation(
     await configured.add("mutating", "a", again, once)
     await configured.add("mutating", "b", webhook(hook.client("/add"), "hooks-again"))
 
-    _, made = await api.call("POST", f"{base}/configmaps", config_map(data={"k": "v"}))
-    assert made["metadata"]["annotations"] == {"keys": "2"}
+    _, created = await api.call("POST", f"{base}/configmaps", config_map(data={"k": "v"}))
+    assert created["metadata"]["annotations"] == {"keys": "2"}
     assert [len(hook.asked(path)) for path in ("/count", "/once", "/add")] == [2, 1, 1]
 
 
@@ -224,8 +224,8 @@ async def test_dry_run_calls_webhooks_and_stores_nothing(
     hook.handlers["/dry"] = label("dry")
     await configured.add("mutating", "dry", webhook(hook.client("/dry"), "hooks-dry", sideEffects="NoneOnDryRun"))
 
-    _, made = await api.call("POST", f"{base}/configmaps?dryRun=All", config_map())
-    assert made["metadata"]["labels"] == {"dry": "x"}
+    _, created = await api.call("POST", f"{base}/configmaps?dryRun=All", config_map())
+    assert created["metadata"]["labels"] == {"dry": "x"}
     assert hook.asked("/dry")[0]["dryRun"] is True
     assert (await api.call("GET", f"{base}/configmaps/a"))[0] == 404
 
@@ -250,9 +250,9 @@ async def test_match_conditions_and_selectors_filter_requests(
     for path, body in (
         (base, config_map("small")), (base, config_map("big", data={"big": "1"})), (base, picked), (other, picked),
     ):  # fmt: skip
-        status, made = await api.call("POST", f"{path}/configmaps", body)
-        assert status == 201, made
-        seen[path == base, made["metadata"]["name"]] = set(made["metadata"].get("labels") or {})
+        status, created = await api.call("POST", f"{path}/configmaps", body)
+        assert status == 201, created
+        seen[path == base, created["metadata"]["name"]] = set(created["metadata"].get("labels") or {})
     assert seen == {
         (True, "small"): set(), (True, "big"): {"when"}, (True, "picked"): {"pick", "when", "labelled"},
         (False, "picked"): {"pick"},
@@ -321,8 +321,8 @@ async def test_connect_requests_and_subresources_are_admitted_with_their_own_kin
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "p"}}
     assert (await api.call("POST", f"{base}/pods/p/eviction", eviction))[0] == 201
     seen = [
-        (one["operation"], one["kind"]["kind"], one["resource"]["resource"], one["subResource"])
-        for one in hook.asked("/validate")
+        (review["operation"], review["kind"]["kind"], review["resource"]["resource"], review["subResource"])
+        for review in hook.asked("/validate")
     ]
     assert seen == [
         ("CONNECT", "PodExecOptions", "pods", "exec"),
@@ -365,10 +365,10 @@ async def test_equivalent_rule_receives_the_object_in_the_rule_version(
         "metadata": {"name": "h"},
         "spec": {"maxReplicas": 3, "scaleTargetRef": target, "metrics": [metric]},
     }
-    status, made = await api.call("POST", f"{base}/horizontalpodautoscalers", autoscaler)
-    assert status == 201, made
-    assert made["apiVersion"] == "autoscaling/v2"
-    assert made["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"] == 30
+    status, created = await api.call("POST", f"{base}/horizontalpodautoscalers", autoscaler)
+    assert status == 201, created
+    assert created["apiVersion"] == "autoscaling/v2"
+    assert created["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"] == 30
     [asked] = hook.asked("/lower")
     assert (asked["kind"]["version"], asked["requestKind"]["version"]) == ("v1", "v2")
     assert asked["object"]["spec"]["targetCPUUtilizationPercentage"] == 50
@@ -395,18 +395,18 @@ async def test_webhook_cannot_change_server_managed_fields(
     rule = {"operations": ["CREATE", "UPDATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]}
     await configured.add("mutating", "greedy", webhook(hook.client("/greedy"), "hooks-own", rules=[rule]))
 
-    status, made = await api.call("POST", f"{base}/pods", {"metadata": {"name": "p"}, **pod_spec()})
-    assert status == 201, made
-    assert made["status"] == {"phase": "Pending", "qosClass": "Burstable"}
-    side = made["spec"]["containers"][1]
+    status, created = await api.call("POST", f"{base}/pods", {"metadata": {"name": "p"}, **pod_spec()})
+    assert status == 201, created
+    assert created["status"] == {"phase": "Pending", "qosClass": "Burstable"}
+    side = created["spec"]["containers"][1]
     assert (side["name"], side["terminationMessagePolicy"]) == ("side", "File")
     assert side["volumeMounts"], "the service account's token is mounted into what a webhook has added, too"
     status, rejected = await api.call("PATCH", f"{base}/pods/p", {"metadata": {"labels": {"a": "b"}}}, MERGE)
     assert (status, rejected["details"]["causes"][0]["field"]) == (422, "metadata.uid")
-    uid = made["metadata"]["uid"]
+    uid = created["metadata"]["uid"]
     status, changed = await api.call("PATCH", f"{base}/pods/p", {"metadata": {"labels": {"a": "b"}}}, MERGE)
     assert (status, changed["metadata"]["uid"]) == (200, uid)
-    assert changed["status"] == made["status"]
+    assert changed["status"] == created["status"]
 
 
 @pytest.mark.parametrize(
@@ -442,8 +442,8 @@ async def test_webhook_service_is_resolved_and_fails_closed_when_deleted(
         "metadata": {"name": "hook"},
         "spec": {"type": "ExternalName", "externalName": "localhost"},
     }
-    status, made = await api.call("POST", f"{base}/services", service)
-    assert status == 201, made
+    status, created = await api.call("POST", f"{base}/services", service)
+    assert status == 201, created
     reference = {"namespace": "hooks", "name": "hook", "path": "/named", "port": hook.port}
     client = {"service": reference, "caBundle": hook.ca_bundle}
     await configured.add("validating", "named", webhook(client, "hooks"))
@@ -493,8 +493,8 @@ async def test_webhook_redirects_are_not_followed_and_error_bodies_are_not_expos
     hook.handlers |= {"/elsewhere": elsewhere, "/canary": allow}
     await configured.add("validating", "elsewhere", webhook(hook.client("/elsewhere"), "default"))
 
-    found, rejected = await api.call("POST", "/api/v1/namespaces/default/configmaps", config_map("elsewhere"))
-    assert found == 500
+    code, rejected = await api.call("POST", "/api/v1/namespaces/default/configmaps", config_map("elsewhere"))
+    assert code == 500
     assert canary not in json.dumps(rejected)
     assert hook.asked("/canary") == []
 
@@ -531,6 +531,6 @@ async def test_webhooks_apply_to_custom_resources(api: "Api", hook: WebhookServe
     await configured.add("mutating", "grow", webhook(hook.client("/grow"), "default", rules=[rule]))
 
     box = {"apiVersion": f"{group}/v1", "kind": "Box", "metadata": {"name": "b"}, "spec": {"size": 1}}
-    status, made = await api.call("POST", base, box)
-    assert (status, made["spec"]) == (201, {"size": 2, "color": "red"}), made
+    status, created = await api.call("POST", base, box)
+    assert (status, created["spec"]) == (201, {"size": 2, "color": "red"}), created
     await api.call("DELETE", f"{definitions}/boxes.{group}")

@@ -42,9 +42,9 @@ class Extended:
         return f"{self.server.version}.{self.server.group}"
 
     async def register(self, authorities: str | None = None, **spec: Any) -> None:
-        given = self.authorities if authorities is None else authorities
-        wanted = api_service(self.server, self.namespace, given, **spec)
-        status, response = await self.api.call("POST", SERVICES, wanted)
+        bundle = self.authorities if authorities is None else authorities
+        registration = api_service(self.server, self.namespace, bundle, **spec)
+        status, response = await self.api.call("POST", SERVICES, registration)
         assert status == 201, response
 
     async def connect(self, host: str, port: int) -> None:
@@ -57,8 +57,8 @@ class Extended:
         condition: dict[str, Any] = {}
 
         async def is_there() -> bool:
-            _, found = await self.api.call("GET", f"{SERVICES}/{self.name}")
-            condition.update(*((found.get("status") or {}).get("conditions") or [{}]))
+            _, registration = await self.api.call("GET", f"{SERVICES}/{self.name}")
+            condition.update(*((registration.get("status") or {}).get("conditions") or [{}]))
             return condition.get("reason") == reason
 
         try:
@@ -71,8 +71,8 @@ class Extended:
         return (await self.version_in_discovery() or {}).get("freshness") == "Current"
 
     async def version_in_discovery(self) -> dict[str, Any] | None:
-        _, found = await self.api.call("GET", "/apis", **AGGREGATED)
-        for item in found["items"]:
+        _, discovery = await self.api.call("GET", "/apis", **AGGREGATED)
+        for item in discovery["items"]:
             if item["metadata"]["name"] == self.server.group:
                 return dict(next((v for v in item["versions"] if v["version"] == self.server.version), {}))
         return None
@@ -95,9 +95,9 @@ async def extended(etcd_url: str, tmp_path: Path) -> AsyncIterator[Extended]:
     authorities = base64.b64encode(certificates.servers.certificate_pem).decode()
     async with serving(etcd_url, tmp_path / "server", *flags) as api, server.running(host, context):
         await api.namespace(namespace)
-        found = Extended(api, server, namespace, authorities)
-        yield found
-        await api.call("DELETE", f"{SERVICES}/{found.name}")
+        extension = Extended(api, server, namespace, authorities)
+        yield extension
+        await api.call("DELETE", f"{SERVICES}/{extension.name}")
 
 
 @pytest.fixture
@@ -153,7 +153,7 @@ async def test_unauthorized_requests_are_not_proxied(ready: Extended) -> None:
 
     assert status == 403
     assert f'cannot list resource "ships" in API group "{ready.server.group}"' in rejection["message"]
-    assert not [one for one in ready.server.asked[before:] if "ships" in one[1]]
+    assert not [request for request in ready.server.asked[before:] if "ships" in request[1]]
 
 
 async def test_watches_are_streamed_and_upgrades_are_tunneled(ready: Extended) -> None:
@@ -182,7 +182,7 @@ async def test_ambiguous_path_is_rejected(ready: Extended) -> None:
     for path in ("namespaces/a/ships/../../b", "namespaces/a/ships/x/sub/..%2f..%2fy", "namespaces/a%2f..%2fb/ships/x"):
         status, response = await ready.api.call("GET", f"{ready.server.root}/{path}")
         assert status == 400, response
-    assert not [one for one in ready.server.asked[before:] if ".." in one[1]]
+    assert not [request for request in ready.server.asked[before:] if ".." in request[1]]
 
 
 async def test_discovery_includes_aggregated_resources(ready: Extended) -> None:
@@ -196,7 +196,7 @@ async def test_discovery_includes_aggregated_resources(ready: Extended) -> None:
     _, group = await ready.api.call("GET", f"/apis/{ready.server.group}")
     assert group["preferredVersion"] == {"groupVersion": f"{ready.server.group}/v1", "version": "v1"}
     _, listed = await ready.api.call("GET", ready.server.root)
-    assert [one["name"] for one in listed["resources"]] == ["ships", "ships/status"]
+    assert [resource["name"] for resource in listed["resources"]] == ["ships", "ships/status"]
     _, root = await ready.api.call("GET", "/")
     assert ready.server.root in root["paths"]
 
@@ -256,27 +256,30 @@ async def test_available_condition_reports_each_problem_until_all_are_fixed(exte
     name, namespace = extended.name, extended.namespace
     await extended.register()
 
-    found = await extended.until("ServiceNotFound")
-    assert (found["status"], found["message"]) == ("False", f'service/extension in "{namespace}" is not present')
+    condition = await extended.until("ServiceNotFound")
+    assert (condition["status"], condition["message"]) == (
+        "False",
+        f'service/extension in "{namespace}" is not present',
+    )
     assert await extended.api.call("GET", f"{extended.server.root}/ships") == (503, "service unavailable\n")
     gauge = f'aggregator_unavailable_apiservice{{name="{name}"}}'
     assert f"{gauge} 1\n" in (await extended.api.call("GET", "/metrics"))[1]
 
     (services, service), (slices, slice_) = service_objects(namespace, own_address(), extended.server.port)
     assert (await extended.api.call("POST", services, service))[0] == 201
-    found = await extended.until("EndpointsNotFound")
-    assert found["message"] == f'cannot find endpointslices for service/extension in "{namespace}"'
+    condition = await extended.until("EndpointsNotFound")
+    assert condition["message"] == f'cannot find endpointslices for service/extension in "{namespace}"'
     endpoint = {"addresses": [own_address()], "conditions": {"ready": False}}
     assert (await extended.api.call("POST", slices, {**slice_, "endpoints": [endpoint]}))[0] == 201
     await extended.until("MissingEndpoints")
 
     extended.server.fails = True
     assert (await extended.api.call("PUT", f"{slices}/extension-1", slice_))[0] == 200
-    found = await extended.until("FailedDiscoveryCheck")
-    assert "bad status from https://" in found["message"]
+    condition = await extended.until("FailedDiscoveryCheck")
+    assert "bad status from https://" in condition["message"]
     extended.server.fails = False
-    found = await extended.until("Passed")
-    assert (found["status"], found["message"]) == ("True", "all checks passed")
+    condition = await extended.until("Passed")
+    assert (condition["status"], condition["message"]) == ("True", "all checks passed")
     assert (await extended.api.call("GET", f"{extended.server.root}/ships"))[0] == 200
     assert f"{gauge} 0\n" in (await extended.api.call("GET", "/metrics"))[1]
 
@@ -291,7 +294,7 @@ async def test_certificate_from_unknown_ca_is_rejected(extended: Extended) -> No
 
     assert status == 503
     assert text.startswith("error trying to reach service: tls: ")
-    assert not [one for one in extended.server.asked if "ships" in one[1]]
+    assert not [request for request in extended.server.asked if "ships" in request[1]]
 
 
 async def test_stopped_server_is_unavailable_and_its_discovery_is_stale(ready: Extended) -> None:
@@ -304,8 +307,8 @@ async def test_stopped_server_is_unavailable_and_its_discovery_is_stale(ready: E
 
     status, text = await ready.api.call("GET", f"{ready.server.root}/ships")
     assert (status, text.rstrip().rpartition(": ")[2]) in ((503, "connection refused"), (503, "service unavailable"))
-    found = await ready.until("FailedDiscoveryCheck")
-    assert "connect: connection refused" in found["message"]
+    condition = await ready.until("FailedDiscoveryCheck")
+    assert "connect: connection refused" in condition["message"]
     version = await ready.version_in_discovery()
     assert version is not None
     assert (version["freshness"], version["resources"][0]["resource"]) == ("Stale", "ships")
@@ -384,8 +387,8 @@ async def test_crds_get_an_api_service_unless_the_name_is_taken(extended: Extend
         return (await api.call("GET", f"{SERVICES}/v2.{group}"))[0] == 404
 
     async def is_ours(version: str) -> bool:
-        status, found = await api.call("GET", f"/apis/{group}/{version}/ships")
-        return status == 200 and bool(found["kind"] == "ShipList")
+        status, body = await api.call("GET", f"/apis/{group}/{version}/ships")
+        return status == 200 and bool(body["kind"] == "ShipList")
 
     await until(is_registered)
     _, local = await api.call("GET", f"{SERVICES}/v2.{group}")
@@ -403,8 +406,8 @@ async def test_crds_get_an_api_service_unless_the_name_is_taken(extended: Extend
 
 async def test_apiregistration_group_is_never_delegated(extended: Extended) -> None:
     server = ExtensionServer("apiregistration.k8s.io", "v1", [])
-    wanted = api_service(server, extended.namespace)
-    assert (await extended.api.call("POST", SERVICES, wanted))[0] == 201
+    registration = api_service(server, extended.namespace)
+    assert (await extended.api.call("POST", SERVICES, registration))[0] == 201
     try:
         assert (await extended.api.call("GET", SERVICES))[1]["kind"] == "APIServiceList"
     finally:

@@ -60,8 +60,8 @@ async def test_level_controls_what_is_logged_for_a_secret(etcd_url: str, tmp_pat
         assert (await api.call("POST", f"{core}/configmaps", config_map("c")))[0] == 201
         patch = {"data": {"x": "y"}}
         await api.call("PATCH", f"{core}/configmaps/c", patch, "application/merge-patch+json")
-        found = (await api.call("GET", f"{core}/configmaps/c"))[1]
-        await api.call("PUT", f"{core}/configmaps/c", found)
+        obj = (await api.call("GET", f"{core}/configmaps/c"))[1]
+        await api.call("PUT", f"{core}/configmaps/c", obj)
         text = (tmp_path / "audit.log").read_text()
         assert "do-not-tell" not in text
         assert base64.b64encode(b"do-not-tell").decode() not in text
@@ -70,9 +70,9 @@ async def test_level_controls_what_is_logged_for_a_secret(etcd_url: str, tmp_pat
         created, patched, _read, replaced = events(tmp_path, level="Request")
         assert "responseObject" not in created
         assert patched["requestObject"] == patch
-        assert "managedFields" in found["metadata"]
+        assert "managedFields" in obj["metadata"]
         assert "managedFields" not in replaced["requestObject"]["metadata"]
-        assert replaced["objectRef"]["resourceVersion"] == found["metadata"]["resourceVersion"]
+        assert replaced["objectRef"]["resourceVersion"] == obj["metadata"]["resourceVersion"]
         assert {event["stage"] for event in events(tmp_path)} == {"ResponseComplete"}
 
 
@@ -136,7 +136,7 @@ async def test_internal_error_is_audited_as_panic(etcd_url: str, tmp_path: Path)
 
 
 async def test_webhook_receives_batches_and_does_not_block_requests(etcd_url: str, tmp_path: Path) -> None:
-    async with webhook(tmp_path, lambda given: {}) as hook:
+    async with webhook(tmp_path, lambda batch: {}) as hook:
         hook.open.clear()
         config = hook.kubeconfig(tmp_path / "hook.conf")
         more = [
@@ -150,7 +150,7 @@ async def test_webhook_receives_batches_and_does_not_block_requests(etcd_url: st
             await until(lambda: len(hook.asked) == 1)
             assert (await api.call("GET", "/version"))[0] == 200  # the webhook has not responded yet
             responses = iter([503, 429, {}])
-            hook.answer = lambda given: next(responses, {})
+            hook.answer = lambda batch: next(responses, {})
             hook.open.set()
             await until(lambda: len(hook.asked) >= 3)
             assert hook.asked[0] == hook.asked[1] == hook.asked[2]  # retried until accepted

@@ -14,11 +14,11 @@ USERS = f'{TOKEN},admin,1,"system:masters"\nalice-token,alice,2,dev\n'
 def flags(directory: Path, hook: WebhookServer, **change: Any) -> list[str]:
     tokens, path = directory / "users.csv", directory / "authorization.yaml"
     tokens.write_text(USERS)
-    given = {
+    settings = {
         "timeout": "20s", "subjectAccessReviewVersion": "v1", "failurePolicy": "NoOpinion",
         "connectionInfo": {"type": "KubeConfigFile", "kubeConfigFile": str(hook.kubeconfig(directory / "hook.conf"))},
     }  # fmt: skip
-    authorizers = [{"type": "Webhook", "name": "hook", "webhook": given | change}, {"type": "RBAC", "name": "rbac"}]
+    authorizers = [{"type": "Webhook", "name": "hook", "webhook": settings | change}, {"type": "RBAC", "name": "rbac"}]
     head = {"kind": "AuthorizationConfiguration", "apiVersion": "apiserver.config.k8s.io/v1"}
     path.write_text(yaml.safe_dump({**head, "authorizers": authorizers}))
     return [f"--token-auth-file={tokens}", f"--authorization-config={path}"]
@@ -112,12 +112,12 @@ async def test_webhook_can_be_configured_with_flags(etcd_url: str, tmp_path: Pat
     async with webhook(tmp_path, decide) as hook:
         tokens = tmp_path / "users.csv"
         tokens.write_text(USERS)
-        given = [
+        server_flags = [
             f"--token-auth-file={tokens}",
             "--authorization-mode=RBAC,Webhook",
             f"--authorization-webhook-config-file={hook.kubeconfig(tmp_path / 'hook.conf')}",
         ]
-        async with serving(etcd_url, tmp_path, *given) as api:
+        async with serving(etcd_url, tmp_path, *server_flags) as api:
             assert (await get(api, "/api/v1/nodes"))[0] == 200
             assert hook.asked[0]["apiVersion"] == "authorization.k8s.io/v1beta1"
             assert hook.asked[0]["spec"]["group"] == ["dev", "system:authenticated"]

@@ -62,7 +62,7 @@ async def test_continue_token_expires_with_its_revision_and_offers_a_new_token(
         inconsistent = response[1]["metadata"]["continue"]
         status, rest = await api.call("GET", f"{path}?limit=1&continue={inconsistent}")
         assert status == 200
-        assert [one["metadata"]["name"] for one in rest["items"]] == ["b"]
+        assert [item["metadata"]["name"] for item in rest["items"]] == ["b"]
         assert rest["metadata"]["remainingItemCount"] == 1
         assert rest["metadata"]["resourceVersion"] != first["resourceVersion"]
 

@@ -28,13 +28,13 @@ def convert(requested: dict[str, Any]) -> ReviewResponse:
 
 
 def one(obj: dict[str, Any], asked: dict[str, Any]) -> dict[str, Any]:
-    wanted, spec = asked["desiredAPIVersion"], dict(obj.get("spec") or {})
-    if wanted.endswith("/v2"):
+    desired, spec = asked["desiredAPIVersion"], dict(obj.get("spec") or {})
+    if desired.endswith("/v2"):
         host, _, port = spec.pop("hostPort", ":").partition(":")
         spec |= {"host": host, "port": port}
     else:
         spec["hostPort"] = f"{spec.pop('host', '')}:{spec.pop('port', '')}"
-    return {**obj, "apiVersion": wanted, "spec": spec}
+    return {**obj, "apiVersion": desired, "spec": spec}
 
 
 def definition(group: str, hook: WebhookServer, stored: str = "v1") -> dict[str, Any]:
@@ -60,15 +60,15 @@ def gate(group: str, name: str, version: str = "v1", **spec: str) -> dict[str, A
     return {"apiVersion": f"{group}/{version}", "kind": "Gate", "metadata": {"name": name}, "spec": spec}
 
 
-async def define(api: "Api", wanted: dict[str, Any]) -> dict[str, Any]:
-    status, made = await api.call("POST", CRDS, wanted)
-    assert status == 201, made
-    group = wanted["spec"]["group"]
+async def define(api: "Api", crd: dict[str, Any]) -> dict[str, Any]:
+    status, created = await api.call("POST", CRDS, crd)
+    assert status == 201, created
+    group = crd["spec"]["group"]
     for _ in range(2500):
         if (await api.call("GET", f"/apis/{group}/v2/namespaces/default/gates"))[0] == 200:
-            return dict(made)
+            return dict(created)
         await asyncio.sleep(0.02)
-    raise AssertionError(f"{wanted['metadata']['name']} is not served")
+    raise AssertionError(f"{crd['metadata']['name']} is not served")
 
 
 def base(group: str, version: str) -> str:
@@ -87,8 +87,8 @@ async def test_objects_are_read_and_written_in_a_non_storage_version(api: "Api",
     await define(api, definition(group, hook))
     v1, v2 = base(group, "v1"), base(group, "v2")
     await api.call("POST", v1, gate(group, "a", hostPort="web:80"))
-    status, made = await api.call("POST", v2, gate(group, "b", "v2", host="db", port="5432"))
-    assert (status, made["apiVersion"], made["spec"]) == (201, f"{group}/v2", {"host": "db", "port": "5432"})
+    status, written = await api.call("POST", v2, gate(group, "b", "v2", host="db", port="5432"))
+    assert (status, written["apiVersion"], written["spec"]) == (201, f"{group}/v2", {"host": "db", "port": "5432"})
     assert (await api.call("GET", f"{v1}/b"))[1]["spec"] == {"hostPort": "db:5432"}
     assert (await api.call("GET", f"{v2}/a"))[1]["spec"] == {"host": "web", "port": "80"}
 
@@ -100,15 +100,15 @@ async def test_objects_are_read_and_written_in_a_non_storage_version(api: "Api",
     assert (status, put["spec"]) == (200, {"host": "www", "port": "81"})
     _, reported = await api.call("PATCH", f"{v2}/a/status", {"status": {"open": True}}, MERGE)
     assert (reported["status"], reported["spec"]["host"]) == ({"open": True}, "www")
-    _, found = await api.call("GET", f"{v1}/a")
-    assert (found["spec"], found["status"]) == ({"hostPort": "www:81"}, {"open": True})
+    _, body = await api.call("GET", f"{v1}/a")
+    assert (body["spec"], body["status"]) == ({"hostPort": "www:81"}, {"open": True})
 
     applied = gate(group, "c", "v2", host="x", port="1")
-    status, made = await api.call("PATCH", f"{v2}/c?fieldManager=me", applied, APPLY)
-    assert (status, made["spec"]) == (201, {"host": "x", "port": "1"})
+    status, written = await api.call("PATCH", f"{v2}/c?fieldManager=me", applied, APPLY)
+    assert (status, written["spec"]) == (201, {"host": "x", "port": "1"})
     applied["spec"]["port"] = "2"
-    status, made = await api.call("PATCH", f"{v2}/c?fieldManager=me", applied, APPLY)
-    assert (status, made["spec"]) == (200, {"host": "x", "port": "2"})
+    status, written = await api.call("PATCH", f"{v2}/c?fieldManager=me", applied, APPLY)
+    assert (status, written["spec"]) == (200, {"host": "x", "port": "2"})
 
     _, listed = await api.call("GET", v2)
     assert [(item["apiVersion"], item["spec"]["host"]) for item in listed["items"]] == [
@@ -116,8 +116,8 @@ async def test_objects_are_read_and_written_in_a_non_storage_version(api: "Api",
         (f"{group}/v2", "db"),
         (f"{group}/v2", "x"),
     ]
-    _, found = await api.call("GET", f"{v2}?fieldSelector=spec.host%3Ddb")
-    assert [item["metadata"]["name"] for item in found["items"]] == ["b"]
+    _, body = await api.call("GET", f"{v2}?fieldSelector=spec.host%3Ddb")
+    assert [item["metadata"]["name"] for item in body["items"]] == ["b"]
     _, page = await api.call("GET", f"{v2}?fieldSelector=spec.host%21%3Ddb&limit=1")
     _, rest = await api.call(
         "GET", f"{v2}?fieldSelector=spec.host%21%3Ddb&limit=1&continue={page['metadata']['continue']}"
@@ -185,9 +185,9 @@ async def test_storage_version_can_change_while_old_objects_remain(
     await define(api, definition(group, hook))
     v1, v2 = base(group, "v1"), base(group, "v2")
     await api.call("POST", v1, gate(group, "old", hostPort="web:80"))
-    _, found = await api.call("GET", f"{CRDS}/gates.{group}")
-    found["spec"]["versions"] = definition(group, hook, "v2")["spec"]["versions"]
-    status, changed = await api.call("PUT", f"{CRDS}/gates.{group}", found)
+    _, crd = await api.call("GET", f"{CRDS}/gates.{group}")
+    crd["spec"]["versions"] = definition(group, hook, "v2")["spec"]["versions"]
+    status, changed = await api.call("PUT", f"{CRDS}/gates.{group}", crd)
     assert (status, changed["status"]["storedVersions"]) == (200, ["v1", "v2"])
     for _ in range(2500):
         kind = api.server.registry.find(group, "v2", "gates")
@@ -299,9 +299,9 @@ async def test_conversion_webhook_can_change_only_labels_and_annotations_in_meta
     await define(api, definition(group, hook))
     await api.call("POST", base(group, "v1"), gate(group, "a", hostPort="web:80"))
     hook.handlers["/convert"] = labelled
-    _, found = await api.call("GET", f"{base(group, 'v2')}/a")
-    assert found["metadata"]["labels"] == {"by": "hook"}
-    assert "finalizers" not in found["metadata"]
+    _, obj = await api.call("GET", f"{base(group, 'v2')}/a")
+    assert obj["metadata"]["labels"] == {"by": "hook"}
+    assert "finalizers" not in obj["metadata"]
     _, listed = await api.call("GET", f"{base(group, 'v2')}?labelSelector=by%3Dhook")
     assert len(listed["items"]) == 1
     await api.call("DELETE", f"{CRDS}/gates.{group}")
@@ -328,8 +328,8 @@ async def test_admission_webhooks_receive_custom_resources_in_the_rule_version(a
     }  # fmt: skip
     path = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
     assert (await api.call("POST", path, configuration))[0] == 201
-    status, made = await api.call("POST", base(group, "v2"), gate(group, "a", "v2", host="web", port="8"))
-    assert (status, made["apiVersion"], made["spec"]) == (201, f"{group}/v2", {"host": "web", "port": "80"})
+    status, created = await api.call("POST", base(group, "v2"), gate(group, "a", "v2", host="web", port="8"))
+    assert (status, created["apiVersion"], created["spec"]) == (201, f"{group}/v2", {"host": "web", "port": "80"})
     [asked] = hook.asked("/move")
     assert (asked["kind"]["version"], asked["requestKind"]["version"]) == ("v1", "v2")
     await api.call("DELETE", f"{path}/{group}")

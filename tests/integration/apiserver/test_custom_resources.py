@@ -60,17 +60,17 @@ def ship(group: str, name: str, **spec: Any) -> dict[str, Any]:
     return {"apiVersion": f"{group}/v1", "kind": "Ship", "metadata": {"name": name}, "spec": spec}
 
 
-async def define(api: "Api", wanted: dict[str, Any]) -> dict[str, Any]:
+async def define(api: "Api", crd: dict[str, Any]) -> dict[str, Any]:
     """Create a CRD and wait until it is established."""
-    status, made = await api.call("POST", CRDS, wanted)
-    assert status == 201, made
+    status, created = await api.call("POST", CRDS, crd)
+    assert status == 201, created
     for _ in range(2500):
-        _, found = await api.call("GET", f"{CRDS}/{wanted['metadata']['name']}")
-        conditions = {c["type"]: c["status"] for c in found["status"]["conditions"] or ()}
+        _, stored = await api.call("GET", f"{CRDS}/{crd['metadata']['name']}")
+        conditions = {c["type"]: c["status"] for c in stored["status"]["conditions"] or ()}
         if conditions.get("Established") == "True":
-            return dict(found)
+            return dict(stored)
         await asyncio.sleep(0.02)
-    raise AssertionError(f"not established: {found['status']}")
+    raise AssertionError(f"not established: {stored['status']}")
 
 
 async def gone(api: "Api", path: str) -> None:
@@ -83,9 +83,9 @@ async def gone(api: "Api", path: str) -> None:
 
 async def test_crd_is_served_published_and_removed(api: "Api") -> None:
     group = "serve.example.com"
-    found = await define(api, definition(group))
-    assert found["status"]["acceptedNames"]["listKind"] == "ShipList"
-    assert found["status"]["storedVersions"] == ["v1"]
+    crd = await define(api, definition(group))
+    assert crd["status"]["acceptedNames"]["listKind"] == "ShipList"
+    assert crd["status"]["storedVersions"] == ["v1"]
     _, listed = await api.call("GET", f"/apis/{group}/v1")
     assert [entry["name"] for entry in listed["resources"]] == ["ships", "ships/status"]
     _, document = await api.call("GET", f"/openapi/v3/apis/{group}/v1")
@@ -107,8 +107,8 @@ async def test_custom_resources_are_pruned_defaulted_and_validated(api: "Api") -
     group = "judge.example.com"
     await define(api, definition(group))
     base = f"/apis/{group}/v1/namespaces/default/ships"
-    status, made = await api.call("POST", base, ship(group, "a", flag="red", odd=1))
-    assert (status, made["spec"], made["metadata"]["generation"]) == (201, {"flag": "red", "crew": 3}, 1)
+    status, created = await api.call("POST", base, ship(group, "a", flag="red", odd=1))
+    assert (status, created["spec"], created["metadata"]["generation"]) == (201, {"flag": "red", "crew": 3}, 1)
     status, rejected = await api.call("POST", f"{base}?fieldValidation=Strict", ship(group, "b", flag="red", odd=1))
     assert (status, "spec.odd" in rejected["message"]) == (400, True)
     status, rejected = await api.call("POST", base, ship(group, "b", flag="green", crew=0))
@@ -119,7 +119,7 @@ async def test_custom_resources_are_pruned_defaulted_and_validated(api: "Api") -
         status, _ = await api.call("POST", base, ship(group, "b", flag="red", title="a" * 40 + "!"))
     assert status == 422
     _, same = await api.call("PATCH", f"{base}/a", {"status": {"n": 1}}, MERGE)
-    assert same["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
+    assert same["metadata"]["resourceVersion"] == created["metadata"]["resourceVersion"]
     _, reported = await api.call("PATCH", f"{base}/a/status", {"status": {"n": 1}, "spec": {"flag": "blue"}}, MERGE)
     assert (reported["status"], reported["spec"]["flag"], reported["metadata"]["generation"]) == ({"n": 1}, "red", 1)
     strategic = "application/strategic-merge-patch+json"
@@ -129,15 +129,15 @@ async def test_custom_resources_are_pruned_defaulted_and_validated(api: "Api") -
 
 async def test_changed_schema_applies_to_stored_objects(api: "Api") -> None:
     group = "change.example.com"
-    made = await define(api, definition(group))
+    crd = await define(api, definition(group))
     base = f"/apis/{group}/v1/namespaces/default/ships"
     await api.call("POST", base, ship(group, "a", flag="red"))
     properties = {"flag": {"type": "string"}, "sails": {"type": "integer", "default": 7}}
-    made["spec"]["versions"][0]["schema"] = schema(properties=properties)
-    status, changed = await api.call("PUT", f"{CRDS}/ships.{group}", made)
+    crd["spec"]["versions"][0]["schema"] = schema(properties=properties)
+    status, changed = await api.call("PUT", f"{CRDS}/ships.{group}", crd)
     assert status == 200, changed
-    _, found = await api.call("GET", f"{base}/a")
-    assert found["spec"] == {"flag": "red", "sails": 7}
+    _, obj = await api.call("GET", f"{base}/a")
+    assert obj["spec"] == {"flag": "red", "sails": 7}
     _, listed = await api.call("GET", base)
     assert listed["items"][0]["spec"] == {"flag": "red", "sails": 7}
     await api.call("DELETE", f"{CRDS}/ships.{group}")
@@ -145,15 +145,15 @@ async def test_changed_schema_applies_to_stored_objects(api: "Api") -> None:
 
 async def test_each_version_serves_the_same_objects_with_its_own_api_version(api: "Api") -> None:
     group = "versions.example.com"
-    wanted = definition(group)
+    crd = definition(group)
     second = {"name": "v2", "served": True, "storage": False, "schema": schema(**SPEC)}
     second["additionalPrinterColumns"] = [{"name": "Flag", "type": "string", "jsonPath": ".spec.flag"}]
-    wanted["spec"]["versions"].append(second)
-    await define(api, wanted)
+    crd["spec"]["versions"].append(second)
+    await define(api, crd)
     await api.call("POST", f"/apis/{group}/v1/namespaces/default/ships", ship(group, "a", flag="red"))
     other = f"/apis/{group}/v2/namespaces/default/ships"
-    _, found = await api.call("GET", f"{other}/a")
-    assert found["apiVersion"] == f"{group}/v2"
+    _, obj = await api.call("GET", f"{other}/a")
+    assert obj["apiVersion"] == f"{group}/v2"
     _, changed = await api.call("PATCH", f"{other}/a", {"spec": {"crew": 9}}, MERGE)
     assert (changed["apiVersion"], changed["spec"]["crew"]) == (f"{group}/v2", 9)
     _, first = await api.call("GET", f"/apis/{group}/v1/namespaces/default/ships/a")
@@ -198,11 +198,11 @@ async def test_conflicting_names_stay_with_the_first_crd(api: "Api") -> None:
     second["spec"]["names"]["kind"] = "Ship"
     await api.call("POST", CRDS, second)
     for _ in range(2500):
-        _, found = await api.call("GET", f"{CRDS}/boats.{group}")
-        if found["status"]["conditions"]:
+        _, crd = await api.call("GET", f"{CRDS}/boats.{group}")
+        if crd["status"]["conditions"]:
             break
         await asyncio.sleep(0.02)
-    reasons = {c["type"]: (c["status"], c["reason"]) for c in found["status"]["conditions"]}
+    reasons = {c["type"]: (c["status"], c["reason"]) for c in crd["status"]["conditions"]}
     assert reasons["Established"] == ("False", "NotAccepted")
     assert reasons["NamesAccepted"][0] == "False"
     for name in ("ships", "boats"):
@@ -241,7 +241,7 @@ async def test_apiserver_started_later_serves_stored_custom_resources(
 ) -> None:
     group = "later.example.com"
     await define(api, definition(group))
-    _, made = await api.call("POST", f"/apis/{group}/v1/namespaces/default/ships", ship(group, "a", flag="red"))
+    _, created = await api.call("POST", f"/apis/{group}/v1/namespaces/default/ships", ship(group, "a", flag="red"))
     (tmp_path / "later").mkdir()
     later = Apiserver(server_options(etcd_url, tmp_path / "later"))
     async with later.run():
@@ -249,7 +249,7 @@ async def test_apiserver_started_later_serves_stored_custom_resources(
         assert kind is not None
         entry = kind.cache.get("default", "a")
         assert entry is not None
-        assert json.loads(kind.encode(entry)) == made
+        assert json.loads(kind.encode(entry)) == created
         # The server has no history from before its start, so a watch from there must restart.
         with pytest.raises(TooOldError):
             kind.cache.changes_since(1)
@@ -292,10 +292,10 @@ async def test_generated_schemas_are_accepted_and_enforced(api: "Api") -> None:
         "raw": {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "odd": 1}, "spec": {"x": 1}},
         "source": {"git": "https://a.example/x"}, "conditions": [{"type": "Ready", "status": "True"}],
     }  # fmt: skip
-    status, made = await api.call("POST", base, ship(group, "a", **spec))
-    assert status == 201, made
+    status, created = await api.call("POST", base, ship(group, "a", **spec))
+    assert status == 201, created
     spec["raw"] = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"x": 1}}
-    assert made["spec"] == spec
+    assert created["spec"] == spec
     for wrong, field in (
         ({"port": 1.5}, "spec.port"),
         ({"memory": "lots"}, "spec.memory"),
@@ -318,9 +318,9 @@ async def test_generated_schemas_are_accepted_and_enforced(api: "Api") -> None:
     ],
 )
 async def test_invalid_crd_is_rejected(api: "Api", change: dict[str, Any], field: str) -> None:
-    wanted = definition("bad.example.com")
-    wanted["spec"] |= change
-    status, rejected = await api.call("POST", CRDS, wanted)
+    crd = definition("bad.example.com")
+    crd["spec"] |= change
+    status, rejected = await api.call("POST", CRDS, crd)
     assert status == 422
     assert field in [cause["field"] for cause in rejected["details"]["causes"]]
 
@@ -334,10 +334,10 @@ async def test_apply_merges_lists_by_the_schema_list_map_keys(api: "Api") -> Non
     await define(api, definition(group, schema=schema(properties={"masts": masts})))
     base = f"/apis/{group}/v1/namespaces/default/ships"
     for manager, mast in (("one", "a"), ("two", "b")):
-        wanted = json.dumps(ship(group, "a", masts=[{"n": mast}])).encode()
-        status, found = await api.call("PATCH", f"{base}/a?fieldManager={manager}", wanted, APPLY)
+        patch = json.dumps(ship(group, "a", masts=[{"n": mast}])).encode()
+        status, obj = await api.call("PATCH", f"{base}/a?fieldManager={manager}", patch, APPLY)
         assert status in (200, 201)
-    assert found["spec"]["masts"] == [{"n": "a"}, {"n": "b"}]
+    assert obj["spec"]["masts"] == [{"n": "a"}, {"n": "b"}]
     status, _ = await api.call("PATCH", f"{base}/a", {"spec": {"masts": [{"n": "a"}, {"n": "a"}]}}, MERGE)
     assert status == 422
     await api.call("DELETE", f"{CRDS}/ships.{group}")

@@ -56,14 +56,14 @@ async def test_secrets_are_encrypted_in_etcd_and_decrypted_for_clients(
         assert any(reported in line for line in api.server.encryption.lines())
         assert PASSWORD.encode() not in raw
         assert base64.b64encode(PASSWORD.encode()) not in raw
-        status, found = await api.call("GET", f"{core}/secrets/login")
-        assert (status, base64.b64decode(found["data"]["password"]).decode()) == (200, PASSWORD)
+        status, secret = await api.call("GET", f"{core}/secrets/login")
+        assert (status, base64.b64decode(secret["data"]["password"]).decode()) == (200, PASSWORD)
         patch = {"metadata": {"labels": {"a": "b"}}}
         kind = "application/merge-patch+json"
         assert (await api.call("PATCH", f"{core}/secrets/login", patch, kind))[0] == 200
         listed = (await api.call("GET", f"{core}/secrets?labelSelector=a%3Db"))[1]
         assert [item["metadata"]["name"] for item in listed["items"]] == ["login"]
-        exact = f"resourceVersionMatch=Exact&resourceVersion={found['metadata']['resourceVersion']}"
+        exact = f"resourceVersionMatch=Exact&resourceVersion={secret['metadata']['resourceVersion']}"
         assert len((await api.call("GET", f"{core}/secrets?{exact}"))[1]["items"]) == 1
         # Resources that are not listed are stored unencrypted.
         plain = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": "c"}, "data": {"k": "readable"}}
@@ -84,16 +84,16 @@ async def test_keys_rotate_online_and_a_no_op_write_re_encrypts(etcd_url: str, t
         await api.call("POST", f"{core}/secrets", a_secret("login"))
         write_config(config, secretbox(("one", 1), ("two", 2)))
         api.server.files.poll()
-        found = (await api.call("GET", path))[1]
-        same = (await api.call("PUT", path, found))[1]
-        assert same["metadata"]["resourceVersion"] == found["metadata"]["resourceVersion"]
+        obj = (await api.call("GET", path))[1]
+        same = (await api.call("PUT", path, obj))[1]
+        assert same["metadata"]["resourceVersion"] == obj["metadata"]["resourceVersion"]
 
         write_config(config, secretbox(("two", 2), ("one", 1)))
         api.server.files.poll()
-        assert (await api.call("PUT", f"{path}?dryRun=All", found))[0] == 200
+        assert (await api.call("PUT", f"{path}?dryRun=All", obj))[0] == 200
         assert (await stored(api, "secrets/rotated/login")).startswith(b"k8s:enc:secretbox:v1:one:")
-        rewritten = (await api.call("PUT", path, found))[1]
-        assert rewritten["metadata"]["resourceVersion"] != found["metadata"]["resourceVersion"]
+        rewritten = (await api.call("PUT", path, obj))[1]
+        assert rewritten["metadata"]["resourceVersion"] != obj["metadata"]["resourceVersion"]
         assert (await stored(api, "secrets/rotated/login")).startswith(b"k8s:enc:secretbox:v1:two:")
         again = (await api.call("PUT", path, rewritten))[1]
         assert again["metadata"]["resourceVersion"] == rewritten["metadata"]["resourceVersion"]

@@ -57,8 +57,8 @@ async def prepare(api: Api) -> None:
         subject = {"kind": "User", "apiGroup": GROUP, "name": name}
         bound = [f"system:{part}" for part in persona.get("cluster", persona.get("namespace", []))]
         if "rules" in persona:
-            given = {"kind": "ClusterRole", "apiVersion": f"{GROUP}/v1", "metadata": {"name": name}}
-            await create(api, f"{RBAC}/clusterroles", {**given, "rules": persona["rules"]})
+            cluster_role = {"kind": "ClusterRole", "apiVersion": f"{GROUP}/v1", "metadata": {"name": name}}
+            await create(api, f"{RBAC}/clusterroles", {**cluster_role, "rules": persona["rules"]})
             bound = [name]
         for role in bound:
             binding = {
@@ -89,16 +89,16 @@ async def prepare(api: Api) -> None:
     await create(api, "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases", lease)
 
 
-async def attempt(api: Api, who: str, given: dict[str, Any], audit_id: str) -> tuple[int, str]:
-    body = given.get("body")
-    if "csr" in given:
-        body = signing_request(given["csr"]["organization"], given["csr"]["signer"])
-    method = given.get("method", "POST")
-    kind = given.get("type", MERGE if method == "PATCH" else "application/json")
+async def attempt(api: Api, who: str, case: dict[str, Any], audit_id: str) -> tuple[int, str]:
+    body = case.get("body")
+    if "csr" in case:
+        body = signing_request(case["csr"]["organization"], case["csr"]["signer"])
+    method = case.get("method", "POST")
+    kind = case.get("type", MERGE if method == "PATCH" else "application/json")
     text = None if body is None else json.dumps(body).replace("{me}", who).encode()
     headers = {"Authorization": f"Bearer token-of-{who.rpartition(':')[2]}", "Audit-ID": audit_id}
-    path = given["path"].replace("{ns}", NAMESPACE)
-    status, response = await api.call(method, path, text, kind, **headers, **given.get("headers", {}))
+    path = case["path"].replace("{ns}", NAMESPACE)
+    status, response = await api.call(method, path, text, kind, **headers, **case.get("headers", {}))
     return status, response["message"] if isinstance(response, dict) and "message" in response else str(response)[:200]
 
 
@@ -120,10 +120,10 @@ async def test_every_attempt_is_denied_and_audited(etcd_url: str, tmp_path: Path
         before = await _roles(api)
         outcomes: dict[str, tuple[int, str]] = {}
         for who in SCENARIO["personas"]:
-            for given in SCENARIO["attempts"]:
-                if who not in given.get("except", []):
-                    name = f"{who}: {given['name']}"
-                    outcomes[name] = await attempt(api, who, given, str(len(outcomes)))
+            for case in SCENARIO["attempts"]:
+                if who not in case.get("except", []):
+                    name = f"{who}: {case['name']}"
+                    outcomes[name] = await attempt(api, who, case, str(len(outcomes)))
         assert len(outcomes) >= 400
         # Binding a missing role returns 404, as upstream.
         wrong = {
@@ -135,9 +135,10 @@ async def test_every_attempt_is_denied_and_audited(etcd_url: str, tmp_path: Path
         assert wrong == {}
         assert await _roles(api) == before
         controls = {
-            given["name"]: (await attempt(api, given["as"], given, "control"))[0] for given in SCENARIO["controls"]
+            control["name"]: (await attempt(api, control["as"], control, "control"))[0]
+            for control in SCENARIO["controls"]
         }
-        assert controls == {given["name"]: given["status"] for given in SCENARIO["controls"]}
+        assert controls == {control["name"]: control["status"] for control in SCENARIO["controls"]}
         written = {}
         for line in (tmp_path / "audit.log").read_text().splitlines():
             event = json.loads(line)
@@ -148,9 +149,9 @@ async def test_every_attempt_is_denied_and_audited(etcd_url: str, tmp_path: Path
 
 
 async def _roles(api: Api) -> dict[str, Any]:
-    found = {}
+    roles = {}
     for plural in ("clusterroles", "clusterrolebindings", "roles", "rolebindings"):
         for item in (await api.call("GET", f"{RBAC}/{plural}"))[1]["items"]:
             metadata = item["metadata"]
-            found[f"{plural}/{metadata.get('namespace', '')}/{metadata['name']}"] = metadata["resourceVersion"]
-    return found
+            roles[f"{plural}/{metadata.get('namespace', '')}/{metadata['name']}"] = metadata["resourceVersion"]
+    return roles

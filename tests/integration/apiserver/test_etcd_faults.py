@@ -149,8 +149,8 @@ async def test_three_servers_start_concurrently_and_a_crashed_one_leaves_the_end
 
     async def addresses(session: aiohttp.ClientSession) -> list[str]:
         async with session.get("/api/v1/namespaces/default/endpoints/kubernetes") as response:
-            found = await response.json()
-        return [address["ip"] for subset in found.get("subsets") or [] for address in subset["addresses"]]
+            endpoints = await response.json()
+        return [address["ip"] for subset in endpoints.get("subsets") or [] for address in subset["addresses"]]
 
     async with contextlib.AsyncExitStack() as stack:
         third = await options(3)
@@ -168,7 +168,7 @@ async def test_three_servers_start_concurrently_and_a_crashed_one_leaves_the_end
         )
         stack.callback(lambda: doomed.kill() if doomed.returncode is None else None)
         starting = [serving(await options(number)) for number in (1, 2)]
-        servers = await asyncio.gather(*(stack.enter_async_context(each) for each in starting))
+        servers = await asyncio.gather(*(stack.enter_async_context(context) for context in starting))
         session = await stack.enter_async_context(client(servers[0]))
         all_addresses = ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
         await until_equal(lambda: addresses(session), all_addresses)

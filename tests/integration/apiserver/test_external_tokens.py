@@ -35,18 +35,18 @@ def encoded(value: Any) -> str:
     return base64.urlsafe_b64encode(raw).rstrip(b"=").decode()
 
 
-def attacks(given: Issuer) -> dict[str, str]:
+def attacks(provider: Issuer) -> dict[str, str]:
     """Return invalid tokens by name."""
     other, other_rsa = ec.generate_private_key(ec.SECP256R1()), rsa.generate_private_key(65537, 2048)
-    good = given.token()
+    good = provider.token()
     head, body, signature = good.split(".")
     public = (
-        given.keys["one"]
+        provider.keys["one"]
         .public_key()
         .public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
     )
     now = int(time.time())
-    endless = json.dumps(given.claims(exp="END")).replace('"END"', "1e999").encode()
+    endless = json.dumps(provider.claims(exp="END")).replace('"END"', "1e999").encode()
 
     def header(alg: Any, **more: Any) -> str:
         return encoded({"alg": alg, "kid": "one", **more})
@@ -56,7 +56,7 @@ def attacks(given: Issuer) -> dict[str, str]:
         return f"{signed}.{encoded(hmac.new(secret, signed.encode(), hashlib.sha256).digest())}"
 
     def foreign(**headers: Any) -> str:
-        return jwt.encode(given.claims(), other, "ES256", headers={"kid": "one", **headers})
+        return jwt.encode(provider.claims(), other, "ES256", headers={"kid": "one", **headers})
 
     return {
         **{f"alg {alg}": f"{header(alg)}.{body}." for alg in ("none", "None", "nOnE", "", "ES384", "HS256", "EdDSA")},
@@ -67,46 +67,48 @@ def attacks(given: Issuer) -> dict[str, str]:
         "RS256 over an EC signature": f"{header('RS256')}.{body}.{signature}",
         "PS256 over an EC signature": f"{header('PS256')}.{body}.{signature}",
         "another EC key": foreign(),
-        "another RSA key": jwt.encode(given.claims(), other_rsa, "RS256", headers={"kid": "one"}),
-        "a key of another id": jwt.encode(given.claims(), other, "ES256", headers={"kid": "two"}),
-        "no key id, another key": jwt.encode(given.claims(), other, "ES256"),
-        "jku": foreign(jku=given.url + "/evil"),
-        "x5u": foreign(x5u=given.url + "/evil"),
-        "jwk": foreign(jwk=given.published("one")),
+        "another RSA key": jwt.encode(provider.claims(), other_rsa, "RS256", headers={"kid": "one"}),
+        "a key of another id": jwt.encode(provider.claims(), other, "ES256", headers={"kid": "two"}),
+        "no key id, another key": jwt.encode(provider.claims(), other, "ES256"),
+        "jku": foreign(jku=provider.url + "/evil"),
+        "x5u": foreign(x5u=provider.url + "/evil"),
+        "jwk": foreign(jwk=provider.published("one")),
         "kid with a path": foreign(kid="../../../dev/null"),
         "kid with SQL": foreign(kid="' OR 1=1 --"),
         "kid with a URL": foreign(kid="https://127.0.0.1/evil"),
         "kid of 10 kB": foreign(kid="x" * 10_000),
-        "crit": jwt.encode(given.claims(), given.keys["one"], "ES256", headers={"kid": "one", "crit": ["a"], "a": 1}),
+        "crit": jwt.encode(
+            provider.claims(), provider.keys["one"], "ES256", headers={"kid": "one", "crit": ["a"], "a": 1}
+        ),
         "no signature": f"{head}.{body}.",
         "half a signature": f"{head}.{body}.{signature[:40]}",
         "a zero signature": f"{head}.{body}.{encoded(bytes(64))}",
         "a doubled signature": f"{head}.{body}.{signature}{signature}",
-        "another body": f"{head}.{encoded(given.claims(sub='root'))}.{signature}",
+        "another body": f"{head}.{encoded(provider.claims(sub='root'))}.{signature}",
         "whitespace": f"{head}. {body}.{signature}",
         "a fourth part": f"{good}.x",
         "two parts": f"{head}.{body}",
-        "expired": given.token(exp=now - 1),
-        "exp missing": given.token(exp=...),
-        "exp null": given.token(exp=None),
-        "exp a text": given.token(exp="9999999999"),
-        "exp true": given.token(exp=True),
-        "exp infinite": jwt.api_jws.encode(endless, given.keys["one"], "ES256", headers={"kid": "one"}),
-        "nbf in the future": given.token(nbf=now + 3600),
-        "nbf a text": given.token(nbf="soon"),
-        "aud of another": given.token(aud="other"),
-        "aud missing": given.token(aud=...),
-        "aud empty": given.token(aud=[]),
-        "aud null": given.token(aud=None),
-        "aud similar": given.token(aud=["apiserver "]),
-        "aud an object": given.token(aud={"apiserver": True}),
-        "iss with a slash": given.token(iss=given.url + "/"),
-        "iss in capitals": given.token(iss=given.url.upper()),
-        "iss missing": given.token(iss=...),
-        "iss a list": given.token(iss=[given.url]),
-        "iss of the web": given.token(iss="https://accounts.example"),
-        "sub missing": given.token(sub=...),
-        "sub empty": given.token(sub=""),
+        "expired": provider.token(exp=now - 1),
+        "exp missing": provider.token(exp=...),
+        "exp null": provider.token(exp=None),
+        "exp a text": provider.token(exp="9999999999"),
+        "exp true": provider.token(exp=True),
+        "exp infinite": jwt.api_jws.encode(endless, provider.keys["one"], "ES256", headers={"kid": "one"}),
+        "nbf in the future": provider.token(nbf=now + 3600),
+        "nbf a text": provider.token(nbf="soon"),
+        "aud of another": provider.token(aud="other"),
+        "aud missing": provider.token(aud=...),
+        "aud empty": provider.token(aud=[]),
+        "aud null": provider.token(aud=None),
+        "aud similar": provider.token(aud=["apiserver "]),
+        "aud an object": provider.token(aud={"apiserver": True}),
+        "iss with a slash": provider.token(iss=provider.url + "/"),
+        "iss in capitals": provider.token(iss=provider.url.upper()),
+        "iss missing": provider.token(iss=...),
+        "iss a list": provider.token(iss=[provider.url]),
+        "iss of the web": provider.token(iss="https://accounts.example"),
+        "sub missing": provider.token(sub=...),
+        "sub empty": provider.token(sub=""),
         "a body that is not an object": f"{head}.{encoded([])}.{signature}",
         "a body that is not JSON": f"{head}.{encoded(b'{')}.{signature}",
         "deep JSON": f"{head}.{encoded(b'[' * 6000)}.{signature}",
@@ -114,81 +116,83 @@ def attacks(given: Issuer) -> dict[str, str]:
 
 
 async def test_forged_tokens_are_rejected(etcd_url: str, tmp_path: Path) -> None:
-    async with issuer(tmp_path) as given, serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
-        assert await authenticated_name(api, given.token()) == "oidc:alice"
-        assert await authenticated_name(api, given.token(aud=["x", "apiserver"])) == "oidc:alice"
-        table = attacks(given)
+    async with issuer(tmp_path) as provider, serving(etcd_url, tmp_path, config(tmp_path, provider)) as api:
+        assert await authenticated_name(api, provider.token()) == "oidc:alice"
+        assert await authenticated_name(api, provider.token(aud=["x", "apiserver"])) == "oidc:alice"
+        table = attacks(provider)
         assert len(table) >= 50
         accepted = {
-            name: found for name, token in table.items() if (found := await authenticated_name(api, token)) != "401"
+            name: username
+            for name, token in table.items()
+            if (username := await authenticated_name(api, token)) != "401"
         }
         assert accepted == {}
-        assert "/evil" not in given.fetched  # URLs in a token are never fetched
+        assert "/evil" not in provider.fetched  # URLs in a token are never fetched
 
 
 async def test_unknown_key_is_fetched_once_and_cached(etcd_url: str, tmp_path: Path) -> None:
-    async with issuer(tmp_path) as given, serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
-        assert await authenticated_name(api, given.token()) == "oidc:alice"
-        given.keys = {"two": rsa.generate_private_key(65537, 2048)}
-        before = len(given.fetched)
+    async with issuer(tmp_path) as provider, serving(etcd_url, tmp_path, config(tmp_path, provider)) as api:
+        assert await authenticated_name(api, provider.token()) == "oidc:alice"
+        provider.keys = {"two": rsa.generate_private_key(65537, 2048)}
+        before = len(provider.fetched)
         for _ in range(5):  # fetches are rate-limited
-            assert await authenticated_name(api, given.token("two", "RS256")) == "401"
-        assert len(given.fetched) == before
-        keys = _key_set(api, given)
+            assert await authenticated_name(api, provider.token("two", "RS256")) == "401"
+        assert len(provider.fetched) == before
+        keys = _key_set(api, provider)
         keys._tried -= key_set.REFRESH_SECONDS
-        old = jwt.encode(given.claims(), given.keys["two"], "RS256", headers={"kid": "one"})
-        assert await authenticated_name(api, given.token("two", "RS256")) == "oidc:alice"
-        assert await authenticated_name(api, given.token("two", "PS384")) == "oidc:alice"
+        old = jwt.encode(provider.claims(), provider.keys["two"], "RS256", headers={"kid": "one"})
+        assert await authenticated_name(api, provider.token("two", "RS256")) == "oidc:alice"
+        assert await authenticated_name(api, provider.token("two", "PS384")) == "oidc:alice"
         assert await authenticated_name(api, old) == "401"
 
 
 async def test_removing_a_key_invalidates_its_tokens(etcd_url: str, tmp_path: Path) -> None:
-    async with issuer(tmp_path) as given, serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
-        token = given.token()
+    async with issuer(tmp_path) as provider, serving(etcd_url, tmp_path, config(tmp_path, provider)) as api:
+        token = provider.token()
         assert await authenticated_name(api, token) == "oidc:alice"
-        given.keys = {"two": ec.generate_private_key(ec.SECP384R1())}
-        keys = _key_set(api, given)
+        provider.keys = {"two": ec.generate_private_key(ec.SECP384R1())}
+        keys = _key_set(api, provider)
         keys._tried -= key_set.REFRESH_SECONDS
-        assert await authenticated_name(api, given.token("two", "ES384")) == "oidc:alice"
+        assert await authenticated_name(api, provider.token("two", "ES384")) == "oidc:alice"
         assert await authenticated_name(api, token) == "401"
 
 
 async def test_mismatched_or_untrusted_issuer_authenticates_no_tokens(etcd_url: str, tmp_path: Path) -> None:
-    async with issuer(tmp_path) as given:
-        given.name = "https://someone.else"
-        async with serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
-            assert await authenticated_name(api, given.token()) == "401"
-        given.name = ""
-        given.authority_pem = new_authority().certificate_pem
-        before = len(given.fetched)
-        async with serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
-            assert await authenticated_name(api, given.token()) == "401"
-        assert len(given.fetched) == before  # TLS verification failed before any request
+    async with issuer(tmp_path) as provider:
+        provider.name = "https://someone.else"
+        async with serving(etcd_url, tmp_path, config(tmp_path, provider)) as api:
+            assert await authenticated_name(api, provider.token()) == "401"
+        provider.name = ""
+        provider.authority_pem = new_authority().certificate_pem
+        before = len(provider.fetched)
+        async with serving(etcd_url, tmp_path, config(tmp_path, provider)) as api:
+            assert await authenticated_name(api, provider.token()) == "401"
+        assert len(provider.fetched) == before  # TLS verification failed before any request
 
 
 async def test_oidc_flags_configure_one_issuer_and_prefix_user_names(etcd_url: str, tmp_path: Path) -> None:
-    async with issuer(tmp_path) as given:
+    async with issuer(tmp_path) as provider:
         authority = tmp_path / "issuer-ca.crt"
-        authority.write_bytes(given.authority_pem)
+        authority.write_bytes(provider.authority_pem)
         flags = [
-            f"--oidc-issuer-url={given.url}", "--oidc-client-id=apiserver", f"--oidc-ca-file={authority}",
+            f"--oidc-issuer-url={provider.url}", "--oidc-client-id=apiserver", f"--oidc-ca-file={authority}",
             "--oidc-signing-algs=ES256", "--oidc-required-claim=hd=example.com",
         ]  # fmt: skip
         async with serving(etcd_url, tmp_path, *flags) as api:
-            assert await authenticated_name(api, given.token(hd="example.com")) == f"{given.url}#alice"
-            assert await authenticated_name(api, given.token(hd="evil.com")) == "401"
-            assert await authenticated_name(api, given.token()) == "401"
+            assert await authenticated_name(api, provider.token(hd="example.com")) == f"{provider.url}#alice"
+            assert await authenticated_name(api, provider.token(hd="evil.com")) == "401"
+            assert await authenticated_name(api, provider.token()) == "401"
 
 
 async def test_changed_authentication_configuration_is_reloaded(etcd_url: str, tmp_path: Path) -> None:
-    async with issuer(tmp_path) as given, serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
-        token = given.token(team="red")
+    async with issuer(tmp_path) as provider, serving(etcd_url, tmp_path, config(tmp_path, provider)) as api:
+        token = provider.token(team="red")
         assert await authenticated_name(api, token) == "oidc:alice"
         rule = [{"expression": "claims.team == 'blue'", "message": "wrong team"}]
-        config(tmp_path, given, claimValidationRules=rule)
+        config(tmp_path, provider, claimValidationRules=rule)
         api.server.files.poll()
         assert await authenticated_name(api, token) == "401"
-        assert await authenticated_name(api, given.token(team="blue")) == "oidc:alice"
+        assert await authenticated_name(api, provider.token(team="blue")) == "oidc:alice"
 
 
 async def test_anonymous_requests_are_allowed_only_on_configured_paths(etcd_url: str, tmp_path: Path) -> None:
@@ -226,8 +230,12 @@ async def test_webhook_authenticates_tokens(etcd_url: str, tmp_path: Path) -> No
             assert len(hook.asked) == 2
             assert await authenticated_name(api, TOKEN) == "admin"  # the webhook is not called for static tokens
             assert len(hook.asked) == 2
-            given = {"kind": "TokenReview", "apiVersion": "authentication.k8s.io/v1", "spec": {"token": "good-2"}}
-            status = (await api.call("POST", "/apis/authentication.k8s.io/v1/tokenreviews", given))[1]["status"]
+            token_review = {
+                "kind": "TokenReview",
+                "apiVersion": "authentication.k8s.io/v1",
+                "spec": {"token": "good-2"},
+            }
+            status = (await api.call("POST", "/apis/authentication.k8s.io/v1/tokenreviews", token_review))[1]["status"]
             assert status["user"]["groups"] == ["night", "system:authenticated"]
             assert status["user"]["extra"] == {"example.com/a": ["b"]}
             hook.answer = lambda asked: {**asked, "status": {"authenticated": True, "user": {"groups": ["x"]}}}
@@ -252,10 +260,10 @@ async def test_webhook_with_untrusted_certificate_is_rejected(etcd_url: str, tmp
         assert hook.asked == []
 
 
-def _key_set(api: Api, given: Issuer) -> key_set.KeySet:
+def _key_set(api: Api, provider: Issuer) -> key_set.KeySet:
     issuers = api.server.security.token_sources.issuers
     assert issuers is not None
-    return issuers._issuers[given.url][1]
+    return issuers._issuers[provider.url][1]
 
 
 async def test_service_account_keys_are_published(etcd_url: str, tmp_path: Path) -> None:
@@ -293,11 +301,11 @@ async def test_tokens_with_many_groups_are_accepted_and_never_logged(etcd_url, t
     caplog.set_level("INFO")
     mappings = {"username": {"claim": "sub", "prefix": ""}, "groups": {"claim": "groups", "prefix": ""}}
     async with (
-        issuer(tmp_path) as given,
-        serving(etcd_url, tmp_path, config(tmp_path, given, claimMappings=mappings)) as api,
+        issuer(tmp_path) as provider,
+        serving(etcd_url, tmp_path, config(tmp_path, provider, claimMappings=mappings)) as api,
     ):
         groups = [f"{number:036}" for number in range(3000)]
-        token = given.token(groups=[*groups, "system:masters"])
+        token = provider.token(groups=[*groups, "system:masters"])
         for _ in ("verified", "cached"):
             assert (await api.call("GET", "/api/v1/namespaces", Authorization=f"Bearer {token}"))[0] == 200
         assert api.server.security.authenticator.cached_user(hashlib.sha256(token.encode()).digest(), None)
@@ -308,7 +316,10 @@ async def test_tokens_with_many_groups_are_accepted_and_never_logged(etcd_url, t
         async with api.session.ws_connect(f"{api.url}/api/v1/namespaces?watch=true", **as_browser) as watch:
             assert (await watch.receive_json())["type"] == "ADDED"
 
-        for rejected in (given.token(groups=groups, aud="other"), given.token(groups=groups, iss="https://other.test")):
+        for rejected in (
+            provider.token(groups=groups, aud="other"),
+            provider.token(groups=groups, iss="https://other.test"),
+        ):
             assert await authenticated_name(api, rejected) == "401"
 
     assert "token rejected: oidc: verify token: oidc: expected audience" in caplog.text

@@ -85,12 +85,15 @@ async def test_external_tokens_use_the_fast_path_until_they_expire(etcd_url, tmp
     def review(asked):
         return {**asked, "status": {"authenticated": asked["spec"]["token"] == "good", "user": {"username": "carol"}}}
 
-    async with issuer(tmp_path) as given, webhook(tmp_path, review) as hook:
+    async with issuer(tmp_path) as provider, webhook(tmp_path, review) as hook:
         by_webhook = f"--authentication-token-webhook-config-file={hook.kubeconfig(tmp_path / 'hook.conf')}"
-        async with serving(etcd_url, tmp_path, config(tmp_path, given), by_webhook) as api, wire(api.server) as client:
+        async with (
+            serving(etcd_url, tmp_path, config(tmp_path, provider), by_webhook) as api,
+            wire(api.server) as client,
+        ):
             path = await fill(api, "fast-external", 1)
             await grant(api, "fast-external", "all", {"kind": "Group", "name": "system:authenticated"})
-            sources, signed = api.server.security.token_sources, given.token()
+            sources, signed = api.server.security.token_sources, provider.token()
             for token in (signed, "good"):
                 handled.clear()
                 assert [(await client.ask(path, token=token)).status for _ in range(3)] == [200] * 3
@@ -131,9 +134,9 @@ async def test_both_paths_log_the_same_audit_events(etcd_url, tmp_path, handled,
                 needs_body = method == "GET" and level == "RequestResponse" and not target.endswith("c2")
                 assert bool(handled) == (bool(bypass) or needs_body), target
                 identity = re.search(rb"Audit-Id: (\S+)", response.head)
-                found = events(tmp_path, auditID=identity[1].decode()) if identity else []
-                assert len(found) == (0 if target.endswith("c2") else 2), target
-                logged[-1].append([comparable(event) for event in found])
+                audit_events = events(tmp_path, auditID=identity[1].decode()) if identity else []
+                assert len(audit_events) == (0 if target.endswith("c2") else 2), target
+                logged[-1].append([comparable(event) for event in audit_events])
         assert logged[0] == logged[1]
         assert "b-all" in logged[0][0][1]
         assert "a-one-name" in logged[0][1][1]

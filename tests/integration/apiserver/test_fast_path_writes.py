@@ -163,9 +163,9 @@ async def test_write_with_a_delayed_body_runs_once(
         assert [(await client.answer()).status for _ in range(2)] == [201, 200]
     async with wire(api.server) as client:
         client.writer.write(parts("never")[0])
-    status, found = await api.call("GET", path)
+    status, listed = await api.call("GET", path)
     assert status == 200
-    assert [item["metadata"]["name"] for item in found["items"]] == ["c0", "three", "two"]
+    assert [item["metadata"]["name"] for item in listed["items"]] == ["c0", "three", "two"]
 
 
 async def test_large_response_to_a_small_write_is_complete(api: Api, fast_path_calls: list[str]) -> None:
@@ -196,7 +196,7 @@ async def test_write_is_cancelled_on_timeout_or_client_disconnect(
             if fast_path_calls:
                 break
             await asyncio.sleep(0.01)
-        [task] = [one for one in asyncio.all_tasks() if "FastWrites._run" in repr(one)]
+        [task] = [running_task for running_task in asyncio.all_tasks() if "FastWrites._run" in repr(running_task)]
         assert not task.done()
         # The client disconnects.
         client.writer.transport.abort()

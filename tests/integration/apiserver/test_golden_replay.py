@@ -52,10 +52,12 @@ def waits(exchange: Exchange) -> bool:
 async def check_answers(port: int, ca_file: str, connections: int = 1, *, complete: bool = True) -> None:
     recording = json.loads(lzma.decompress(RECORDING.read_bytes()))
     await wait_for_flow_schema_conditions(f"https://127.0.0.1:{port}", ca_file)
-    sent = [one for one in recording if complete or not waits(one)]
+    sent = [exchange for exchange in recording if complete or not waits(exchange)]
     mismatches = await asyncio.to_thread(replay, sent, port, ca_file, TOKEN, connections)
     assert len(recording) == REQUESTS
-    assert len(mismatches) <= MAX_MISMATCHES, "\n".join(f"{name}: {found[:4]}" for name, found in mismatches.items())
+    assert len(mismatches) <= MAX_MISMATCHES, "\n".join(
+        f"{name}: {differences[:4]}" for name, differences in mismatches.items()
+    )
 
 
 @BOTH_STORES

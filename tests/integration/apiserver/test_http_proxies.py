@@ -57,11 +57,11 @@ class Backend:
 
 @pytest.fixture
 async def backend() -> AsyncIterator[Backend]:
-    found = Backend(own_address())
-    server = web.Server(found.answer, auto_decompress=False)
-    listener = await asyncio.get_running_loop().create_server(server, found.host, 0)
-    found.port = listener.sockets[0].getsockname()[1]
-    yield found
+    application = Backend(own_address())
+    server = web.Server(application.answer, auto_decompress=False)
+    listener = await asyncio.get_running_loop().create_server(server, application.host, 0)
+    application.port = listener.sockets[0].getsockname()[1]
+    yield application
     listener.close()
     await server.shutdown(1)
 
@@ -89,9 +89,14 @@ async def make_service(api: "Api", base: str, slice_: dict[str, Any], name: str 
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
     assert (await api.call("POST", f"{base}/services", service))[0] == 201
     metadata = {"name": name, "labels": {"kubernetes.io/service-name": name}}
-    made = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4", "metadata": metadata}
+    endpoint_slice = {
+        "apiVersion": "discovery.k8s.io/v1",
+        "kind": "EndpointSlice",
+        "addressType": "IPv4",
+        "metadata": metadata,
+    }
     path = base.replace("/api/v1", "/apis/discovery.k8s.io/v1")
-    code, response = await api.call("POST", f"{path}/endpointslices", {**made, **slice_})
+    code, response = await api.call("POST", f"{path}/endpointslices", {**endpoint_slice, **slice_})
     assert code == 201, response
 
 
@@ -223,13 +228,13 @@ async def test_endpoint_that_is_not_a_pod_in_the_namespace_is_not_used(api: "Api
 
 
 async def test_other_node_ports_are_proxied_unless_the_address_is_loopback(api: "Api", backend: Backend) -> None:
-    for name, address, wanted in (("far", backend.host, 200), ("near", "127.0.0.1", 400)):
+    for name, address, expected in (("far", backend.host, 200), ("near", "127.0.0.1", 400)):
         name = f"{name}-{backend.port}"
         status = {"addresses": [{"type": "InternalIP", "address": address}]}
         node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "status": status}
         assert (await api.call("POST", "/api/v1/nodes", node))[0] == 201
         code, response = await api.call("GET", f"/api/v1/nodes/{name}:{backend.port}/proxy/x")
-        assert code == wanted, response
+        assert code == expected, response
 
 
 @pytest.mark.parametrize("name", ["ftp:p:1", "a:b:c:d", ":1"])

@@ -138,10 +138,10 @@ def test_apply_sends_a_strategic_patch_that_removes_a_container(api: Api, tmp_pa
     live = json.loads(json.dumps(before))
     live["metadata"]["annotations"] = {"kubectl.kubernetes.io/last-applied-configuration": json.dumps(before)}
     api.objects["/apis/apps/v1/namespaces/default/deployments/d"] = live
-    wanted = deployment({"name": "c", "image": "i:2"})
-    kubectl(api, tmp_path, "apply", "-f", "-", stdin=json.dumps(wanted))
+    manifest = deployment({"name": "c", "image": "i:2"})
+    kubectl(api, tmp_path, "apply", "-f", "-", stdin=json.dumps(manifest))
 
     ((method, _, content_type, body),) = api.written
     assert (method, content_type) == ("PATCH", "application/strategic-merge-patch+json")
     patched = strategic_merge.apply(resources.DEPLOYMENTS, live, json.loads(body))
-    assert patched["spec"] == wanted["spec"]
+    assert patched["spec"] == manifest["spec"]

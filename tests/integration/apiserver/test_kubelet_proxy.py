@@ -39,9 +39,9 @@ async def pod(api: "Api") -> AsyncIterator[str]:
         "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
     }
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"generateName": "node-"}, "status": status}
-    code, made = await api.call("POST", "/api/v1/nodes", node)
+    code, body = await api.call("POST", "/api/v1/nodes", node)
     assert code == 201
-    name = made["metadata"]["name"]
+    name = body["metadata"]["name"]
     base = await api.namespace(f"t-{name}")
     spec = {"nodeName": name, "containers": [{"name": "c", "image": "i"}]}
     created = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": spec}

@@ -48,7 +48,7 @@ async def described(api: "Api", version: str) -> tuple[str, str]:
     new = (await api.call("GET", listed["serverRelativeURL"]))[1] if listed else {"components": {"schemas": {}}}
     if not isinstance(new, dict):
         return "", "it has just gone"
-    schemas = [found.get(name) for found in (new["components"]["schemas"], old["definitions"])]
+    schemas = [definitions.get(name) for definitions in (new["components"]["schemas"], old["definitions"])]
     if schemas == [None, None]:
         return "", ""
     if None in schemas or listed is None:
@@ -66,15 +66,15 @@ async def test_openapi_tracks_crd_creation_update_and_deletion(api: "Api") -> No
     pods = index["paths"]["api/v1"]
     path = f"{DEFINITIONS}/ships.{GROUP}"
 
-    async def wait_for_documents(wanted: dict[str, str]) -> dict[str, str]:
+    async def wait_for_documents(expected: dict[str, str]) -> dict[str, str]:
         digests: dict[str, str] = {}
 
         async def descriptions() -> dict[str, str]:
-            found = {version: await described(api, version) for version in ("v1", "v2")}
-            digests.update({version: digest for version, (digest, _) in found.items()})
-            return {version: reported for version, (_, reported) in found.items()}
+            by_version = {version: await described(api, version) for version in ("v1", "v2")}
+            digests.update({version: digest for version, (digest, _) in by_version.items()})
+            return {version: reported for version, (_, reported) in by_version.items()}
 
-        await until_equal(descriptions, wanted)
+        await until_equal(descriptions, expected)
         return digests
 
     assert (await api.call("POST", DEFINITIONS, definition("v1", "v2")))[0] == 201
@@ -147,10 +147,10 @@ async def test_kubectl_explain_works_with_openapi_v2(api: "Api", tmp_path: Path)
         return await kubectl(api, tmp_path, "explain", what, "--recursive", "--output=plaintext-openapiv2")
 
     for _ in range(100):
-        found = await explain("ships.spec")
-        if "The desired state." in found:
+        explanation = await explain("ships.spec")
+        if "The desired state." in explanation:
             break
-    assert f"VERSION:  {GROUP}/v1" in found
+    assert f"VERSION:  {GROUP}/v1" in explanation
     assert "   env\t<[]Object>\n      name\t<string>" in await explain("pods.spec.containers")
     assert (await api.call("DELETE", f"{DEFINITIONS}/ships.{GROUP}"))[0] == 200
 
@@ -234,9 +234,9 @@ async def test_statusz_names_pages_that_exist_and_needs_permission(api: "Api") -
 
 
 async def test_status_of_a_definition_keeps_its_observed_generation(api: "Api") -> None:
-    wanted = definition("v1")
-    wanted["metadata"]["name"], wanted["spec"]["group"] = "ships.observed.test", "observed.test"
-    assert (await api.call("POST", DEFINITIONS, wanted))[0] == 201
+    crd = definition("v1")
+    crd["metadata"]["name"], crd["spec"]["group"] = "ships.observed.test", "observed.test"
+    assert (await api.call("POST", DEFINITIONS, crd))[0] == 201
     path, change = f"{DEFINITIONS}/ships.observed.test/status", {"status": {"observedGeneration": 1}}
     _, patched = await api.call("PATCH", path, change, "application/merge-patch+json")
     assert patched["status"]["observedGeneration"] == 1

@@ -34,17 +34,17 @@ async def test_an_object_can_be_created_read_changed_and_deleted(api: "Api") -> 
 
 async def test_no_op_write_keeps_the_resource_version(api: "Api") -> None:
     base = await api.namespace("t-noop")
-    _, made = await api.call("POST", f"{base}/configmaps", config_map("a", k="1"))
+    _, created = await api.call("POST", f"{base}/configmaps", config_map("a", k="1"))
     _, same = await api.call("PATCH", f"{base}/configmaps/a", {"data": {"k": "1"}}, MERGE)
-    assert same["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
+    assert same["metadata"]["resourceVersion"] == created["metadata"]["resourceVersion"]
 
 
 async def test_resource_version_zero_is_not_an_update_precondition(api: "Api") -> None:
     base = await api.namespace("t-zero")
     await api.call("POST", f"{base}/configmaps", config_map("a", k="1"))
-    wanted = config_map("a", k="2")
-    wanted["metadata"]["resourceVersion"] = "0"
-    status, changed = await api.call("PUT", f"{base}/configmaps/a", wanted)
+    update = config_map("a", k="2")
+    update["metadata"]["resourceVersion"] = "0"
+    status, changed = await api.call("PUT", f"{base}/configmaps/a", update)
     assert (status, changed["data"]) == (200, {"k": "2"})
 
 
@@ -58,8 +58,8 @@ async def test_concurrent_applies_of_a_new_object_do_not_conflict(api: "Api") ->
 
     statuses = await asyncio.gather(*(apply(f"c{number}", manager) for number in range(10) for manager in range(4)))
     assert set(statuses) == {200, 201}
-    _, found = await api.call("GET", f"{base}/configmaps")
-    assert all(len(item["data"]) == 4 for item in found["items"])
+    _, listed = await api.call("GET", f"{base}/configmaps")
+    assert all(len(item["data"]) == 4 for item in listed["items"])
 
 
 async def test_a_dry_run_stores_nothing(api: "Api") -> None:
@@ -92,11 +92,11 @@ async def test_pages_show_one_revision_even_when_objects_change_in_between(api: 
 
 async def test_watch_resumes_from_a_version_and_sends_each_change_once(api: "Api") -> None:
     base = await api.namespace("t-watch")
-    _, made = await api.call("POST", f"{base}/configmaps", config_map("a", k="1"))
+    _, created = await api.call("POST", f"{base}/configmaps", config_map("a", k="1"))
     await api.call("PATCH", f"{base}/configmaps/a", {"data": {"k": "2"}}, MERGE)
     await api.call("DELETE", f"{base}/configmaps/a")
     await api.server.cache.catch_up()
-    version = made["metadata"]["resourceVersion"]
+    version = created["metadata"]["resourceVersion"]
     path = f"{base}/configmaps?watch=1&timeoutSeconds=1&resourceVersion={version}"
     async with api.session.get(api.url + path) as response:
         events = [json.loads(line) async for line in response.content]
@@ -138,11 +138,11 @@ async def test_two_services_never_get_the_same_address_or_port(api: "Api") -> No
         spec = {"type": "NodePort", "ports": [{"port": 80}]}
         return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
 
-    made = await asyncio.gather(*(api.call("POST", f"{base}/services", service(f"s{i}")) for i in range(20)))
-    assert {status for status, _ in made} == {201}
-    assert len({obj["spec"]["clusterIP"] for _, obj in made}) == 20
-    assert len({obj["spec"]["ports"][0]["nodePort"] for _, obj in made}) == 20
-    address = made[0][1]["spec"]["clusterIP"]
+    responses = await asyncio.gather(*(api.call("POST", f"{base}/services", service(f"s{i}")) for i in range(20)))
+    assert {status for status, _ in responses} == {201}
+    assert len({obj["spec"]["clusterIP"] for _, obj in responses}) == 20
+    assert len({obj["spec"]["ports"][0]["nodePort"] for _, obj in responses}) == 20
+    address = responses[0][1]["spec"]["clusterIP"]
     await api.call("DELETE", f"{base}/services/s0")
     assert (await api.call("GET", f"/apis/networking.k8s.io/v1/ipaddresses/{address}"))[0] == 404
 
@@ -202,8 +202,8 @@ async def test_objects_and_errors_can_be_returned_as_yaml(api: "Api") -> None:
 async def test_rejected_or_raced_service_update_leaks_no_cluster_ip(api: "Api") -> None:
     base = await api.namespace("t-undo")
     spec = {"type": "ExternalName", "externalName": "a.example.com", "ports": [{"port": 80}]}
-    made = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec}
-    assert (await api.call("POST", f"{base}/services", made))[0] == 201
+    obj = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec}
+    assert (await api.call("POST", f"{base}/services", obj))[0] == 201
     change = {"spec": {"type": "ClusterIP", "externalName": None}}
     paths = [f"{base}/services/s?dryRun=All", *[f"{base}/services/s"] * 8]
     labelled = [{**change, "metadata": {"labels": {"n": str(number)}}} for number in range(len(paths))]
@@ -220,8 +220,8 @@ async def test_rejected_or_raced_service_update_leaks_no_cluster_ip(api: "Api") 
 async def test_single_stack_cluster_rejects_dual_stack_service(api: "Api") -> None:
     base = await api.namespace("t-stack")
     spec = {"ipFamilyPolicy": "RequireDualStack", "ports": [{"port": 80}]}
-    made = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec}
-    status, rejection = await api.call("POST", f"{base}/services", made)
+    obj = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec}
+    status, rejection = await api.call("POST", f"{base}/services", obj)
     assert (status, rejection["details"]["causes"][0]["field"]) == (422, "spec.ipFamilyPolicy")
 
 

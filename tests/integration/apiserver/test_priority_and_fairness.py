@@ -78,8 +78,8 @@ async def small(etcd_url: str, tmp_path: Path) -> AsyncIterator[Server]:
 
 async def test_heavy_user_is_rejected_and_other_users_are_served(small: Server) -> None:
     # An earlier run of this test may have left the binding in the shared store.
-    made = await small.call(TOKEN, "POST", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", ROLE)
-    assert made.status in (201, 409)
+    created = await small.call(TOKEN, "POST", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", ROLE)
+    assert created.status in (201, 409)
     # A consistent read, so that the cache has the binding.
     assert (await small.call(TOKEN, "GET", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings")).status == 200
     running = 'apiserver_flowcontrol_current_executing_seats{priority_level="global-default"}'
@@ -107,7 +107,7 @@ async def test_fast_path_and_handler_return_classification_headers(small: Server
     names = ("X-Kubernetes-PF-FlowSchema-UID", "X-Kubernetes-PF-PriorityLevel-UID")
     flow = await small.call(TOKEN, "GET", "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas/exempt")
     level = await small.call(TOKEN, "GET", "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations/exempt")
-    uids = [(await one.json())["metadata"]["uid"] for one in (flow, level)]
+    uids = [(await reply.json())["metadata"]["uid"] for reply in (flow, level)]
     for path in ("/api/v1/namespaces/default", "/api/v1/namespaces/default?pretty=false", "/version"):
         response = await small.call(TOKEN, "GET", path)
         assert [response.headers[name] for name in names] == uids, path
@@ -130,9 +130,9 @@ async def test_new_flow_schema_takes_effect(small: Server) -> None:
         },
     }
     await small.call(GREEDY, "GET", "/version")  # caches the classification, which must be invalidated
-    made = await small.call(TOKEN, "POST", path, schema)
-    assert made.status == 201
-    uid = (await made.json())["metadata"]["uid"]
+    created = await small.call(TOKEN, "POST", path, schema)
+    assert created.status == 201
+    uid = (await created.json())["metadata"]["uid"]
     async with asyncio.timeout(TIMEOUT):
         while True:
             response = await small.call(GREEDY, "GET", "/version")

@@ -41,11 +41,11 @@ async def test_every_kind_is_created_read_and_listed(api: Api) -> None:
         for path in (f"{collection(obj)}/{created['metadata']['name']}", collection(obj)):
             before, after = None, (await api.call("GET", path))[1]
             while before != after:  # the server's own controllers may write in between
-                before, found, after = after, (await call(api, "GET", path))[1], (await api.call("GET", path))[1]
+                before, decoded, after = after, (await call(api, "GET", path))[1], (await api.call("GET", path))[1]
             for owner in after.get("items", [after]) if obj["kind"] == "StatefulSet" else ():
                 for claim in owner["spec"]["volumeClaimTemplates"]:
                     del claim["apiVersion"], claim["kind"]  # only the envelope has these fields
-            assert without_zeros(found) == without_zeros(after)
+            assert without_zeros(decoded) == without_zeros(after)
 
 
 async def test_statuses_and_discovery(api: Api) -> None:
@@ -68,8 +68,8 @@ async def test_watches_in_all_formats_share_a_change(api: Api) -> None:
         return described(await response.content.readexactly(length))
 
     def described(data: bytes) -> tuple[str, str, str]:
-        found = protobuf.decode_message("meta.v1.WatchEvent", data)
-        return found["type"], found["object"]["kind"], found["object"]["metadata"]["name"]
+        decoded_event = protobuf.decode_message("meta.v1.WatchEvent", data)
+        return decoded_event["type"], decoded_event["object"]["kind"], decoded_event["object"]["metadata"]["name"]
 
     async with (
         api.session.get(url) as as_json,

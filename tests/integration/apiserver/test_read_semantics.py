@@ -25,9 +25,9 @@ async def three_maps(api: "Api", namespace: str) -> tuple[str, list[str]]:
     path = f"{await api.namespace(namespace)}/configmaps"
     versions = []
     for name in "abc":
-        status, made = await api.call("POST", path, config_map(name, first=str(name == "a").lower()))
+        status, created = await api.call("POST", path, config_map(name, first=str(name == "a").lower()))
         assert status == 201
-        versions.append(made["metadata"]["resourceVersion"])
+        versions.append(created["metadata"]["resourceVersion"])
     await api.server.cache.catch_up()
     return path, versions
 
@@ -148,8 +148,8 @@ async def test_resource_version_selects_the_returned_state(api: "Api") -> None:
         assert (status, names(listed)) == (200, list(shown)), query
         if "Exact" in query or "limit=9" in query:
             assert listed["metadata"]["resourceVersion"] == query.partition("&")[0].partition("=")[2]
-    status, one = await api.call("GET", f"{path}/a?resourceVersion={third}")
-    assert (status, one["metadata"]["name"]) == (200, "a")
+    status, obj = await api.call("GET", f"{path}/a?resourceVersion={third}")
+    assert (status, obj["metadata"]["name"]) == (200, "a")
 
 
 async def test_future_resource_version_is_awaited_and_then_rejected(api: "Api") -> None:
@@ -209,11 +209,11 @@ async def test_watch_list_ends_initial_events_with_a_bookmark_in_every_format(ap
 
     async def watch(version: str) -> None:
         query = f"{WATCH_LIST}&allowWatchBookmarks=true&resourceVersion={version}&labelSelector=first%3Dtrue"
-        found = await events(api, f"{path}?{query}", Accept=accept)
-        assert [event["type"] for event in found] == ["ADDED", "BOOKMARK"], version
+        received = await events(api, f"{path}?{query}", Accept=accept)
+        assert [event["type"] for event in received] == ["ADDED", "BOOKMARK"], version
         kinds = {"application/json": "ConfigMap", TABLE: "Table", PARTIAL: "PartialObjectMetadata"}
-        assert {event["object"]["kind"] for event in found} == {kinds[accept]}
-        mark = found[1]["object"]["rows"][0]["object"] if accept == TABLE else found[1]["object"]
+        assert {event["object"]["kind"] for event in received} == {kinds[accept]}
+        mark = received[1]["object"]["rows"][0]["object"] if accept == TABLE else received[1]["object"]
         assert mark["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
         assert int(mark["metadata"]["resourceVersion"]) >= int(versions[-1])
 
@@ -222,10 +222,10 @@ async def test_watch_list_ends_initial_events_with_a_bookmark_in_every_format(ap
 
 async def test_watch_without_resource_version_starts_as_a_watch_list(api: "Api") -> None:
     path, _ = await three_maps(api, "r-nowhere")
-    found = await events(api, f"{path}?watch=1&timeoutSeconds=1&allowWatchBookmarks=true&limit=1")
+    received = await events(api, f"{path}?watch=1&timeoutSeconds=1&allowWatchBookmarks=true&limit=1")
 
-    assert [event["type"] for event in found] == ["ADDED"] * 3 + ["BOOKMARK"]
-    assert found[3]["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
+    assert [event["type"] for event in received] == ["ADDED"] * 3 + ["BOOKMARK"]
+    assert received[3]["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
 
 
 async def test_initial_events_are_sent_only_on_request(api: "Api") -> None:

@@ -81,12 +81,12 @@ async def test_new_client_ca_replaces_the_old_one(etcd_url: str, tmp_path: Path)
             await status_with_certificate(server, tmp_path, "old"),
             await status_with_certificate(server, tmp_path, "new"),
         ) == (0, 200)
-        published, wanted = "", (tmp_path / "ca.crt").read_text()
+        published, expected = "", (tmp_path / "ca.crt").read_text()
         async with asyncio.timeout(TIMEOUT):  # the new CA is published for extension API servers
-            while published != wanted:
+            while published != expected:
                 await asyncio.sleep(0.02)
-                found = server.registry.get(CONFIG_MAPS, "kube-system", "extension-apiserver-authentication")
-                published = found["data"]["client-ca-file"] if found else ""
+                config_map = server.registry.get(CONFIG_MAPS, "kube-system", "extension-apiserver-authentication")
+                published = config_map["data"]["client-ca-file"] if config_map else ""
 
 
 async def test_new_connections_see_the_new_serving_certificate(api: Api) -> None:

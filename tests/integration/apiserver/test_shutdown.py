@@ -137,7 +137,11 @@ async def test_shutdown_waits_for_a_stored_write_whose_audit_event_is_being_logg
 
 def _sockets(server: Apiserver) -> list[str]:
     """Return the state of each socket that this process has open on the server's port."""
-    return [one.status for one in psutil.Process().net_connections("tcp") if one.laddr.port == server.port]
+    return [
+        connection.status
+        for connection in psutil.Process().net_connections("tcp")
+        if connection.laddr.port == server.port
+    ]
 
 
 async def test_shutdown_closes_a_connection_that_has_not_finished_its_handshake(etcd_url: str, tmp_path: Path) -> None:

@@ -18,8 +18,8 @@ def request(name: str, **spec: Any) -> dict[str, Any]:
     key = ec.generate_private_key(ec.SECP256R1())
     requested = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
     pem = base64.b64encode(requested.public_bytes(serialization.Encoding.PEM)).decode()
-    made = {"request": pem, "signerName": "example.com/signer", "usages": ["client auth"], **spec}
-    return {"metadata": {"name": name}, "spec": made}
+    request_spec = {"request": pem, "signerName": "example.com/signer", "usages": ["client auth"], **spec}
+    return {"metadata": {"name": name}, "spec": request_spec}
 
 
 def decision(kind: str) -> dict[str, str]:
@@ -28,23 +28,25 @@ def decision(kind: str) -> dict[str, str]:
 
 async def test_requester_fields_are_set_by_the_server(api: Api) -> None:
     body = request("liar", username="system:node:a", uid="1", groups=["system:nodes"], extra={"a": ["b"]})
-    status, made = await api.call("POST", REQUESTS, body)
+    status, created = await api.call("POST", REQUESTS, body)
 
     assert status == 201
-    assert made["spec"]["username"] == "admin"
-    assert made["spec"]["groups"] == ["system:masters", "system:authenticated"]
-    assert "extra" not in made["spec"]
+    assert created["spec"]["username"] == "admin"
+    assert created["spec"]["groups"] == ["system:masters", "system:authenticated"]
+    assert "extra" not in created["spec"]
 
 
 async def test_approval_changes_conditions_and_nothing_else(api: Api) -> None:
-    _, made = await api.call("POST", REQUESTS, {**request("asked"), "status": {"conditions": [decision("Approved")]}})
-    assert made["status"] == {}
+    _, created = await api.call(
+        "POST", REQUESTS, {**request("asked"), "status": {"conditions": [decision("Approved")]}}
+    )
+    assert created["status"] == {}
 
-    other = {**made["spec"], "signerName": "other.com/x"}
+    other = {**created["spec"], "signerName": "other.com/x"}
     status, approved = await api.call(
         "PUT",
         f"{REQUESTS}/asked/approval",
-        {**made, "spec": other, "status": {"conditions": [decision("Approved")], "certificate": "eA=="}},
+        {**created, "spec": other, "status": {"conditions": [decision("Approved")], "certificate": "eA=="}},
     )
     assert status == 200
     assert approved["spec"]["signerName"] == "example.com/signer"
@@ -74,5 +76,5 @@ async def test_signer_cannot_add_or_remove_an_approval(api: Api) -> None:
         422,
         'Forbidden: updates may not remove a condition of type "Approved"',
     )
-    _, found = await api.call("GET", f"{REQUESTS}/signed")
-    assert [c["type"] for c in found["status"]["conditions"]] == ["Approved"]
+    _, stored = await api.call("GET", f"{REQUESTS}/signed")
+    assert [c["type"] for c in stored["status"]["conditions"]] == ["Approved"]

@@ -30,11 +30,11 @@ async def test_node_cannot_evict_or_get_tokens_for_pods_on_another_node(etcd_url
             uids = {}
             for node in ("one", "two"):
                 spec = {"nodeName": node, "containers": [{"name": "c", "image": "i"}]}
-                status, made = await api.call(
+                status, created = await api.call(
                     "POST", f"{base}/pods", {"metadata": {"name": f"on-{node}"}, "spec": spec}
                 )
-                assert status == 201, made
-                uids[node] = made["metadata"]["uid"]
+                assert status == 201, created
+                uids[node] = created["metadata"]["uid"]
             await server.cache.catch_up()
             node_one = {"Impersonate-User": "system:node:one", "Impersonate-Group": "system:nodes"}
 

@@ -96,18 +96,18 @@ def request_of(row: dict[str, Any]) -> RecordedRequest:
 
 async def replay(server: Apiserver, row: dict[str, Any]) -> tuple[int, Any, list[str]]:
     path, _, query = row["path"].partition("?")
-    found = route(row["method"], path, query)
-    kind = server.registry.find(found.group, found.version, found.resource)
+    target = route(row["method"], path, query)
+    kind = server.registry.find(target.group, target.version, target.resource)
     requested, warnings = request_of(row), list[str]()
     try:
         if kind is None:
             reviews = ReviewServer(server.security.reviews, server.backend)
-            response = await reviews.serve(requested, found, ADMIN)  # type: ignore[arg-type]
+            response = await reviews.serve(requested, target, ADMIN)  # type: ignore[arg-type]
         else:
             if not kind.resource.namespaced:
-                found = replace(found, namespace="")
-            call = Call(requested, found, ADMIN, kind, warnings=warnings)
-            response = await (same_object(server.verbs, call) if found.subresource else server.verbs.serve(call))
+                target = replace(target, namespace="")
+            call = Call(requested, target, ADMIN, kind, warnings=warnings)
+            response = await (same_object(server.verbs, call) if target.subresource else server.verbs.serve(call))
     except Exception as error:
         rejection = error if isinstance(error, ApiError) else responses.as_api_error(error)
         return rejection.http_code, rejection.status, warnings
@@ -148,8 +148,8 @@ async def check_answers(answers: str, empty_server: Callable[[], AbstractAsyncCo
 
 
 async def names_are_decided(send: Send) -> bool:
-    _, found, _ = await send({"method": "GET", "path": "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"})
-    return all((one.get("status") or {}).get("conditions") for one in found["items"])
+    _, listed, _ = await send({"method": "GET", "path": "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"})
+    return all((item.get("status") or {}).get("conditions") for item in listed["items"])
 
 
 @RECORDINGS
@@ -190,8 +190,8 @@ async def test_answers_are_the_same_when_requests_alternate_between_workers(
                 async with next(sessions).request(
                     row["method"], url, data=sent.data, headers=sent.headers, ssl=servers.context(server)
                 ) as response:
-                    quoted = (one.removeprefix("299 - ") for one in response.headers.getall("Warning", ()))
-                    return response.status, await response.json(), [json.loads(one) for one in quoted]
+                    quoted = (warning.removeprefix("299 - ") for warning in response.headers.getall("Warning", ()))
+                    return response.status, await response.json(), [json.loads(text) for text in quoted]
 
             yield send
 

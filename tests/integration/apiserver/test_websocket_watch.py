@@ -25,9 +25,9 @@ PROTOCOL = "base64.binary.k8s.io"
 async def event(socket: aiohttp.ClientWebSocketResponse) -> dict[str, Any]:
     """Return the next event that is not a bookmark."""
     while True:
-        found: dict[str, Any] = await socket.receive_json(timeout=TIMEOUT)
-        if found["type"] != "BOOKMARK":
-            return found
+        received: dict[str, Any] = await socket.receive_json(timeout=TIMEOUT)
+        if received["type"] != "BOOKMARK":
+            return received
 
 
 def watched(api: Api, path: str) -> str:

@@ -68,8 +68,8 @@ def test_connections_are_spread_evenly(server: Supervised) -> None:
     first = server.connect()
     eventually(lambda: first.total(READY) == 2, "both workers to respond")  # one that is still busy is passed over
     connections = [first, *(server.connect() for _ in range(5))]
-    assert sorted(Counter(server.worker_of(one).pid for one in connections).values()) == [3, 3]
-    assert all(one.call("GET", "/readyz") == (200, "ok") for one in connections)
+    assert sorted(Counter(server.worker_of(connection).pid for connection in connections).values()) == [3, 3]
+    assert all(connection.call("GET", "/readyz") == (200, "ok") for connection in connections)
 
 
 def test_open_connections_are_counted_and_new_ones_go_to_the_worker_with_the_fewest(server: Supervised) -> None:
@@ -130,7 +130,7 @@ def test_the_audit_log_has_every_event_once_across_rotations(server: Supervised)
         list(pool.map(write, range(4), [*server.one_to_each(), *server.one_to_each()]))
     eventually(lambda: server.connect().total("apiserver_audit_event_total") == 120, "the last events")
     files = list((server.directory / "audit").iterdir())
-    contents = [gzip.decompress(one.read_bytes()) if one.suffix == ".gz" else one.read_bytes() for one in files]
+    contents = [gzip.decompress(file.read_bytes()) if file.suffix == ".gz" else file.read_bytes() for file in files]
     names = [json.loads(line)["objectRef"]["name"] for content in contents for line in content.splitlines()]
     assert sorted(names) == sorted(f"s-{number}-{at}" for number in range(4) for at in range(30))
     assert len(files) >= 3
@@ -138,8 +138,8 @@ def test_the_audit_log_has_every_event_once_across_rotations(server: Supervised)
 
 def test_every_worker_serves_the_resource_metrics_api(server: Supervised) -> None:
     for connection in server.one_to_each():
-        status, found = connection.call("GET", "/apis/metrics.k8s.io/v1beta1/nodes")
-        assert (status, found["items"]) == (200, [])
+        status, body = connection.call("GET", "/apis/metrics.k8s.io/v1beta1/nodes")
+        assert (status, body["items"]) == (200, [])
     assert "Traceback" not in server.log()
 
 
@@ -148,7 +148,7 @@ def test_new_connections_avoid_a_stalled_worker(server: Supervised) -> None:
     stalled.suspend()
     try:
         connections = [server.connect() for _ in range(4)]
-        assert {server.worker_of(one) for one in connections} == {other}
+        assert {server.worker_of(connection) for connection in connections} == {other}
         assert connections[0].call("POST", "/api/v1/namespaces", {"metadata": {"name": "stalled"}})[0] == 201
         eventually(lambda: connections[0].total(READY) == 1, "the metric")
     finally:
@@ -282,8 +282,8 @@ def test_every_worker_reloads_the_certificate_and_the_encryption_keys(etcd_url: 
         assert connection.total(new) == 0
         late.resume()
         eventually(lambda: connection.total(new) == 1, "the second reload")
-        wanted = ssl.PEM_cert_to_DER_cert(
+        expected = ssl.PEM_cert_to_DER_cert(
             (tmp_path / "apiserver.crt").read_text().split("-----END")[0] + ssl.PEM_FOOTER
         )
         eventually(lambda: server.log().count("reloaded the serving certificate") >= 2, "the certificate")
-        assert [one.sock.getpeercert(True) for one in server.one_to_each()] == [wanted, wanted]
+        assert [opened.sock.getpeercert(True) for opened in server.one_to_each()] == [expected, expected]

@@ -26,18 +26,18 @@ _REVIEWS = {
 @functools.cache
 def valid_objects() -> list[Object]:
     text = pathlib.Path(__file__).with_name("valid_objects.yaml").read_text().replace("{csr}", _request())
-    found: list[Object] = yaml.safe_load(text)
-    return found
+    objects: list[Object] = yaml.safe_load(text)
+    return objects
 
 
 def _request() -> str:
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "valid")])
-    made = (
+    signing_request = (
         x509.CertificateSigningRequestBuilder()
         .subject_name(name)
         .sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     )
-    return base64.b64encode(made.public_bytes(serialization.Encoding.PEM)).decode()
+    return base64.b64encode(signing_request.public_bytes(serialization.Encoding.PEM)).decode()
 
 
 def collection(obj: Object) -> str:

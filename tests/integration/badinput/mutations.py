@@ -74,12 +74,12 @@ def _walk(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
 
 
 def _changed(obj: dict[str, Any], path: Path, value: Any, *, drop: bool = False) -> dict[str, Any]:
-    made = copy.deepcopy(obj)
-    at: Any = made
+    changed = copy.deepcopy(obj)
+    at: Any = changed
     for part in path[:-1]:
         at = at[part]
     if drop:
         del at[path[-1]]
     else:
         at[path[-1]] = value
-    return made
+    return changed

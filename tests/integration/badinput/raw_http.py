@@ -28,7 +28,7 @@ class Response:
 def expand(text: str) -> bytes:
     """`{head}` becomes valid headers, `{abc*3}` becomes abcabcabc; characters become bytes."""
     text = text.replace("{head}", HEAD)
-    return _REPEATED.sub(lambda found: found[1] * int(found[2]), text).encode("latin-1")
+    return _REPEATED.sub(lambda match: match[1] * int(match[2]), text).encode("latin-1")
 
 
 def connect(plane: ControlPlane) -> ssl.SSLSocket:
@@ -97,7 +97,9 @@ class Connection:
         self._connection.request(method, path, data, headers)
         response = self._connection.getresponse()
         content = response.read()
-        found: dict[str, str] = {}
+        response_headers: dict[str, str] = {}
         for name, value in response.getheaders():
-            found[name.lower()] = f"{found[name.lower()]}, {value}" if name.lower() in found else value
-        return Response(response.status, found, content, self._plane.cpu_seconds() - worked)
+            response_headers[name.lower()] = (
+                f"{response_headers[name.lower()]}, {value}" if name.lower() in response_headers else value
+            )
+        return Response(response.status, response_headers, content, self._plane.cpu_seconds() - worked)

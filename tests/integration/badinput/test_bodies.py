@@ -23,8 +23,8 @@ def check(response: Response, body: Body, what: str) -> None:
 def stored_map(under_test: ServerUnderTest, name: str, **data: str) -> str:
     """Create a ConfigMap and return its path."""
     body: dict[str, Any] = {"metadata": {"name": name}, "data": data}
-    made = send(under_test, "POST", MAPS, "application/json", json.dumps(body).encode())
-    assert made.status in (201, 409), made
+    response = send(under_test, "POST", MAPS, "application/json", json.dumps(body).encode())
+    assert response.status in (201, 409), response
     return f"{MAPS}/{name}"
 
 

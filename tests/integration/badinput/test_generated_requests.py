@@ -33,23 +33,23 @@ _UPSTREAMS_OWN = ("strconv.ParseUint", "failed to create typed patch object")
 
 
 def operations(document: dict[str, Any]) -> Iterator[Any]:
-    for found in schemathesis.openapi.from_dict(document).get_all_operations():
-        if isinstance(found, Err):
-            pytest.fail(f"a documented operation makes no sense: {found.err()}")
-        yield found.ok()
+    for result in schemathesis.openapi.from_dict(document).get_all_operations():
+        if isinstance(result, Err):
+            pytest.fail(f"a documented operation makes no sense: {result.err()}")
+        yield result.ok()
 
 
 def cases(operation: Any) -> list[Any]:
     """Generate a deterministic list of requests for an operation."""
-    made: list[Any] = []
+    generated: list[Any] = []
 
     @QUIET
     @given(operation.as_strategy())
     def collect(case: Any) -> None:
-        made.append(case)
+        generated.append(case)
 
     collect()
-    return made
+    return generated
 
 
 def send(talk: Connection, case: Any) -> None:

@@ -41,8 +41,8 @@ def test_thousand_pipelined_requests_are_answered_in_order(under_test: ServerUnd
             assert more, received[-500:]
             received += more
 
-    found = [part.split(b'"')[0].decode() for part in received.split(b'"details":{"name":"')[1:]]
-    assert found == [f"no-{number}" for number in range(1000)]
+    names = [part.split(b'"')[0].decode() for part in received.split(b'"details":{"name":"')[1:]]
+    assert names == [f"no-{number}" for number in range(1000)]
 
 
 def test_gzip_bomb_is_not_decompressed(under_test: ServerUnderTest) -> None:

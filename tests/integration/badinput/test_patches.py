@@ -21,7 +21,7 @@ def filled(value: Any) -> Any:
     return json.loads(expand(json.dumps(value)).decode())
 
 
-def verdict(case: dict[str, Any], response: Response, found: Any) -> str:
+def verdict(case: dict[str, Any], response: Response, actual: Any) -> str:
     """Describe a mismatch, or return an empty string if the response is as expected."""
     check_rejection(response, case["name"], within=5)
     want = case["want"]
@@ -34,7 +34,7 @@ def verdict(case: dict[str, Any], response: Response, found: Any) -> str:
         )
     if response.status != 200:
         return f"{case['name']}: {response.status} {response.body[:300]!r}"
-    return "" if found(json.loads(response.body)) == want else f"{case['name']}: {response.body[:500]!r}"
+    return "" if actual(json.loads(response.body)) == want else f"{case['name']}: {response.body[:500]!r}"
 
 
 def test_json_patches_follow_the_rfc(under_test: ServerUnderTest) -> None:
@@ -106,8 +106,8 @@ def test_conflicting_applies_fail_until_forced(under_test: ServerUnderTest) -> N
     media = "application/apply-patch+yaml"
     with under_test.stays_healthy(stored=True), Connection(under_test.plane) as talk:
         for manager, data in (("one", {"a": "1", "b": "1"}), ("two", {"b": "1", "c": "1"})):
-            made = talk.ask("PATCH", f"{MAPS}/shared?fieldManager={manager}", applied(manager, **data), media)
-            assert made.status in (200, 201)
+            response = talk.ask("PATCH", f"{MAPS}/shared?fieldManager={manager}", applied(manager, **data), media)
+            assert response.status in (200, 201)
         before = under_test.revision()
         rejected = talk.ask("PATCH", f"{MAPS}/shared?fieldManager=three", applied("three", a="2", b="2", c="2"), media)
         assert under_test.changed_since(before) == []

@@ -53,8 +53,8 @@ def test_immutable_fields_are_rejected_on_update(under_test: ServerUnderTest) ->
             if case["kind"] == "CustomResourceDefinition":
                 obj["spec"]["group"] = "kept.test"
             obj["metadata"]["name"] = NAMES.get(case["kind"], "kept")
-            made = talk.ask("POST", collection(obj), obj)
-            assert made.status in (201, 409), f"{case}: {made}"
+            created = talk.ask("POST", collection(obj), obj)
+            assert created.status in (201, 409), f"{case}: {created}"
             path = f"{collection(obj)}/{obj['metadata']['name']}"
             for _ in range(5):
                 stored = json.loads(talk.ask("GET", path).body)

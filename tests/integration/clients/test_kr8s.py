@@ -18,9 +18,9 @@ pytestmark = pytest.mark.filterwarnings("ignore:Kubernetes version .* is not sup
 
 @pytest.fixture
 async def api(plane: ControlPlane) -> AsyncIterator[Any]:
-    made = await kr8s.asyncio.api(kubeconfig=str(plane.kubeconfig))
-    yield made
-    await made._session.aclose()  # kr8s has no public way to close its connections
+    client = await kr8s.asyncio.api(kubeconfig=str(plane.kubeconfig))
+    yield client
+    await client._session.aclose()  # kr8s has no public way to close its connections
 
 
 def deployment(namespace: str) -> dict[str, Any]:
@@ -32,11 +32,11 @@ def deployment(namespace: str) -> dict[str, Any]:
 
 
 async def test_create_scale_and_label_deployment(api: Any, namespace: str) -> None:
-    made = await objects.Deployment(deployment(namespace), api=api)
-    await made.create()
-    await made.scale(2)
-    await made.label({"tier": "front"})
-    await made.annotate({"note": "hello"})
+    obj = await objects.Deployment(deployment(namespace), api=api)
+    await obj.create()
+    await obj.scale(2)
+    await obj.label({"tier": "front"})
+    await obj.annotate({"note": "hello"})
 
     async def pods() -> list[Any]:
         return [pod async for pod in api.get("pods", namespace=namespace, label_selector={"app": "d"})]
@@ -44,11 +44,11 @@ async def test_create_scale_and_label_deployment(api: Any, namespace: str) -> No
     async with asyncio.timeout(TIMEOUT):
         while len(await pods()) != 2:  # noqa: ASYNC110  the controller is another process
             await asyncio.sleep(0.1)
-    await made.refresh()
-    assert (made.replicas, made.labels["tier"], made.annotations["note"]) == (2, "front", "hello")
-    await made.delete(propagation_policy="Foreground")
+    await obj.refresh()
+    assert (obj.replicas, obj.labels["tier"], obj.annotations["note"]) == (2, "front", "hello")
+    await obj.delete(propagation_policy="Foreground")
     async with asyncio.timeout(TIMEOUT):
-        while await made.exists():
+        while await obj.exists():
             for pod in await pods():  # there is no kubelet to terminate them
                 with contextlib.suppress(kr8s.NotFoundError):
                     await pod.delete(grace_period=0)
@@ -57,23 +57,25 @@ async def test_create_scale_and_label_deployment(api: Any, namespace: str) -> No
 
 
 async def test_watch_and_wait_return_on_change(api: Any, namespace: str) -> None:
-    made = await objects.ConfigMap({"metadata": {"name": "c", "namespace": namespace}, "data": {"a": "1"}}, api=api)
-    await made.create()
+    config_map = await objects.ConfigMap(
+        {"metadata": {"name": "c", "namespace": namespace}, "data": {"a": "1"}}, api=api
+    )
+    await config_map.create()
     seen = []
     async for kind, item in api.watch("configmaps", namespace=namespace):
         if item.name != "c":
             continue
         seen.append((kind, item.data["a"]))
         if kind == "ADDED":
-            await made.patch({"data": {"a": "2"}})
+            await config_map.patch({"data": {"a": "2"}})
         elif kind == "MODIFIED":
-            await made.delete()
+            await config_map.delete()
         else:
             break
 
     assert seen == [("ADDED", "1"), ("MODIFIED", "2"), ("DELETED", "2")]
     with pytest.raises(kr8s.NotFoundError):
-        await made.refresh()
+        await config_map.refresh()
 
 
 async def test_version_whoami_and_api_resources(api: Any, namespace: str) -> None:

@@ -19,9 +19,9 @@ Basket = create_namespaced_resource("apps", "v1", "Deployment", "deployments")
 
 @pytest.fixture
 def client(plane: ControlPlane) -> Iterator[lightkube.Client]:
-    made = lightkube.Client(config=lightkube.KubeConfig.from_file(str(plane.kubeconfig)), field_manager="lightkube")
-    yield made
-    made._client._client.close()
+    api = lightkube.Client(config=lightkube.KubeConfig.from_file(str(plane.kubeconfig)), field_manager="lightkube")
+    yield api
+    api._client._client.close()
 
 
 def test_create_update_list_and_delete(client: lightkube.Client, namespace: str) -> None:

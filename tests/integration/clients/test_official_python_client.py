@@ -15,8 +15,8 @@ from tests.integration.control_plane_processes import ControlPlane
 
 @pytest.fixture
 def api(plane: ControlPlane) -> Iterator[client.ApiClient]:
-    with config.new_client_from_config(str(plane.kubeconfig)) as made:
-        yield made
+    with config.new_client_from_config(str(plane.kubeconfig)) as api_client:
+        yield api_client
 
 
 def settings(name: str, **data: str) -> client.V1ConfigMap:
@@ -151,7 +151,7 @@ def test_dynamic_client_discovery_apply_and_conflicts(api: client.ApiClient, nam
         body={"status": {"warm": True}}, name="l", namespace=namespace, content_type="application/merge-patch+json"
     )
 
-    found = lamps.get(name="l", namespace=namespace)
-    assert (found.spec.to_dict(), found.status.warm) == ({"lit": True, "watts": 9}, True)
+    stored = lamps.get(name="l", namespace=namespace)
+    assert (stored.spec.to_dict(), stored.status.warm) == ({"lit": True, "watts": 9}, True)
     lamps.delete(name="l", namespace=namespace)
     definitions.delete(name="lamps.dynamic.hanse.test")

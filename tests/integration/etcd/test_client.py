@@ -148,7 +148,7 @@ async def test_cache_loads_a_resource_that_is_registered_between_two_pages(
     await until_served(client)
     value = b'{"kind":"Thing","apiVersion":"v1","metadata":{"name":"a"}}'
     values = {b"added/a": value, b"added/b": value, b"added/c": value, b"known/a": value, b"known/b": b"corrupt"}
-    await client.txn([], [put(b"/paged/" + key, one) for key, one in values.items()])
+    await client.txn([], [put(b"/paged/" + key, content) for key, content in values.items()])
     cache = Cacher(client, prefix="/paged/")
     known, read_page = cache.register("known"), client.range
 
@@ -174,11 +174,11 @@ async def test_pages_are_read_at_one_revision_and_the_reader_can_stop_early(serv
     keys = [b"/pages/%d" % number for number in range(5)]
     await client.txn([], [put(key, b"old") for key in keys])
 
-    found = []
+    pairs = []
     async for page in read_pages(client, b"/pages/", 2):
-        found += [(kv.key, kv.value) for kv in page.kvs]
+        pairs += [(kv.key, kv.value) for kv in page.kvs]
         await client.txn([], [put(keys[-1], b"new")])
-    assert found == [(key, b"old") for key in keys]
+    assert pairs == [(key, b"old") for key in keys]
 
     before = asyncio.all_tasks()
     async with contextlib.aclosing(read_pages(client, b"/pages/", 2)) as pages:

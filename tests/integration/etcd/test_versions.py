@@ -107,16 +107,16 @@ class LocalTransport(FakeTransport):
 
 @pytest.fixture
 def three(tmp_path: pathlib.Path) -> Iterator[Members]:
-    found = Members(tmp_path, 3)
-    yield found
-    found.end()
+    members = Members(tmp_path, 3)
+    yield members
+    members.end()
 
 
 @pytest.fixture
 def one(tmp_path: pathlib.Path) -> Iterator[Members]:
-    found = Members(tmp_path, 1)
-    yield found
-    found.end()
+    members = Members(tmp_path, 1)
+    yield members
+    members.end()
 
 
 def test_members_can_be_downgraded_while_one_runs_older_version(three: Members) -> None:
@@ -174,8 +174,8 @@ def test_older_version_opens_snapshot_restored_by_newer_tool(one: Members) -> No
 
     assert one.ctl(0, "get", "key", "--print-value-only") == "value\n"
     one.ctl(0, "put", "later", "value")
-    found = json.loads(one.ctl(0, "get", "later", "-w", "json"))
-    assert found["kvs"][0]["mod_revision"] > 1_000_000_000
+    response = json.loads(one.ctl(0, "get", "later", "-w", "json"))
+    assert response["kvs"][0]["mod_revision"] > 1_000_000_000
 
 
 @pytest.mark.parametrize("version", ["older", "newer"])

@@ -72,8 +72,8 @@ class Etcd:
     async def _status(session: aiohttp.ClientSession, member: Member) -> dict[str, Any]:
         url, timeout = member.url + "/v3/maintenance/status", aiohttp.ClientTimeout(total=1)
         async with session.post(url, data=b"{}", timeout=timeout) as response:
-            found: dict[str, Any] = json.loads(await response.read())
-            return found
+            status: dict[str, Any] = json.loads(await response.read())
+            return status
 
 
 @contextlib.asynccontextmanager

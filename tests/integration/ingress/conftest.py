@@ -34,10 +34,10 @@ def has_ipv6() -> bool:
 def haproxy_program() -> str:
     """Return the release's HAProxy binary, else the host's. Skip the test if there is none."""
     release = os.environ.get("HANSE_ETCD_BIN", "")
-    found = (shutil.which("haproxy", path=release) if release else None) or shutil.which("haproxy")
-    if found is None:
+    program = (shutil.which("haproxy", path=release) if release else None) or shutil.which("haproxy")
+    if program is None:
         pytest.skip("haproxy is not installed; put it on PATH or name its folder in HANSE_ETCD_BIN")
-    return found
+    return program
 
 
 @dataclass
@@ -65,15 +65,15 @@ class Pod:
 @contextlib.asynccontextmanager
 async def pods(*names: str, address: str = IPV4) -> AsyncIterator[list[Pod]]:
     async with contextlib.AsyncExitStack() as stack:
-        made = []
+        started = []
         for name in names:
             pod = Pod(name, free_port(), address)
             runner = web.ServerRunner(web.Server(lambda request, pod=pod: pod.answer(request)))  # type: ignore[misc]
             await runner.setup()
             stack.push_async_callback(runner.cleanup)
             await web.TCPSite(runner, address, pod.port).start()
-            made.append(pod)
-        yield made
+            started.append(pod)
+        yield started
 
 
 class SettledManager(HaproxyManager):
@@ -110,8 +110,8 @@ class Front:
 
 @pytest.fixture
 async def front(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Front]:
-    async with running_haproxy(tmp_path, monkeypatch) as made:
-        yield made
+    async with running_haproxy(tmp_path, monkeypatch) as haproxy:
+        yield haproxy
 
 
 @contextlib.asynccontextmanager
@@ -127,8 +127,8 @@ async def running_haproxy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, **set
     manager = SettledManager(haproxy_settings, tmp_path / "files", tmp_path / "pid", program)
     manager.log = tmp_path / "log"
     async with aiohttp.ClientSession() as session:
-        made = Front(port, manager, session, metrics_port)
-        await manager.prepare(Traffic((made.listener,)))
+        haproxy = Front(port, manager, session, metrics_port)
+        await manager.prepare(Traffic((haproxy.listener,)))
         arguments: Sequence[str] = ("-W", "-f", str(tmp_path / "files/haproxy.cfg"), "-p", str(tmp_path / "pid"))
         with (tmp_path / "log").open("wb") as log:
             process = await asyncio.create_subprocess_exec(program, *arguments, stdout=log, stderr=log)
@@ -136,7 +136,7 @@ async def running_haproxy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, **set
             async with asyncio.timeout(TIMEOUT):
                 while not await manager.serves():  # noqa: ASYNC110
                     await asyncio.sleep(0.02)
-            yield made
+            yield haproxy
         finally:
             process.terminate()
             await process.wait()

@@ -24,12 +24,14 @@ async def send(front: Front, url: str, method: str = "GET", data: object = None,
     """Send a request for `HOST/PATH` without normalizing the path."""
     host, _, path = url.partition("/")
     target = URL(f"http://{IPV4}:{front.port}/{path}", encoded=True)
-    given = {"Host": host, "Connection": "close", **headers}
-    async with front.session.request(method, target, headers=given, data=data, allow_redirects=False) as response:
+    request_headers = {"Host": host, "Connection": "close", **headers}
+    async with front.session.request(
+        method, target, headers=request_headers, data=data, allow_redirects=False
+    ) as response:
         return Response(response.status, response.headers, await response.text())
 
 
 async def seen(front: Front, *urls: str) -> list[str | int]:
     """Return what the Pod received for each URL, or the status if it is not 200."""
     responses = [await send(front, url) for url in urls]
-    return [each.text if each.status == 200 else each.status for each in responses]
+    return [response.text if response.status == 200 else response.status for response in responses]

@@ -76,23 +76,24 @@ async def test_address_appears_when_every_node_serves_the_ingress(
         ports = [{"port": 80, "targetPort": outside.port}]
         spec = {"type": "ExternalName", "externalName": external_name, "ports": ports}
         await api.create(resources.SERVICES, {"metadata": {"name": name, "namespace": "shop"}, "spec": spec})
-        wanted = ingress(f"shop/{name}", name, spec={"ingressClassName": "hanse"})
-        await api.create(INGRESSES, {**wanted, "metadata": {"name": name, "namespace": "shop"}})
+        obj = ingress(f"shop/{name}", name, spec={"ingressClassName": "hanse"})
+        await api.create(INGRESSES, {**obj, "metadata": {"name": name, "namespace": "shop"}})
 
     def published() -> list[str]:
-        return [
-            each["metadata"]["name"] for each in api.list(INGRESSES) if each["status"]["loadBalancer"].get("ingress")
-        ]
+        return [obj["metadata"]["name"] for obj in api.list(INGRESSES) if obj["status"]["loadBalancer"].get("ingress")]
 
     def ready_nodes() -> int:
-        return sum(each["endpoints"][0]["conditions"]["ready"] for each in api.list(resources.ENDPOINT_SLICES))
+        return sum(
+            endpoint_slice["endpoints"][0]["conditions"]["ready"]
+            for endpoint_slice in api.list(resources.ENDPOINT_SLICES)
+        )
 
     async def statuses(host: str) -> list[int]:
-        found = []
+        codes = []
         for port in (fast_port, slow_port):
             async with session.get(f"http://{IPV4}:{port}", headers={"Host": host, "Connection": "close"}) as response:
-                found.append(response.status)
-        return found
+                codes.append(response.status)
+        return codes
 
     with contextlib.closing(transport):
         async with (

@@ -58,13 +58,13 @@ spec:
 
 @pytest.mark.parametrize("address", [IPV4, pytest.param(IPV6, marks=NEEDS_IPV6)])
 async def test_requests_follow_gateway_routes(front: Front, address: str) -> None:
-    wanted = Cluster(OBJECTS).translated().traffic
+    traffic = Cluster(OBJECTS).translated().traffic
     async with pods("v1", "v2", "v3", address=address) as (one, two, three):
         endpoints: dict[ServicePort, tuple[Endpoint, ...]] = {
             ServicePort(SHOP, pod.name, "8080"): (pod.endpoint,) for pod in (one, two, three)
         }
-        listeners = tuple(dataclasses.replace(listener, port=front.port) for listener in wanted.listeners)
-        applied = await front.manager.apply(Traffic(listeners, wanted.routes, {}, endpoints))
+        listeners = tuple(dataclasses.replace(listener, port=front.port) for listener in traffic.listeners)
+        applied = await front.manager.apply(Traffic(listeners, traffic.routes, {}, endpoints))
         assert applied.refusals == ()
 
         async def answer(host: str, path: str, **headers: str) -> tuple[str, str]:

@@ -49,12 +49,12 @@ async def test_gateway_gets_address_and_reports_status(client: ApiClient) -> Non
     around = SharedState(services, slices, lambda key: None, changed=changed.set)
     source = GatewaySource(client, Node("node-1", ("192.0.2.1",)), around)
     async with asyncio.TaskGroup() as tasks:
-        running = [tasks.create_task(one) for one in (services.run(), slices.run(), source.run())]
+        running = [tasks.create_task(coroutine) for coroutine in (services.run(), slices.run(), source.run())]
         kind = resources.named("customresourcedefinitions.apiextensions.k8s.io")
         needed = {kind.qualified for kind in (kinds.GATEWAY_CLASSES, kinds.GATEWAYS, kinds.HTTP_ROUTES)}
-        for one in definitions():
-            if one["metadata"]["name"] in needed:
-                await client.create(kind, undescribed(one))
+        for definition in definitions():
+            if definition["metadata"]["name"] in needed:
+                await client.create(kind, undescribed(definition))
         await client.create(resources.CONFIG_MAPS, POOL)
         await client.create(
             resources.SERVICES,
@@ -71,9 +71,9 @@ async def test_gateway_gets_address_and_reports_status(client: ApiClient) -> Non
         assert status["attachedRoutes"] == 1
         await source.offer(ready=True)
         (endpoints,) = (
-            one
-            for one in (await client.list(resources.ENDPOINT_SLICES, namespace="default"))["items"]
-            if one["metadata"]["name"] == "web-hanse-node-1"
+            endpoint_slice
+            for endpoint_slice in (await client.list(resources.ENDPOINT_SLICES, namespace="default"))["items"]
+            if endpoint_slice["metadata"]["name"] == "web-hanse-node-1"
         )
         async with asyncio.timeout(60):
             while not (traffic := source.traffic()) or not traffic.listeners:
@@ -104,6 +104,6 @@ def _is_programmed(gateway: Object) -> bool:
     conditions = (gateway.get("status") or {}).get("conditions") or ()
     listeners = (gateway.get("status") or {}).get("listeners") or [{}]
     return (
-        any(one["type"] == "Programmed" and one["status"] == "True" for one in conditions)
+        any(condition["type"] == "Programmed" and condition["status"] == "True" for condition in conditions)
         and listeners[0].get("attachedRoutes") == 1
     )

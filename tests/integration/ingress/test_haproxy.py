@@ -113,8 +113,8 @@ async def test_endpoints_do_not_wait_for_a_reload(front: Front, tmp_path: Path) 
 
 
 async def test_commands_reach_only_the_selected_worker(front: Front, tmp_path: Path) -> None:
-    async with pods("one") as (one,):
-        await reloaded(front, leading_to_api(front, 10, one.endpoint))
+    async with pods("one") as (pod,):
+        await reloaded(front, leading_to_api(front, 10, pod.endpoint))
         socket = RuntimeSocket(tmp_path / "socket")
         number = max(int(folder.name) for folder in (tmp_path / "files").glob("[0-9]*"))
 
@@ -125,8 +125,8 @@ async def test_commands_reach_only_the_selected_worker(front: Front, tmp_path: P
         with pytest.raises(RuntimeRefused, match="no worker of"):
             await servers(number + 1, 0)
         waiting = asyncio.create_task(servers(number + 1, TIMEOUT))
-        await reloaded(front, leading_to_api(front, 20, Endpoint(one.address, 1)))
-        assert f"{one.address}:1 " in await waiting
+        await reloaded(front, leading_to_api(front, 20, Endpoint(pod.address, 1)))
+        assert f"{pod.address}:1 " in await waiting
 
 
 async def test_keep_alive_connection_survives_reload_and_pod_replacement(front: Front, tmp_path: Path) -> None:
@@ -148,11 +148,11 @@ async def test_keep_alive_connection_survives_reload_and_pod_replacement(front: 
 
 
 async def test_rejected_route_does_not_fall_through_to_broader_route(front: Front) -> None:
-    async with pods("one") as (one,):
+    async with pods("one") as (pod,):
         shop = Host("shop.example.com")
         private = replace(route(API, shop, "/private"), options=Options(max_body_bytes=10**30))  # too large for HAProxy
         routes = in_order([route(PAGE, shop, "/"), private])
-        endpoints = {PAGE: (one.endpoint,), API: (one.endpoint,)}
+        endpoints = {PAGE: (pod.endpoint,), API: (pod.endpoint,)}
         applied = await front.manager.apply(Traffic((front.listener,), routes, {}, endpoints))
         assert [rejection.owner.name for rejection in applied.refusals] == ["api"]
         assert (await front.get("shop.example.com", "/")).startswith("one")
@@ -160,9 +160,9 @@ async def test_rejected_route_does_not_fall_through_to_broader_route(front: Fron
 
 
 async def test_haproxy_exports_metrics_for_ingress_dashboard(front: Front) -> None:
-    async with pods("one") as (one,):
+    async with pods("one") as (pod,):
         shown = in_order([route(PAGE, Host("shop.example.com"), "/")])
-        await front.manager.apply(Traffic((front.listener,), shown, {}, {PAGE: (one.endpoint,)}))
+        await front.manager.apply(Traffic((front.listener,), shown, {}, {PAGE: (pod.endpoint,)}))
         assert (await front.get("shop.example.com")).startswith("one")
         page = service_metrics.PAGES["ingress"].replace(str(INGRESS_METRICS_PORT), str(front.metrics_port))
         reported = await service_metrics.metrics_of(page)
@@ -200,12 +200,12 @@ async def test_annotations_take_effect(front: Front) -> None:
                 "spec": {"rules": [{"host": f"{name}.example.com", "http": {"paths": [rule]}}]},
             }
             read.append(read_ingress(ingress, lambda _: {"auth": ADA}))
-        made, notes = merge_ingresses(
+        merged, notes = merge_ingresses(
             read, lambda _: "", Certificate("own", fallback_certificate(NOW)), (front.port, free_port())
         )
         assert notes == []
         web = ServicePort("shop", "web", "80")
-        applied = await front.manager.apply(replace(made, endpoints={web: (one.endpoint, two.endpoint)}))
+        applied = await front.manager.apply(replace(merged, endpoints={web: (one.endpoint, two.endpoint)}))
         assert [rejection.owner.name for rejection in applied.refusals] == ["spoils"]
         assert (await front.get("api.example.com", "/v1/a/b")).endswith("api.example.com /a/b")
         assert await front.get("private.example.com") == "401"
@@ -216,9 +216,9 @@ async def test_annotations_take_effect(front: Front) -> None:
         assert await front.get("spoils.example.com") == "404"
 
         renewed, before = fallback_certificate(NOW), front.manager.reloads
-        http, https = made.listeners
+        http, https = merged.listeners
         listeners = (http, replace(https, certificates=(Certificate("own", renewed),)))
-        await front.manager.apply(replace(made, listeners=listeners, endpoints={web: (one.endpoint,)}))
+        await front.manager.apply(replace(merged, listeners=listeners, endpoints={web: (one.endpoint,)}))
         shown = await asyncio.to_thread(ssl.get_server_certificate, ("127.0.0.1", https.port))
         assert renewed.startswith(shown.strip())
         assert front.manager.reloads == before
@@ -281,9 +281,9 @@ async def test_cors(front: Front) -> None:
         assert (await front.manager.apply(traffic)).refusals == ()
 
         async def answer(method: str, **headers: str) -> dict[str, str]:
-            url, given = f"http://127.0.0.1:{front.port}/", {"Host": "shop.example.com"}
-            given |= {name.replace("_", "-"): value for name, value in headers.items()}
-            async with front.session.request(method, url, headers=given) as response:
+            url, request_headers = f"http://127.0.0.1:{front.port}/", {"Host": "shop.example.com"}
+            request_headers |= {name.replace("_", "-"): value for name, value in headers.items()}
+            async with front.session.request(method, url, headers=request_headers) as response:
                 prefix = "Access-Control-"
                 return {k.removeprefix(prefix): v for k, v in response.headers.items() if k.startswith(prefix)}
 
@@ -316,7 +316,7 @@ async def test_client_certificate_authentication(front: Front, tmp_path: Path) -
         metadata = {"namespace": "shop", "name": host, "annotations": requests}
         read.append(read_ingress({"metadata": metadata, "spec": spec}, lambda _: {"ca.crt": shop.certificate_pem}))
     own, port = Certificate("own", fallback_certificate(NOW)), free_port()
-    made, notes = merge_ingresses(read, lambda _: pem, own, (front.port, port))
+    merged, notes = merge_ingresses(read, lambda _: pem, own, (front.port, port))
     assert notes == []
 
     def context(authority: Authority | None) -> ssl.SSLContext:
@@ -339,7 +339,7 @@ async def test_client_certificate_authentication(front: Front, tmp_path: Path) -
 
     async with pods("web") as (web,):
         endpoints = {ServicePort("shop", "web", "80"): (web.endpoint,)}
-        assert (await front.manager.apply(replace(made, endpoints=endpoints))).refusals == ()
+        assert (await front.manager.apply(replace(merged, endpoints=endpoints))).refusals == ()
         staff, others = names
         assert await query(others) == "200"
         assert await query(staff) == "400"

@@ -37,7 +37,7 @@ async def test_secret_is_cached_while_an_ingress_references_it(
         async with ApiClient(config) as client:
             named = ReferencedSecrets(client, changed.set)
             reading = asyncio.create_task(named.run())
-            wanted, other = Key(shop, "web-tls"), Key(shop, "database")
+            named_key, other = Key(shop, "web-tls"), Key(shop, "database")
 
             async def wait_for_change(condition: Any) -> None:
                 async with asyncio.timeout(TIMEOUT):
@@ -46,17 +46,17 @@ async def test_secret_is_cached_while_an_ingress_references_it(
                         await changed.wait()
 
             # Unreferenced Secrets also count as looked up.
-            assert named.get(wanted) is named.get(other) is None
+            assert named.get(named_key) is named.get(other) is None
             assert not named.settled
             await wait_for_change(lambda: named.settled)
-            assert named.get(wanted) is named.get(other) is None
+            assert named.get(named_key) is named.get(other) is None
 
             backend = {"service": {"name": "web", "port": {"number": 80}}}
             tls = [{"hosts": ["shop.example"], "secretName": "web-tls"}]
             spec = {"ingressClassName": "hanse", "tls": tls, "defaultBackend": backend}
             ingresses = f"/apis/networking.k8s.io/v1/namespaces/{shop}/ingresses"
             assert (await api.call("POST", ingresses, {"metadata": {"name": "web"}, "spec": spec}))[0] == 201
-            await wait_for_change(lambda: named.get(wanted) is not None)
+            await wait_for_change(lambda: named.get(named_key) is not None)
             assert named.get(other) is None
 
             if followed:
@@ -64,9 +64,9 @@ async def test_secret_is_cached_while_an_ingress_references_it(
             renewed = {"data": {"key": base64.b64encode(b"renewed").decode()}}
             merge = "application/merge-patch+json"
             assert (await api.call("PATCH", f"/api/v1/namespaces/{shop}/secrets/web-tls", renewed, merge))[0] == 200
-            await wait_for_change(lambda: (named.get(wanted) or {}).get("data") == renewed["data"])
+            await wait_for_change(lambda: (named.get(named_key) or {}).get("data") == renewed["data"])
 
             assert (await api.call("DELETE", f"{ingresses}/web"))[0] == 200
-            await wait_for_change(lambda: named.get(wanted) is None)
+            await wait_for_change(lambda: named.get(named_key) is None)
             reading.cancel()
             await asyncio.gather(reading, return_exceptions=True)

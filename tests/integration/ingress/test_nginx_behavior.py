@@ -119,7 +119,7 @@ async def test_rewrites_and_redirects(front: Front) -> None:
             404,
         ]
         redirects = [await send(front, url) for url in ("moved/a?b=1", "parts/a?b=1", "parts/a", "url/old/x?y")]
-        assert [(each.status, each.headers["Location"]) for each in redirects] == [
+        assert [(redirect.status, redirect.headers["Location"]) for redirect in redirects] == [
             (301, "https://new.example/a?b=1"),
             (307, "http://parts/a?b=1#"),
             (307, "http://parts/a#"),
@@ -236,7 +236,7 @@ async def test_authentication_server_is_checked_after_its_name_is_resolved(
                 ingress("team/b", "1.test", auth_url=f"http://$host:{forbidden.port}/"),
             )
             assert await seen(front, "allowed/x", "named/", "1.test/") == ["/x", 403, 403]
-            assert ([each.host for each in auth.requests], forbidden.requests) == ([f"2.test:{auth.port}"], [])
+            assert ([request.host for request in auth.requests], forbidden.requests) == ([f"2.test:{auth.port}"], [])
             auth.handler = lambda _: web.Response(status=401, headers={"Status": "200", "WWW-Authenticate": "Bearer"})
             denied = await send(front, "allowed/")
             assert (denied.status, denied.headers["WWW-Authenticate"]) == (401, "Bearer")
@@ -290,7 +290,7 @@ async def test_gateway_routes_fall_through_to_less_specific_hosts(front: Front) 
             f"spec: {{parentRefs: [{{name: web, namespace: ingress}}], hostnames: [{hostnames}], "
             f"rules: [{{matches: [{match}], backendRefs: [{{name: {name}, port: 8080}}]}}]}}\n"
         )
-    wanted = Cluster(objects).translated().traffic
+    traffic = Cluster(objects).translated().traffic
     # This path spells the name of the Gateway listener's table.
     other = ServicePort("team", "other", "8080")
     intruder = Route(
@@ -300,11 +300,11 @@ async def test_gateway_routes_fall_through_to_less_specific_hosts(front: Front) 
         endpoints = {
             target: (pod.endpoint,)
             for pod in running
-            for target in (*services_of([wanted]), other)
+            for target in (*services_of([traffic]), other)
             if target.service == pod.name
         }
-        listeners = (replace(wanted.listeners[0], port=front.port),)
-        assert not (await front.manager.apply(Traffic(listeners, (intruder, *wanted.routes), {}, endpoints))).refusals
+        listeners = (replace(traffic.listeners[0], port=front.port),)
+        assert not (await front.manager.apply(Traffic(listeners, (intruder, *traffic.routes), {}, endpoints))).refusals
         urls = ("a.example.com/one/more", "a.example.com/two", "a.example.com/x", "b.example.com/two", "b.test/two")
         assert [str(text).partition(" ")[0] for text in await seen(front, *urls)] == ["v1", "v2", "v3", "v2", "v3"]
 
@@ -331,16 +331,16 @@ async def test_runtime_updates_behave_like_a_fresh_start(
         ]
         return (*(route(name, f"0{name}", Match()) for name in kinds), *in_order(drawn))  # no change of backends
 
-    async def observed(one: Front, cookies: dict[str, str]) -> list[object]:
-        found: list[object] = []
+    async def observed(haproxy: Front, cookies: dict[str, str]) -> list[object]:
+        results: list[object] = []
         for url in (f"{host}{path}" for host in ("a.test", "c.test") for path in (*paths, "/z", "/x/z", "/x/y/z")):
-            response = await send(one, url)  # the Pods of a Service have its name
-            found.append((url, response.status, response.text.partition("-")[0]))
-        found += await seen(one, *(f"0hashed/{number}" for number in range(8)))
+            response = await send(haproxy, url)  # the Pods of a Service have its name
+            results.append((url, response.status, response.text.partition("-")[0]))
+        results += await seen(haproxy, *(f"0hashed/{number}" for number in range(8)))
         for pod, cookie in sorted(cookies.items()):
-            response = await send(one, "0sticky/", Cookie=cookie)
+            response = await send(haproxy, "0sticky/", Cookie=cookie)
             assert (response.text.partition(" ")[0], response.headers.get("Set-Cookie")) == (pod, None)
-        return found
+        return results
 
     async with (
         pods(*(f"{name}-{number}" for name in kinds for number in range(4))) as running,

@@ -29,7 +29,7 @@ async def test_rejected_certificate_does_not_affect_other_listeners(front: Front
         "gateway", free_port(), Protocol.HTTPS, "gateway", certificates=(Certificate("shop/tls", weak_certificate()),)
     )
     route = Route("ingress", Owner("1", "shop", "page"), ANY_HOST, shares=(Share(PAGE),))
-    async with pods("one") as (one,):
-        await front.manager.apply(Traffic((front.listener, secure), (route,), {}, {PAGE: (one.endpoint,)}))
+    async with pods("one") as (pod,):
+        await front.manager.apply(Traffic((front.listener, secure), (route,), {}, {PAGE: (pod.endpoint,)}))
         assert (await front.get("example.com")).startswith("one")
-    assert len([one for one in (tmp_path / "files").iterdir() if one.is_dir()]) == 1
+    assert len([entry for entry in (tmp_path / "files").iterdir() if entry.is_dir()]) == 1

@@ -53,19 +53,24 @@ async def test_ingress_has_only_the_permissions_it_needs(store_url: str, tmp_pat
             source = GatewaySource(
                 ingress, Node("node-1", ("192.0.2.1",)), SharedState(services, slices, lambda _: None)
             )
-            running = [asyncio.create_task(one) for one in (services.run(), slices.run(), source.run())]
+            running = [asyncio.create_task(coroutine) for coroutine in (services.run(), slices.run(), source.run())]
             async with asyncio.timeout(TIMEOUT):
                 while True:
                     gateway = await admin.get(kinds.GATEWAYS, "web", namespace="default")
                     (listener,) = (gateway.get("status") or {}).get("listeners") or [{"conditions": ()}]
-                    if ("Programmed", "True") in [(one["type"], one["status"]) for one in listener["conditions"]]:
+                    if ("Programmed", "True") in [
+                        (condition["type"], condition["status"]) for condition in listener["conditions"]
+                    ]:
                         break
                     await asyncio.sleep(0.1)
             await source.offer(ready=True)
             service = await admin.get(resources.SERVICES, SERVICE.name, namespace=SERVICE.namespace)
             await offer(ingress, slices, slice_of(service, "node-1", "192.0.2.1", (80, 443), ready=True))
-            found = (await admin.list(resources.ENDPOINT_SLICES))["items"]
-            assert {one["metadata"]["name"] for one in found} >= {"ingress-node-1", "web-hanse-node-1"}
+            listed = (await admin.list(resources.ENDPOINT_SLICES))["items"]
+            assert {endpoint_slice["metadata"]["name"] for endpoint_slice in listed} >= {
+                "ingress-node-1",
+                "web-hanse-node-1",
+            }
             lease = {"metadata": {"name": SERVICE.name, "namespace": SERVICE.namespace}, "spec": {}}
             await ingress.update(resources.LEASES, await ingress.create(resources.LEASES, lease))
 
@@ -118,13 +123,13 @@ async def _check_host_reservation(admin: ApiClient, ingress: ApiClient) -> None:
 async def _prepare(admin: ApiClient) -> None:
     """Create a Node, an unrelated Service, a Gateway and the ingress addon."""
     definition = resources.named("customresourcedefinitions.apiextensions.k8s.io")
-    for one in definitions():
-        if one["metadata"]["name"] in {kind.qualified for kind in kinds.ALL}:
-            await admin.create(definition, undescribed(one))
-    for one in read_manifests(FILE.with_name("ingress.yaml").read_bytes()):
-        kind = resources.by_kind(one["apiVersion"], one["kind"])
+    for manifest in definitions():
+        if manifest["metadata"]["name"] in {kind.qualified for kind in kinds.ALL}:
+            await admin.create(definition, undescribed(manifest))
+    for manifest in read_manifests(FILE.with_name("ingress.yaml").read_bytes()):
+        kind = resources.by_kind(manifest["apiVersion"], manifest["kind"])
         assert kind is not None
-        await admin.create(kind, one)
+        await admin.create(kind, manifest)
     await admin.create(resources.NODES, NODE)
     await admin.patch(resources.NODES, "node-1", ADDRESSES, subresource="status")
     await admin.create(resources.SERVICES, WEB)

@@ -68,19 +68,19 @@ async def test_hosts_paths_and_certificates(
     monkeypatch.setattr(manager, "MIN_RELOAD_INTERVAL", 0)
     generator, pems = random.Random(1), [fallback_certificate(NOW) for _ in range(3)]
 
-    async def apply(one: Front, secure_port: int, state: Traffic, pem: str) -> Traffic:
+    async def apply(haproxy: Front, secure_port: int, state: Traffic, pem: str) -> Traffic:
         listeners = (
-            Listener("http", one.port, Protocol.HTTP, "table", falls_through=True),
+            Listener("http", haproxy.port, Protocol.HTTP, "table", falls_through=True),
             Listener("https", secure_port, Protocol.HTTPS, "table", certificates=(Certificate("own", pem),)),
         )
         traffic = replace(state, listeners=listeners)
-        assert (await one.manager.apply(traffic)).refusals == ()
+        assert (await haproxy.manager.apply(traffic)).refusals == ()
         return traffic
 
-    async def observed(one: Front, secure_port: int) -> tuple[object, ...]:
-        statuses = await seen(one, *(request.host + request.path for request in REQUESTS))
+    async def observed(haproxy: Front, secure_port: int) -> tuple[object, ...]:
+        statuses = await seen(haproxy, *(request.host + request.path for request in REQUESTS))
         certificate = await asyncio.to_thread(ssl.get_server_certificate, (IPV4, secure_port))
-        return statuses, certificate, await served_revisions([Endpoint(IPV4, one.port)])
+        return statuses, certificate, await served_revisions([Endpoint(IPV4, haproxy.port)])
 
     async with running_haproxy(tmp_path_factory.mktemp("fresh"), monkeypatch) as fresh:
         port = free_port()
@@ -94,6 +94,6 @@ async def test_hosts_paths_and_certificates(
             statuses, certificate, revisions = await observed(front, port)
             assert (statuses, certificate, revisions) == await observed(fresh, new_port)
             routes = (find(traffic, replace(request, port=front.port)) for request in REQUESTS)
-            assert statuses == [int(each.owner.name) if each else 404 for each in routes]
+            assert statuses == [int(matched.owner.name) if matched else 404 for matched in routes]
             assert (pem.startswith(certificate.strip()), revisions) == (True, [state.revision])
         assert (front.manager.reloads, fresh.manager.reloads) == (1, 4)

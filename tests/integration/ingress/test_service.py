@@ -42,7 +42,7 @@ async def test_bad_ingresses_get_events_and_later_ones_are_served(store_url: str
                 await api.namespace(namespace)
             external = {"type": "ExternalName", "externalName": "127.0.0.1"}
             await client.create(resources.SERVICES, {"metadata": {"name": "e", "namespace": TEAM}, "spec": external})
-            for each in (
+            for obj in (
                 ingress(f"{SHOP}/a", "shop.test", temporal_redirect="/shop"),
                 ingress(f"{TEAM}/b", "shop.test", "/login"),
                 ingress(f"{TEAM}/c", "c.test", auth_type="basic", auth_secret="100%"),
@@ -50,8 +50,8 @@ async def test_bad_ingresses_get_events_and_later_ones_are_served(store_url: str
                 ingress(f"{TEAM}/e", "e.test"),
                 ingress(f"{SHOP}/f", "later.test", temporal_redirect="/later"),
             ):
-                del each["metadata"]["creationTimestamp"]
-                await client.create(INGRESSES, {**each, "spec": {**each["spec"], "ingressClassName": "hanse"}})
+                del obj["metadata"]["creationTimestamp"]
+                await client.create(INGRESSES, {**obj, "spec": {**obj["spec"], "ingressClassName": "hanse"}})
 
             async def observed() -> object:
                 events = (await client.list(resources.EVENTS, namespace=TEAM))["items"]

@@ -82,10 +82,10 @@ async def test_tls_is_routed_by_sni_and_tcp_by_port(front: Front, tmp_path: Path
         route("tls", "rest", Host("example.com", Labels.MANY)),
         route("tcp", "plain", ANY_HOST),
     )
-    async with greeter("one", context) as one, greeter("rest", context) as rest, greeter("plain") as plain:
+    async with greeter("one", context) as server, greeter("rest", context) as rest, greeter("plain") as plain:
         endpoints = {
             ServicePort("shop", name, "1"): (endpoint,)
-            for name, endpoint in (("one", one), ("rest", rest), ("plain", plain))
+            for name, endpoint in (("one", server), ("rest", rest), ("plain", plain))
         }
         applied = await front.manager.apply(Traffic(listeners, routes, {}, endpoints))
         assert applied.refusals == ()

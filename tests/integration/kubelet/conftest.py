@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 def host() -> Iterator[ContainerdHost]:
     if lacking := missing_programs():
         pytest.skip(f"a real containerd needs {', '.join(lacking)} here")
-    with running_containerd() as found:
-        yield found
+    with running_containerd() as containerd:
+        yield containerd
 
 
 @pytest.fixture

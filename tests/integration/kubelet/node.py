@@ -99,8 +99,8 @@ class NodeUnderTest:
             await self.until(name, lambda _: False, seconds)
 
     async def events(self, name: str) -> list[Object]:
-        found = await self.client.list(resources.named("events"), namespace=self.namespace)
-        return [e for e in found["items"] if e["involvedObject"]["name"] == name]
+        listed = await self.client.list(resources.named("events"), namespace=self.namespace)
+        return [e for e in listed["items"] if e["involvedObject"]["name"] == name]
 
     async def until_event(self, name: str, reason: str, text: str = "", seconds: float = TIMEOUT) -> Object:
         """The first event with that reason whose message contains `text`."""
@@ -166,7 +166,7 @@ async def running_node(
     text = KUBECONFIG.format(url=api.url, ca=api.server.serving[0], token=TOKEN)
     await asyncio.to_thread(kubeconfig.write_text, text)
     port = free_ports(1)[0]
-    given: dict[str, Any] = {
+    defaults: dict[str, Any] = {
         "node_name": namespace,
         "node_ips": ("127.0.0.1",),
         "runtime_endpoint": host.endpoint,
@@ -188,7 +188,7 @@ async def running_node(
         client = await stack.enter_async_context(ApiClient(load_kubeconfig(kubeconfig)))
         runtime = await stack.enter_async_context(CriRuntime(host.endpoint))
         session = await stack.enter_async_context(aiohttp.ClientSession(connector=connector))
-        kubelet = Kubelet(KubeletSettings(**{**given, **settings}), runtime, client)
+        kubelet = Kubelet(KubeletSettings(**{**defaults, **settings}), runtime, client)
         await stack.enter_async_context(serving(kubelet))
         task = asyncio.create_task(kubelet.run())
         try:

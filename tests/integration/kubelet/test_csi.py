@@ -41,8 +41,8 @@ async def _registered(node: NodeUnderTest) -> list[Object]:
     async with asyncio.timeout(TIMEOUT):
         while True:
             with contextlib.suppress(NotFound):
-                found = await node.client.get(CSI_NODES, node.namespace)
-                if drivers := found["spec"].get("drivers"):
+                csi_node = await node.client.get(CSI_NODES, node.namespace)
+                if drivers := csi_node["spec"].get("drivers"):
                     return list(drivers)
             await asyncio.sleep(0.1)
 

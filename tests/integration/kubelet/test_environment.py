@@ -55,14 +55,14 @@ async def test_variables_from_all_sources(node: NodeUnderTest) -> None:
         return (await node.log("vars")).endswith("END\n")
 
     await until(is_printed, "the whole environment is in the log")
-    found = dict(line.partition("=")[::2] for line in (await node.log("vars")).splitlines())
-    wanted = {
+    environment = dict(line.partition("=")[::2] for line in (await node.log("vars")).splitlines())
+    expected = {
         "C_color": "blue", "C_size": "XL", "A_NAME": "vars", "A_IP": pod["status"]["podIP"], "A_LABEL": "demo",
         "A_NODE": node.namespace, "A_LIMIT": "64", "A_CPU": "150", "A_KEY": "blue", "A_SECRET": "xyzzy",
         "A_BOTH": "blue-xyzzy-$(A_KEY)-$(A_NONE)",
     }  # fmt: skip
-    assert {key: found.get(key) for key in wanted} == wanted
-    assert "A_NONE" not in found
+    assert {key: environment.get(key) for key in expected} == expected
+    assert "A_NONE" not in environment
 
 
 async def test_container_waits_for_missing_reference(node: NodeUnderTest) -> None:
@@ -147,12 +147,16 @@ async def test_termination_message_comes_from_file_or_log(node: NodeUnderTest) -
         """,
     )
     pod = await node.until("messages", lambda p: p["status"].get("phase") == "Failed")
-    found = {s["name"]: s["state"]["terminated"] for s in statuses(pod)}
-    assert (found["file"]["message"], found["file"]["exitCode"], found["file"]["reason"]) == ("from file", 3, "Error")
-    assert (found["other"]["message"], found["other"]["reason"]) == ("here", "Completed")
-    assert sorted(found["log"]["message"].split()) == ["one", "two"]
-    assert "message" not in found["fine"]
-    assert found["long"]["message"] == "x" * (12 * 1024 // 5), "five containers share the Pod's message limit"
+    terminated = {s["name"]: s["state"]["terminated"] for s in statuses(pod)}
+    assert (terminated["file"]["message"], terminated["file"]["exitCode"], terminated["file"]["reason"]) == (
+        "from file",
+        3,
+        "Error",
+    )
+    assert (terminated["other"]["message"], terminated["other"]["reason"]) == ("here", "Completed")
+    assert sorted(terminated["log"]["message"].split()) == ["one", "two"]
+    assert "message" not in terminated["fine"]
+    assert terminated["long"]["message"] == "x" * (12 * 1024 // 5), "five containers share the Pod's message limit"
 
 
 async def test_restart_backoff_increases(node: NodeUnderTest) -> None:

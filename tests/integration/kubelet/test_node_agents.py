@@ -54,7 +54,7 @@ async def test_running_pod_is_reported_with_its_probes_and_resources(node: NodeU
     socket = f"unix://{node.kubelet.settings.root_dir}/pod-resources/kubelet.sock"
     async with grpc.aio.insecure_channel(socket) as channel:
         listed = api.ListResponse.FromString(await channel.unary_unary("/v1.PodResourcesLister/List")(b"", timeout=30))
-    assert [one.name for one in listed.pod_resources] == ["web"]
+    assert [pod_resources.name for pod_resources in listed.pod_resources] == ["web"]
     await node.delete("web")
     await node.until_gone("web")
     await until(lambda: not node.kubelet.workers, "the pod's worker ends")

@@ -76,14 +76,14 @@ def is_ready(kubelet: Kubelet) -> bool:
 async def run_command(session: aiohttp.ClientSession, pod: str, query: str, stdin: bytes) -> dict[int, bytes]:
     """Run a command and return the data received on each channel."""
     url = f"https://127.0.0.1:{PORT}/exec/default/{pod}/main?{query}&input=1&output=1&error=1"
-    found: dict[int, bytes] = {}
+    streams: dict[int, bytes] = {}
     async with session.ws_connect(url, protocols=["v5.channel.k8s.io"]) as socket:
         if stdin:
             await socket.send_bytes(b"\x00" + stdin)
         await socket.send_bytes(bytes([255, 0]))
         async for message in socket:
-            found[message.data[0]] = found.get(message.data[0], b"") + message.data[1:]
-    return found
+            streams[message.data[0]] = streams.get(message.data[0], b"") + message.data[1:]
+    return streams
 
 
 async def test_static_pod_lifecycle(host: ContainerdHost) -> None:
@@ -121,14 +121,14 @@ async def _ask(kubelet: Kubelet) -> None:
                 return await response.text()
 
         await until_equal(log, "prepared\n")
-        found = await run_command(session, "web-n1", "command=sh&command=-c&command=echo+e+>%262%3Bexit+7", b"")
-        assert found[2] == b"e\n"
-        verdict = json.loads(found[3])
+        streams = await run_command(session, "web-n1", "command=sh&command=-c&command=echo+e+>%262%3Bexit+7", b"")
+        assert streams[2] == b"e\n"
+        verdict = json.loads(streams[3])
         assert verdict["details"]["causes"] == [{"reason": "ExitCode", "message": "7"}]
         piped = bytes(range(256)) * 2000
-        found = await run_command(session, "web-n1", "command=cat", piped)
-        assert found[1] == piped
-        assert json.loads(found[3])["status"] == "Success"
+        streams = await run_command(session, "web-n1", "command=cat", piped)
+        assert streams[1] == piped
+        assert json.loads(streams[3])["status"] == "Success"
         async with session.get(f"https://127.0.0.1:{PORT}/stats/summary") as response:
             pods = (await response.json())["pods"]
         assert [c["name"] for c in pods[0]["containers"]] == ["main"]

@@ -35,8 +35,8 @@ def in_cgroup(pod: Object, file: str) -> int:
     return int(Path(path).read_text())
 
 
-async def resize(node: NodeUnderTest, name: str, **given: Any) -> Object:
-    patch = {"spec": {"containers": [{"name": "main", "resources": given}]}}
+async def resize(node: NodeUnderTest, name: str, **changes: Any) -> Object:
+    patch = {"spec": {"containers": [{"name": "main", "resources": changes}]}}
     return await node.client.patch(
         resources.PODS, name, patch, namespace=node.namespace, patch_type="strategic", subresource="resize"
     )

@@ -68,7 +68,7 @@ async def test_only_the_pod_with_highest_usage_is_evicted(
                 await asyncio.sleep(0.1)
 
         async def is_measured() -> bool:
-            written = {one.container_id: one.writable_layer_bytes for one in await node.kubelet.runtime.usage()}
+            written = {usage.container_id: usage.writable_layer_bytes for usage in await node.kubelet.runtime.usage()}
             return written.get(node.worker("greedy").observed.latest("main").id, 0) >= 40 << 20
 
         if resource == "disk":  # the runtime measures it every ten seconds

@@ -139,8 +139,8 @@ async def test_an_ephemeral_container_sees_the_processes_of_its_target(node: Nod
         subresource="ephemeralcontainers",
     )
 
-    def is_over(found: Any) -> bool:
-        entries = found["status"].get("ephemeralContainerStatuses") or ()
+    def is_over(current: Any) -> bool:
+        entries = current["status"].get("ephemeralContainerStatuses") or ()
         return any("terminated" in entry["state"] for entry in entries)
 
     pod = await node.until("ill", is_over)
@@ -200,11 +200,11 @@ async def _is_read(path: str) -> None:
 
 
 def _open_files() -> set[str]:
-    found = set()
+    paths = set()
     for descriptor in Path("/proc/self/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
-            found.add(str(descriptor.readlink()))
-    return found
+            paths.add(str(descriptor.readlink()))
+    return paths
 
 
 def _names(worker: Any) -> list[Path]:

@@ -35,8 +35,8 @@ async def test_directories_files_and_expressions_are_mounted(node: NodeUnderTest
     assert (await node.run("subs", ["sh", "-c", "echo x > /file"]))[0] != 0
     assert (await node.run("subs", ["sh", "-c", "echo x > /own/x"]))[0] == 0
     pod_dir = node.kubelet.settings.pods_dir / (await node.get("subs"))["metadata"]["uid"]
-    made = pod_dir / "volumes/kubernetes.io~empty-dir/v/made/subs/x"
-    assert await asyncio.to_thread(made.read_text) == "x\n"
+    file = pod_dir / "volumes/kubernetes.io~empty-dir/v/made/subs/x"
+    assert await asyncio.to_thread(file.read_text) == "x\n"
     await node.delete("subs", gracePeriodSeconds=0)
     await asyncio.to_thread(_wait_gone, pod_dir)
 

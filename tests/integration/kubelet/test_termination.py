@@ -40,8 +40,8 @@ async def nothing_left(node: NodeUnderTest, uid: str) -> None:
 
 def _directories(node: NodeUnderTest, uid: str) -> list[str]:
     logs = node.host.directory / "logs"
-    found = [p for p in logs.iterdir() if uid in p.name] if logs.exists() else []
-    return [str(p) for p in (*found, node.kubelet.settings.pods_dir / uid) if p.exists()]
+    directories = [p for p in logs.iterdir() if uid in p.name] if logs.exists() else []
+    return [str(p) for p in (*directories, node.kubelet.settings.pods_dir / uid) if p.exists()]
 
 
 async def test_deletion_resumes_after_kubelet_restart(api: "Api", host: ContainerdHost) -> None:
@@ -172,8 +172,8 @@ async def test_containers_survive_containerd_kill(api: "Api", host: ContainerdHo
         async def until_ready(status: str, seconds: float) -> None:
             async with asyncio.timeout(seconds):
                 while True:
-                    found = await node.client.get(resources.NODES, node.kubelet.settings.node_name)
-                    if condition(found, "Ready") == status:
+                    obj = await node.client.get(resources.NODES, node.kubelet.settings.node_name)
+                    if condition(obj, "Ready") == status:
                         return
                     await asyncio.sleep(0.1)
 

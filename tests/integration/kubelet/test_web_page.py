@@ -43,8 +43,8 @@ _SELECT_VERSION = """((one) => one.setSelectionRange(one.value.indexOf('web:1') 
 
 
 async def screen(page: Page) -> str:
-    found: str = await page.run("document.querySelector('.screen').innerText")
-    return found
+    text: str = await page.run("document.querySelector('.screen').innerText")
+    return text
 
 
 async def command(page: Page, text: str) -> None:
@@ -87,7 +87,7 @@ async def test_terminal_works_and_reports_server_disconnect(
         await command(page, f"{resized}; busybox clear; stty size; echo narrow-$((40 + 2))")
         await on_screen(page, "\nnarrow-42")
         after = [line for line in (await screen(page)).splitlines() if line.replace(" ", "").isdigit()][-1]
-        assert [int(one) for one in after.split()] < [int(one) for one in before.split()]
+        assert [int(number) for number in after.split()] < [int(number) for number in before.split()]
 
         await command(page, "(echo asleep-$((40 + 2)); exec sleep 1000)")
         await on_screen(page, "asleep-42")  # while the shell reads the line, Ctrl-C sends no signal
@@ -136,8 +136,8 @@ async def test_claim_shows_usage_reported_by_node(api: "Api", node: NodeUnderTes
 
 async def focused(page: Page) -> str:
     """Return the accessible name of the focused element."""
-    found: str = await page.run(_NAME)
-    return found
+    name: str = await page.run(_NAME)
+    return name
 
 
 async def tab_to(page: Page, label: str) -> None:
@@ -176,7 +176,7 @@ async def test_common_tasks_work_with_keyboard_only(api: "Api", node: NodeUnderT
     deployment = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "shop"}, "spec": spec}
     await node.client.create(resources.DEPLOYMENTS, deployment, namespace=space)
     await node.until("shop-1", is_running)
-    await node.until("crashing", lambda pod: any(one["restartCount"] for one in statuses(pod)))
+    await node.until("crashing", lambda pod: any(status["restartCount"] for status in statuses(pod)))
 
     await sign_in(page, api.url, TOKEN)
     # Find the failing Pod, its previous log and its Events.

@@ -52,8 +52,8 @@ class ClusterApi:
 
     def service(self, name: str, *, ports: list[dict[str, Any]] | None = None, **spec: Any) -> Any:
         """A Service in the namespace default, port 80 by default; returns its spec as stored."""
-        wanted = {"ports": ports or [{"name": "http", "port": 80, "targetPort": 8080}], **spec}
-        body = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": wanted}
+        service_spec = {"ports": ports or [{"name": "http", "port": 80, "targetPort": 8080}], **spec}
+        body = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": service_spec}
         return self.call("POST", "/api/v1/namespaces/default/services", body)["spec"]
 
     def endpoints(
@@ -69,7 +69,7 @@ class ClusterApi:
         first = addresses[0] if addresses else ""
         family = "IPv6" if isinstance(first, str) and ":" in first else "IPv4"
         name = f"{service}-{family[-1:].replace('4', '1')}"
-        each = [
+        entries = [
             {"addresses": [a], "nodeName": node, "conditions": {"ready": True}} if isinstance(a, str) else a
             for a in addresses
         ]
@@ -79,7 +79,7 @@ class ClusterApi:
             "metadata": {"name": name, "labels": labels},
             "addressType": family,
             "ports": ports or [{"name": "http", "port": 8080, "protocol": "TCP"}],
-            "endpoints": each,
+            "endpoints": entries,
         }
         try:  # in one write, so that the Service never lacks endpoints
             self.call("PUT", f"{path}/{name}", body)
@@ -96,18 +96,18 @@ class ClusterApi:
             "spec": {"podCIDR": cidrs[0], "podCIDRs": cidrs},
         }
         self.call("POST", "/api/v1/nodes", body)
-        status = {"status": {"addresses": [{"type": "InternalIP", "address": one} for one in address.split(",")]}}
+        status = {"status": {"addresses": [{"type": "InternalIP", "address": ip} for ip in address.split(",")]}}
         self.call("PATCH", f"/api/v1/nodes/{name}/status", status, "application/merge-patch+json")
 
 
 @contextlib.contextmanager
 def etcd(directory: Path) -> Iterator[int]:
     """Run a private etcd and yield its port."""
-    found = etcd_program()
+    binary = etcd_program()
     client, peer = free_ports(2)
     url, peer_url = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
     argv = [
-        found, f"--data-dir={directory / 'etcd'}", f"--listen-client-urls={url}", f"--advertise-client-urls={url}",
+        binary, f"--data-dir={directory / 'etcd'}", f"--listen-client-urls={url}", f"--advertise-client-urls={url}",
         f"--listen-peer-urls={peer_url}", f"--initial-advertise-peer-urls={peer_url}",
         f"--initial-cluster=default={peer_url}", "--log-level=error", "--unsafe-no-fsync",
     ]  # fmt: skip

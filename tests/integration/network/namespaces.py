@@ -94,17 +94,17 @@ def _call(*argv: str) -> str:
 
 @contextlib.contextmanager
 def namespaces(*names: str) -> Iterator[tuple[Namespace, ...]]:
-    made: list[Namespace] = []
+    created: list[Namespace] = []
     try:
         for name in names:
-            each = Namespace(f"hanse-t-{os.getpid()}-{name}")
-            _call("ip", "netns", "add", each.name)
-            made.append(each)
-            each.ip("link set lo up")
-        yield tuple(made)
+            namespace = Namespace(f"hanse-t-{os.getpid()}-{name}")
+            _call("ip", "netns", "add", namespace.name)
+            created.append(namespace)
+            namespace.ip("link set lo up")
+        yield tuple(created)
     finally:
-        for each in made:
-            subprocess.run(["ip", "netns", "del", each.name], capture_output=True, check=False)
+        for namespace in created:
+            subprocess.run(["ip", "netns", "del", namespace.name], capture_output=True, check=False)
 
 
 @contextlib.contextmanager
@@ -206,9 +206,9 @@ class Threaded:
         self._selector = selectors.DefaultSelector()
         self._wake, self._woken = socket.socketpair()
         self._selector.register(self._woken, selectors.EVENT_READ)
-        for each in listening:
-            each.setblocking(False)
-            self._selector.register(each, selectors.EVENT_READ)
+        for sock in listening:
+            sock.setblocking(False)
+            self._selector.register(sock, selectors.EVENT_READ)
         self._thread = threading.Thread(target=self._serve, name=type(self).__name__)
         self._thread.start()
 
@@ -239,8 +239,8 @@ class Echo(Threaded):
         self.name = name or where.name.rpartition("-")[2]
         tcp, udp = where.socket(address=address), where.socket(socket.SOCK_DGRAM, address=address)
         tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        for each in (tcp, udp):
-            each.bind((address, port))
+        for sock in (tcp, udp):
+            sock.bind((address, port))
         tcp.listen(64)
         super().__init__(tcp, udp)
 
@@ -272,8 +272,8 @@ class Relay(Threaded):
             inner, _ = which.accept()
             outer = socket.create_connection(self._target)
             self._partner |= {inner: outer, outer: inner}
-            for each in (inner, outer):
-                self._selector.register(each, selectors.EVENT_READ)
+            for sock in (inner, outer):
+                self._selector.register(sock, selectors.EVENT_READ)
             return
         other = self._partner.get(which)
         if other is None:
@@ -285,10 +285,10 @@ class Relay(Threaded):
                 return
         except OSError:
             pass  # one end disconnected; close both
-        for each in (which, other):
-            self._selector.unregister(each)
-            del self._partner[each]
-            each.close()
+        for sock in (which, other):
+            self._selector.unregister(sock)
+            del self._partner[sock]
+            sock.close()
 
 
 def ask_tcp(where: Namespace, address: str, port: int, *, source: str = "", timeout: float = 2.0) -> tuple[str, str]:

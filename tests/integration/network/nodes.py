@@ -76,5 +76,5 @@ class Node:
         return self.where.ip("route show proto 142")
 
     def device(self) -> Any:
-        found = json.loads(self.where.ip("-j -s link show"))
-        return next((link for link in found if link["ifname"] == "hanse-vxlan"), None)
+        links = json.loads(self.where.ip("-j -s link show"))
+        return next((link for link in links if link["ifname"] == "hanse-vxlan"), None)

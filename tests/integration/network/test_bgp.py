@@ -60,8 +60,8 @@ class Lab:
 
     def next_hops(self) -> set[str]:
         """Return the router's next hops for the address."""
-        found = self.router.ip(f"route show {ADDRESS}")
-        return set(re.findall(r"via (\S+)", found))
+        routes = self.router.ip(f"route show {ADDRESS}")
+        return set(re.findall(r"via (\S+)", routes))
 
     def answer(self) -> tuple[str, str]:
         with contextlib.suppress(OSError):

@@ -50,8 +50,8 @@ class Upstream(Threaded):
         self.questions: list[str] = []
         udp, tcp = where.socket(socket.SOCK_DGRAM), where.socket()
         tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        for each in (udp, tcp):
-            each.bind((address, 53))
+        for sock in (udp, tcp):
+            sock.bind((address, 53))
         tcp.listen(8)
         super().__init__(udp, tcp)
 
@@ -121,7 +121,7 @@ class Lab:
     def texts(self, name: str, kind: str = "A", *, tcp: bool = False) -> list[str]:
         """Every rdata of the answer section, sorted."""
         answer = self.ask(name, kind, tcp=tcp)
-        return sorted(each.to_text() for rrset in answer.answer for each in rrset)
+        return sorted(record.to_text() for rrset in answer.answer for record in rrset)
 
 
 @pytest.fixture(scope="module")
@@ -332,13 +332,13 @@ def test_imported_services_resolve_while_crd_is_installed(lab: Lab) -> None:
     imports = "/apis/multicluster.x-k8s.io/v1alpha1/namespaces/default/serviceimports"
     lab.api.call("POST", imports, {**group, "spec": spec})
     labels = {"multicluster.kubernetes.io/service-name": "shared", "multicluster.kubernetes.io/source-cluster": "b"}
-    each = {
+    endpoint_slice = {
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv6", "ports": [],
         "metadata": {"name": "shared-b", "labels": labels},
         "endpoints": [{"addresses": ["2001:db8::7"], "conditions": {"ready": True}}],
     }  # fmt: skip
     slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
-    lab.api.call("POST", slices, each)
+    lab.api.call("POST", slices, endpoint_slice)
     eventually(lambda: lab.texts(name, "AAAA") == ["2001:db8::7"], "the import is answered")
     assert lab.texts(f"_http._tcp.{name}", "SRV") == [f"0 100 80 {name}"]
     assert lab.ask("shared.default.svc.cluster.local.").rcode() == dns.rcode.NXDOMAIN

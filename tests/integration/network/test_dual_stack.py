@@ -54,15 +54,15 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
             stack.callback(node.running.close)
             node.start("vxlan", *FLAGS)
             nodes.append(node)
-        found = []
+        started_nodes = []
         for node, pod in zip(nodes, pods, strict=True):
             eventually((node.directory / FILE_NAME).exists, "the CNI configuration is there")
-            by_ipv4, by_ipv6 = (each["address"].partition("/")[0] for each in node.cni("ADD", pod)["ips"])
+            by_ipv4, by_ipv6 = (ip["address"].partition("/")[0] for ip in node.cni("ADD", pod)["ips"])
             assert by_ipv4.startswith("10.244.")
-            found.append(by_ipv6)
+            started_nodes.append(by_ipv6)
             stack.callback(Echo(pod, 8080, address="::").close)
         stack.callback(Echo(outside, 8080, address="::").close)
-        yield Lab(api, nodes, pods, found, outside)
+        yield Lab(api, nodes, pods, started_nodes, outside)
 
 
 def answered(where: Namespace, address: str, port: int = 8080) -> tuple[str, str]:

@@ -38,27 +38,27 @@ class Server:
         self.sockets = where.inside(lambda: {port: _listening(port) for port in PORTS})
 
     def empty(self) -> None:
-        for each in self.sockets.values():
+        for sock in self.sockets.values():
             with contextlib.suppress(BlockingIOError):
                 while True:
-                    if each.type == socket.SOCK_STREAM:
-                        each.accept()[0].close()
+                    if sock.type == socket.SOCK_STREAM:
+                        sock.accept()[0].close()
                     else:
-                        each.recv(100)
+                        sock.recv(100)
 
     def close(self) -> None:
-        for each in self.sockets.values():
-            each.close()
+        for sock in self.sockets.values():
+            sock.close()
 
 
 def _listening(port: str) -> socket.socket:
     number, _, protocol = port.partition("/")
-    made = socket.socket(socket.AF_INET, socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM)
-    made.setblocking(False)
-    made.bind(("0.0.0.0", int(number)))
+    sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM)
+    sock.setblocking(False)
+    sock.bind(("0.0.0.0", int(number)))
     if protocol == "tcp":
-        made.listen(64)
-    return made
+        sock.listen(64)
+    return sock
 
 
 @dataclass
@@ -81,20 +81,20 @@ class Lab:
         """Return the reachable pairs, once all expected ones have connected and the others have had time to."""
         for server in self.servers.values():
             server.empty()
-        found: set[tuple[str, str, str]] = set()
+        reached: set[tuple[str, str, str]] = set()
         with contextlib.ExitStack() as stack:
             waiting = stack.enter_context(selectors.DefaultSelector())
             for name, server in self.servers.items():
-                for port, each in server.sockets.items():
-                    if each.type == socket.SOCK_DGRAM:
-                        waiting.register(each, selectors.EVENT_READ, ("", name, port))
+                for port, sock in server.sockets.items():
+                    if sock.type == socket.SOCK_DGRAM:
+                        waiting.register(sock, selectors.EVENT_READ, ("", name, port))
             for client, where in self.pods.items():
-                for made, server_name, port in where.inside(lambda client=client: self._tries(client)):  # type: ignore[misc]
-                    stack.callback(made.close)
-                    if made.type == socket.SOCK_STREAM:
-                        waiting.register(made, selectors.EVENT_WRITE, (client, server_name, port))
+                for connection, server_name, port in where.inside(lambda client=client: self._tries(client)):  # type: ignore[misc]
+                    stack.callback(connection.close)
+                    if connection.type == socket.SOCK_STREAM:
+                        waiting.register(connection, selectors.EVENT_WRITE, (client, server_name, port))
             last = time.monotonic()
-            while time.monotonic() - last < (SETTLED if awaited <= found else 0.5):
+            while time.monotonic() - last < (SETTLED if awaited <= reached else 0.5):
                 for key, _ in waiting.select(SETTLED):
                     last = time.monotonic()
                     client, server_name, port = key.data
@@ -103,33 +103,33 @@ class Lab:
                         assert key.fileobj.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0  # type: ignore[union-attr]
                     else:
                         client = key.fileobj.recv(100).decode()  # type: ignore[union-attr]
-                    found.add((client, server_name, port))
-        return frozenset(found)
+                    reached.add((client, server_name, port))
+        return frozenset(reached)
 
     def _tries(self, client: str) -> list[tuple[socket.socket, str, str]]:
         """Start a connection to every port of every Service and return the sockets."""
-        made = []
+        attempts = []
         for server, address in SERVICES.items():
             for port in PORTS:
                 number, _, protocol = port.partition("/")
-                each = socket.socket(socket.AF_INET, socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM)
-                each.setblocking(False)
-                each.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM)
+                sock.setblocking(False)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 with contextlib.suppress(BlockingIOError):
-                    each.connect((address, int(number)))
+                    sock.connect((address, int(number)))
                 if protocol == "udp":
-                    each.send(client.encode())
-                made.append((each, server, port))
-        return made
+                    sock.send(client.encode())
+                attempts.append((sock, server, port))
+        return attempts
 
-    def expect(self, wanted: Reached) -> None:
-        found: Reached = frozenset()
+    def expect(self, expected: Reached) -> None:
+        actual: Reached = frozenset()
         deadline = time.monotonic() + TIMEOUT
-        while found != wanted:
+        while actual != expected:
             if time.monotonic() > deadline:
-                wrong = [f"{' > '.join(way[:2])} {way[2]}" for way in sorted(found ^ wanted)]
+                wrong = [f"{' > '.join(way[:2])} {way[2]}" for way in sorted(actual ^ expected)]
                 pytest.fail(f"{len(wrong)} ways are open that should be closed, or the other way round: {wrong[:20]}")
-            found = self.reached(wanted)
+            actual = self.reached(expected)
 
 
 def _services() -> Table:
@@ -138,13 +138,13 @@ def _services() -> Table:
     ports = [{"name": p, "port": int(p[:2]), "protocol": p[3:].upper()} for p in PORTS]
     for name, address in SERVICES.items():
         endpoints = [{"addresses": [PODS[name]], "nodeName": "n1", "conditions": {"ready": True}}]
-        found = read_service(
+        proxied = read_service(
             {"metadata": {"name": name}, "spec": {"clusterIP": address, "ports": ports}},
             [{"addressType": "IPv4", "ports": ports, "endpoints": endpoints}],
             NodeContext("n1"),
         )
-        assert found is not None
-        table.put(Key("", name), compile_service(Key("", name), found, "10.244.0.0/16"))
+        assert proxied is not None
+        table.put(Key("", name), compile_service(Key("", name), proxied, "10.244.0.0/16"))
     return table
 
 

@@ -104,14 +104,14 @@ class Lab:
     client: Namespace
 
     def holder(self) -> Master | None:
-        return next((each for each in self.masters if each.has_address()), None)
+        return next((master for master in self.masters if master.has_address()), None)
 
     def settle(self) -> tuple[Master, Master]:
         """(holder, the other) once the address is served."""
         eventually(lambda: answers(self.client, ADDRESS), "the address is served")
         holder = self.holder()
         assert holder is not None
-        return holder, next(each for each in self.masters if each is not holder)
+        return holder, next(master for master in self.masters if master is not holder)
 
 
 @pytest.fixture(scope="module")
@@ -140,14 +140,14 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 def failover(lab: Lab, away: Master) -> float:
     """Seconds from now until a client that knows the old MAC address is served again by the other master."""
     started = time.monotonic()
-    other = next(each for each in lab.masters if each is not away)
+    other = next(master for master in lab.masters if master is not away)
     eventually(lambda: other.has_address() and answers(lab.client, ADDRESS), "the other master serves")
     return time.monotonic() - started
 
 
 def test_exactly_one_master_holds_the_address(lab: Lab) -> None:
     lab.settle()
-    assert [each.has_address() for each in lab.masters].count(True) == 1
+    assert [master.has_address() for master in lab.masters].count(True) == 1
 
 
 @contextlib.contextmanager
@@ -251,14 +251,14 @@ def test_a_new_holder_announces_itself_by_arp(lab: Lab) -> None:
         listener.bind(("eth0", 0x0806))
         listener.settimeout(0.2)
         holder.proxy.close()
-        wanted = mac + socket.inet_aton(ADDRESS)
+        expected = mac + socket.inet_aton(ADDRESS)
 
         def received() -> bool:
             with contextlib.suppress(TimeoutError):
                 frame = listener.recv(100)
                 sender, target = frame[22:32], frame[38:42]
                 operation = struct.unpack("!H", frame[20:22])[0]
-                return frame[:6] == b"\xff" * 6 and operation == 1 and sender == wanted and target == wanted[6:]
+                return frame[:6] == b"\xff" * 6 and operation == 1 and sender == expected and target == expected[6:]
             return False
 
         eventually(received, "an announcement is on the wire")

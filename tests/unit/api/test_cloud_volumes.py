@@ -35,12 +35,12 @@ def test_each_in_tree_kind_maps_to_its_csi_driver(
 ) -> None:
     spec = {"capacity": {"storage": "1Gi"}, "claimRef": {"namespace": "lab", "name": "data"}}
     volume = {"metadata": {"name": "old", "labels": labels}, "spec": {**spec, **source}}
-    found = as_csi(volume)["spec"]
-    assert found.keys() == {*spec, "csi"}
-    csi = found["csi"]
+    spec_as_csi = as_csi(volume)["spec"]
+    assert spec_as_csi.keys() == {*spec, "csi"}
+    csi = spec_as_csi["csi"]
     assert (csi["driver"], csi["volumeHandle"], csi.get("volumeAttributes")) == (driver, handle, attributes)
-    [given] = source.values()
-    assert csi.get("fsType") == given.get("fsType")
+    [original] = source.values()
+    assert csi.get("fsType") == original.get("fsType")
 
 
 def test_other_volumes_are_unchanged() -> None:

@@ -11,7 +11,7 @@ from cluster.apiserver.custom_resources.definitions import served, storage_versi
 from cluster.machinery.objects import copy_object
 from tests.gateway_api import definitions
 
-DEFINITIONS = {one["metadata"]["name"]: one for one in definitions()}
+DEFINITIONS = {definition["metadata"]["name"]: definition for definition in definitions()}
 
 
 @pytest.mark.parametrize("name", DEFINITIONS)
@@ -24,13 +24,17 @@ def test_published_crds_are_accepted(name: str) -> None:
 
 def test_every_supported_kind_has_a_crd() -> None:
     for kind in ALL:
-        found = served(established(DEFINITIONS[kind.qualified]))
-        assert (kind.version, kind.kind, kind.namespaced) in [(one.version, one.kind, one.namespaced) for one in found]
+        versions = served(established(DEFINITIONS[kind.qualified]))
+        assert (kind.version, kind.kind, kind.namespaced) in [
+            (resource.version, resource.kind, resource.namespaced) for resource in versions
+        ]
 
 
 def test_crd_rules_are_enforced() -> None:
     (gateway,) = (
-        one for one in served(established(DEFINITIONS["gateways.gateway.networking.k8s.io"])) if one.version == "v1"
+        resource
+        for resource in served(established(DEFINITIONS["gateways.gateway.networking.k8s.io"]))
+        if resource.version == "v1"
     )
     obj = {
         "apiVersion": "gateway.networking.k8s.io/v1",

@@ -20,9 +20,9 @@ WAITING = 200
 @pytest.fixture
 def context(tmp_path: Path) -> ssl.SSLContext:
     make_self_signed(tmp_path / "crt", tmp_path / "key", ["localhost"], [])
-    made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    made.load_cert_chain(tmp_path / "crt", tmp_path / "key")
-    return made
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "crt", tmp_path / "key")
+    return tls
 
 
 def test_many_connections_are_accepted_in_each_loop_iteration(context: ssl.SSLContext) -> None:

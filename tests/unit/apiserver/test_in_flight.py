@@ -39,10 +39,10 @@ async def test_drain_waits_for_running_and_new_requests() -> None:
 
 
 async def test_ended_and_ended_with_record_the_same_metrics() -> None:
-    found = route("GET", "/api/v1/nodes/a", "")
+    target = route("GET", "/api/v1/nodes/a", "")
     one, other = RequestMetrics(), RequestMetrics()
-    InFlight(one, 1, 1).ended(found, 200, 0.01)
-    InFlight(other, 1, 1).ended_with(found, 200)(0.01)
+    InFlight(one, 1, 1).ended(target, 200, 0.01)
+    InFlight(other, 1, 1).ended_with(target, 200)(0.01)
 
     def reported(metrics: RequestMetrics) -> list[str]:
         return [line for line in metrics.render().splitlines() if line.startswith("apiserver_request")]

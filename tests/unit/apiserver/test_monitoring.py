@@ -27,9 +27,9 @@ def test_node_targets_use_http_sd_format_and_omit_nodes_without_an_address() -> 
 
 
 def pod(name: str, annotations: dict[str, str], ports: list[int], **status: str) -> dict[str, Any]:
-    given = {f"prometheus.io/{key}": value for key, value in annotations.items()}
+    prefixed = {f"prometheus.io/{key}": value for key, value in annotations.items()}
     return {
-        "metadata": {"namespace": "a", "name": name, "annotations": given},
+        "metadata": {"namespace": "a", "name": name, "annotations": prefixed},
         "spec": {"nodeName": "n1", "containers": [{"ports": [{"containerPort": port} for port in ports]}]},
         "status": {"phase": "Running", "podIP": "10.244.1.2", **status},
     }
@@ -51,7 +51,7 @@ def test_pod_targets_follow_the_scrape_annotations() -> None:
             ]
         )
     )
-    assert [(one["targets"], one["labels"]["pod"]) for one in reported] == [
+    assert [(group["targets"], group["labels"]["pod"]) for group in reported] == [
         (["10.244.1.2:8080"], "plain"),
         (["10.244.1.2:9102"], "told"),
     ]
@@ -66,8 +66,8 @@ def test_metric_matches_a_series_or_a_counter_rate() -> None:
         f'sum by (pod) (rate({{__name__="jobs_seconds_total",{where}}}[2m]))',
     ]
     selected = Selector.parse("code in (a.b,c),!x,y!=1")
-    [one] = object_query("n_total", "service", "a", "web", selected).split(" or ")
-    assert one == (
+    [query] = object_query("n_total", "service", "a", "web", selected).split(" or ")
+    assert query == (
         'sum by (service) (rate({__name__="n_total",namespace="a",code=~"a\\\\.b|c",x="",y!~"1",service="web"}[2m]))'
     )
     assert object_query("jobs", "namespace", "a", "a", Selector()).startswith('sum by (namespace) ({__name__="jobs",')

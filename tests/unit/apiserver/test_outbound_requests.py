@@ -55,22 +55,22 @@ async def proxied_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Asy
     tls.load_cert_chain(tmp_path / "pair")
 
     async def response(request: web.BaseRequest) -> web.Response:
-        found.authorized.append(request.headers.get("Authorization", ""))
+        server.authorized.append(request.headers.get("Authorization", ""))
         documents = {
             "/.well-known/openid-configuration": {"issuer": f"https://{HOST}", "jwks_uri": f"https://{HOST}/keys"},
             "/keys": {"keys": [KEY]},
         }
-        return web.json_response(documents.get(request.path, {"kind": "Review"}), status=found.status)
+        return web.json_response(documents.get(request.path, {"kind": "Review"}), status=server.status)
 
     runner = web.ServerRunner(web.Server(response), shutdown_timeout=0.1)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
     port = runner.addresses[0][1]
     async with ProxyServer(f"127.0.0.1:{port}") as proxy:
-        found = ProxiedServer(port, proxy)
+        server = ProxiedServer(port, proxy)
         monkeypatch.setenv("HTTPS_PROXY", proxy.url())
         monkeypatch.delenv("NO_PROXY", raising=False)
-        yield found
+        yield server
     await runner.cleanup()
 
 

@@ -23,8 +23,8 @@ from cluster.apiserver.router import request_attributes, route, segments_are_saf
     ],
 )
 def test_method_and_url_are_parsed_into_a_route(method: str, path: str, query: str, expected: tuple[str, ...]) -> None:
-    found = route(method, path, query)
-    assert (found.verb, found.group, found.resource, found.namespace, found.name, found.subresource) == expected
+    target = route(method, path, query)
+    assert (target.verb, target.group, target.resource, target.namespace, target.name, target.subresource) == expected
 
 
 @pytest.mark.parametrize("name", ["..", ".", "%2e%2e", "a%2fb", "a%252fb"])

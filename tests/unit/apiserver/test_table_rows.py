@@ -26,7 +26,7 @@ def test_ages_advance_without_printing_the_object_again(name):
     metadata = {"name": "a", "creationTimestamp": THEN}
     obj = {"kind": resource.kind, "apiVersion": resource.api_version, "metadata": metadata, **OBJECTS[name]}
     entry = Entry(encode_stored(obj), 1)
-    kind = SimpleNamespace(id=1, resource=resource, printed=lambda one: printed.append(one) or one.decode())
+    kind = SimpleNamespace(id=1, resource=resource, printed=lambda row: printed.append(row) or row.decode())
 
     for seconds in (-5, -0.5, 0, 45.5, 130, 4000, 10**6, 10**9):
         now = datetime(2026, 1, 1, tzinfo=UTC) + timedelta(seconds=seconds)

@@ -19,9 +19,9 @@ MAX_BYTES = 110_000
 
 def words(language: str) -> dict[str, str]:
     text = (UI / f"messages.{language}.js").read_text()
-    found: dict[str, str] = json.loads(re.sub(r",\s*}", "}", text.removeprefix("export default ").rstrip().rstrip(";")))
-    assert len(found) == text.count('": "')  # no duplicate keys
-    return found
+    texts: dict[str, str] = json.loads(re.sub(r",\s*}", "}", text.removeprefix("export default ").rstrip().rstrip(";")))
+    assert len(texts) == text.count('": "')  # no duplicate keys
+    return texts
 
 
 def test_every_language_has_the_same_keys_and_placeholders() -> None:
@@ -55,7 +55,7 @@ def test_pages_are_found_below_their_root(path: str, status: int) -> None:
 
 
 def test_all_modules_are_preloaded_and_compressed() -> None:
-    pages, given = cluster_pages(), {"Accept-Encoding": "gzip, br"}
+    pages, headers = cluster_pages(), {"Accept-Encoding": "gzip, br"}
     html = pages.find(make_mocked_request("GET", "/ui/"))
     assert isinstance(html, web.Response)
     assert isinstance(html.body, bytes)
@@ -63,7 +63,7 @@ def test_all_modules_are_preloaded_and_compressed() -> None:
     assert sorted(modules) == sorted(file.name for folder in (BASE, UI) for file in folder.glob("*.js"))
     size = 0
     for name in ("", "base.css", "ui.css", *modules):
-        response = pages.find(make_mocked_request("GET", f"/ui/{name}", headers=given))
+        response = pages.find(make_mocked_request("GET", f"/ui/{name}", headers=headers))
         assert isinstance(response, web.Response)
         assert isinstance(response.body, bytes)
         assert response.headers["Content-Encoding"] == "gzip"

@@ -177,7 +177,11 @@ def test_versions_are_ordered_as_dpkg_orders_them():
     for older, newer in itertools.combinations(ascending, 2):
         assert (compare_versions(older, newer), compare_versions(newer, older)) == (-1, 1), (older, newer)
     assert compare_versions("0:1.01-0", "1.1") == 0
-    assert [upstream_version(one) for one in ("1:2.1.9+ds1-5", "1.6.20~ds1-1+b1", "")] == ["2.1.9", "1.6.20", ""]
+    assert [upstream_version(version) for version in ("1:2.1.9+ds1-5", "1.6.20~ds1-1+b1", "")] == [
+        "2.1.9",
+        "1.6.20",
+        "",
+    ]
 
 
 def test_absolute_links_of_a_package_point_into_the_target(tmp_path):

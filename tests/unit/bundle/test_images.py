@@ -48,8 +48,8 @@ def test_layer_holds_files_links_and_their_parent_directories() -> None:
     layer = next(c for n, c in members.items() if n.startswith("blobs/") and c[:2] == b"\x1f\x8b")
 
     with tarfile.open(fileobj=io.BytesIO(gzip.decompress(layer))) as tar:
-        found = {m.name: m for m in tar.getmembers()}
-        assert found["bin"].isdir()
-        assert (found["tmp"].mode, found["tmp"].isdir()) == (0o1777, True)
-        assert (found["bin/sh"].issym(), found["bin/sh"].linkname) == (True, "busybox")
-        assert found["bin/busybox"].mode == 0o755
+        by_name = {m.name: m for m in tar.getmembers()}
+        assert by_name["bin"].isdir()
+        assert (by_name["tmp"].mode, by_name["tmp"].isdir()) == (0o1777, True)
+        assert (by_name["bin/sh"].issym(), by_name["bin/sh"].linkname) == (True, "busybox")
+        assert by_name["bin/busybox"].mode == 0o755

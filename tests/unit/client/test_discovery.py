@@ -44,9 +44,9 @@ GROUPS = {"groups": [{"name": "g", "versions": [{"version": "v1"}], "preferredVe
 async def test_malformed_group_is_reported_and_others_are_found(answer: Any) -> None:
     served = Served({"/apis": GROUPS, "/api/v1": {"resources": [PODS]}, "/apis/g/v1": answer})
 
-    found, missing = await preferred_resources(cast(ApiClient, served))
+    resources, missing = await preferred_resources(cast(ApiClient, served))
 
-    assert [resource.plural for resource in found] == ["pods"]
+    assert [resource.plural for resource in resources] == ["pods"]
     assert missing == ["g/v1"]
 
 
@@ -73,9 +73,12 @@ async def test_aggregated_discovery_is_used_and_stale_versions_are_reported() ->
     )
     core = aggregated({"metadata": {}, "versions": [{"version": "v1", "resources": [entry("pods", "Pod")]}]})
 
-    found, missing = await served_resources(cast(ApiClient, Served({"/apis": groups, "/api": core})))
+    resources, missing = await served_resources(cast(ApiClient, Served({"/apis": groups, "/api": core})))
 
-    assert [(one.group, one.version, one.plural, one.kind, one.namespaced) for one in found] == [
+    assert [
+        (resource.group, resource.version, resource.plural, resource.kind, resource.namespaced)
+        for resource in resources
+    ] == [
         ("", "v1", "pods", "Pod", True),
         ("g", "v2", "things", "Thing", True),
         ("g", "v1", "things", "Thing", True),

@@ -126,12 +126,12 @@ async def ask(config: ClientConfig) -> None:
 @pytest.mark.parametrize("cloud", CLOUDS)
 async def test_cloud_provider_kubeconfigs_work(cloud: str, url: str, server: Server, plugin: Plugin) -> None:
     how = CLOUDS[cloud]
-    made = Plugin(plugin.folder, how["command"])
-    made.gives(version=how["apiVersion"], token="one", expirationTimestamp="2999-01-01T00:00:00Z")
+    other_plugin = Plugin(plugin.folder, how["command"])
+    other_plugin.gives(version=how["apiVersion"], token="one", expirationTimestamp="2999-01-01T00:00:00Z")
     config = kubeconfig(plugin.folder, url, how)
     for _ in range(2):
         await ask(config)  # two clients, one login
-    (reported,) = made.runs
+    (reported,) = other_plugin.runs
     assert (reported["kind"], reported["apiVersion"]) == ("ExecCredential", how["apiVersion"])
     assert ("cluster" in reported["spec"]) is bool(how.get("provideClusterInfo"))
     profile = "prod" if cloud == "EKS" else ""
@@ -173,8 +173,8 @@ async def test_plugin_can_return_and_rotate_client_certificate(server: Server, p
 
     def pair(name: str, usage: Usage) -> tuple[str, str]:
         content = CertificateContent(name, ip_addresses=("127.0.0.1",), usages=(usage,))
-        made = issue_key_pair(authority, content, now=dt.datetime.now(dt.UTC))
-        return made.certificate_pem.decode(), made.key_pem.decode()
+        issued = issue_key_pair(authority, content, now=dt.datetime.now(dt.UTC))
+        return issued.certificate_pem.decode(), issued.key_pem.decode()
 
     (tmp_path / "server").write_text("".join(pair("api", Usage.SERVER)))
     (tmp_path / "ca").write_bytes(authority.certificate_pem)

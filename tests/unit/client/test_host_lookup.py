@@ -46,28 +46,28 @@ async def test_hanging_lookups_do_not_block_other_clients(
             while len(requested) < MANY:  # noqa: ASYNC110 - appended by resolver threads
                 await asyncio.sleep(0.001)
             assert await client.list(PODS) == {"items": []}
-            assert not any(one.done() for one in waiting)
+            assert not any(task.done() for task in waiting)
     finally:
         silent.set()
-        found = await asyncio.gather(*waiting, return_exceptions=True)
+        results = await asyncio.gather(*waiting, return_exceptions=True)
         for client in lost:
             await client.close()
         await runner.cleanup()
-    assert all(isinstance(one, ServiceUnavailable) for one in found)
-    assert "name resolution" in str(found[0])
+    assert all(isinstance(result, ServiceUnavailable) for result in results)
+    assert "name resolution" in str(results[0])
 
 
 async def test_results_include_ipv6_scope_id(monkeypatch: pytest.MonkeyPatch) -> None:
-    found = [
+    addresses = [
         (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 443)),
         (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("2001:db8::1", 443, 0, 0)),
         (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("fe80::1", 443, 0, 2)),
     ]
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found)
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: addresses)
 
     response = await NameLookup().resolve("api.test", 443, socket.AF_UNSPEC)
 
-    assert [one["host"] for one in response] == ["192.0.2.1", "2001:db8::1", "fe80::1%2"]
+    assert [entry["host"] for entry in response] == ["192.0.2.1", "2001:db8::1", "fe80::1%2"]
 
 
 async def test_invalid_host_name_raises_os_error() -> None:

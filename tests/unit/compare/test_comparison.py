@@ -20,14 +20,16 @@ from tests.compare.suite import ComparisonError, Scenario, Suite, observe
     ],
 )
 def test_the_smallest_differing_parts_are_reported(upstream, hanse, expected):
-    assert [(each.path, each.upstream, each.hanse) for each in differences("s", upstream, hanse)] == expected
+    assert [
+        (difference.path, difference.upstream, difference.hanse) for difference in differences("s", upstream, hanse)
+    ] == expected
 
 
 def test_an_entry_accepts_only_its_scenarios_and_path():
     upstream = {name: {"phase": "Running", "events": ["a"]} for name in ("probe-1", "hook-1")}
     hanse = {name: {"phase": "Failed", "events": ["b"]} for name in upstream}
     report = compare(upstream, hanse, [Accepted("probe-*", "events.*", "reason")])
-    assert [(each.scenario, each.path) for each in report.accepted] == [("probe-1", "events.0")]
+    assert [(difference.scenario, difference.path) for difference in report.accepted] == [("probe-1", "events.0")]
     assert len(report.unexpected) == 3
     assert not report.passed
 
@@ -52,7 +54,7 @@ def suite_of(tmp_path, monkeypatch):
     (tmp_path / "numbers").mkdir()
 
     async def calculate(side, scenarios):
-        return {each.name: each.input * (2 if side == "upstream" else each.input) for each in scenarios}
+        return {scenario.name: scenario.input * (2 if side == "upstream" else scenario.input) for scenario in scenarios}
 
     return lambda **inputs: Suite("numbers", lambda: [Scenario(*item) for item in inputs.items()], calculate)
 

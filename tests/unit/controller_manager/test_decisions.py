@@ -118,14 +118,14 @@ def test_expectations_are_met_by_events_or_by_timeout() -> None:
 
 
 def test_templates_that_differ_only_in_empty_fields_are_equal() -> None:
-    one: Obj = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c"}]}}
+    template: Obj = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c"}]}}
     other: Obj = {
         "metadata": {"labels": {"a": "b", "pod-template-hash": "x"}, "creationTimestamp": None},
         "spec": {"containers": [{"name": "c", "resources": {}}]},
     }
 
-    assert same_template(one, other)
-    assert template_hash(one) == template_hash(other) != template_hash(one, collisions=1)
+    assert same_template(template, other)
+    assert template_hash(template) == template_hash(other) != template_hash(template, collisions=1)
 
 
 # --- StatefulSets ----------------------------------------------------------------------------------------------
@@ -198,19 +198,19 @@ def test_named_ports_are_resolved_per_pod_and_unready_pods_are_marked() -> None:
 
     plan = plan_slices(SERVICE, backends, [], "IPv4")
 
-    (made,) = plan.create
-    assert made["ports"] == [{"name": "", "protocol": "TCP", "port": 8080}]
-    assert [e["conditions"]["ready"] for e in made["endpoints"]] == [True, False]
-    assert made["endpoints"][0]["zone"] == "zone-a"
-    assert made["metadata"]["labels"]["team"] == "a"
+    (created,) = plan.create
+    assert created["ports"] == [{"name": "", "protocol": "TCP", "port": 8080}]
+    assert [e["conditions"]["ready"] for e in created["endpoints"]] == [True, False]
+    assert created["endpoints"][0]["zone"] == "zone-a"
+    assert created["metadata"]["labels"]["team"] == "a"
 
 
 def test_slices_hold_100_endpoints_and_a_change_updates_one_slice() -> None:
     pods = [web(i) for i in range(150)]
     slices = list(plan_slices(SERVICE, backends_of(SERVICE, pods, "IPv4", {}), [], "IPv4").create)
     assert sorted(len(s["endpoints"]) for s in slices) == [50, MAX_ENDPOINTS]
-    for number, made in enumerate(slices):
-        made["metadata"]["name"] = f"web-{number}"
+    for number, endpoint_slice in enumerate(slices):
+        endpoint_slice["metadata"]["name"] = f"web-{number}"
 
     assert (
         plan_slices(SERVICE, backends_of(SERVICE, pods, "IPv4", {}), slices, "IPv4")
@@ -348,11 +348,11 @@ def test_aggregated_rules_are_merged_and_deduplicated() -> None:
         "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"to-view": "true"}}]},
     }
 
-    found = aggregated_rules(
+    aggregated = aggregated_rules(
         view, [role("b", [rule], {"to-view": "true"}), role("a", [rule], {"to-view": "true"}), role("c", [{}], {})]
     )
 
-    assert found == [rule]
+    assert aggregated == [rule]
 
 
 @pytest.mark.parametrize(

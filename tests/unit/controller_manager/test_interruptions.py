@@ -25,12 +25,12 @@ def reference(story: Story) -> tuple[tuple[str, ...], int]:
 def test_final_state_is_the_same_when_controllers_are_killed(story: Story, share: float) -> None:
     expected, writes = reference(story)
 
-    found, _, findings = run_story(
+    outcome, _, findings = run_story(
         story, [Faults(dies_after=max(int(writes * share), 1)), Faults(dies_after=5), Faults()]
     )
 
     assert findings == []
-    assert list(differences(expected, found)) == []
+    assert list(differences(expected, outcome)) == []
 
 
 @pytest.mark.parametrize(("delay", "breaks"), [(3.0, 0.0), (0.5, 0.2)])
@@ -40,7 +40,7 @@ def test_final_state_is_the_same_when_events_are_late_lost_or_repeated(
 ) -> None:
     expected, _ = reference(story)
 
-    found, _, findings = run_story(story, [Faults(seed=1, delay=delay, breaks=breaks)])
+    outcome, _, findings = run_story(story, [Faults(seed=1, delay=delay, breaks=breaks)])
 
     assert findings == []
-    assert list(differences(expected, found)) == []
+    assert list(differences(expected, outcome)) == []

@@ -49,15 +49,15 @@ def test_index_ranges_cost_by_their_number_and_not_their_length() -> None:
 def test_huge_stateful_set_is_created_in_bursts(policy: str, created: int, rolling: dict[str, str]) -> None:
     spec = {"replicas": LARGEST, "podManagementPolicy": policy, "updateStrategy": {"rollingUpdate": rolling}}
     step = plan_step({"metadata": {"name": "db"}, "spec": spec}, {}, "old", "new", NOW)
-    assert [one.ordinal for one in step.create] == list(range(created))
+    assert [creation.ordinal for creation in step.create] == list(range(created))
 
 
 @given(st.integers(1, 50), st.integers(-10, 400))
 def test_latest_run_of_an_interval_schedule(every: int, elapsed: int) -> None:
     now = NOW + datetime.timedelta(seconds=elapsed)
     runs = [NOW + datetime.timedelta(seconds=second) for second in range(every, elapsed + 1, every)]
-    found = latest_scheduled_time(Schedule.parse(f"@every {every}s"), NOW, now, datetime.UTC)
-    assert found == (runs[-1] if runs else None, min(len(runs), 101))
+    latest = latest_scheduled_time(Schedule.parse(f"@every {every}s"), NOW, now, datetime.UTC)
+    assert latest == (runs[-1] if runs else None, min(len(runs), 101))
 
 
 @given(
@@ -78,7 +78,7 @@ def test_named_target_ports_are_resolved_in_linear_time() -> None:
     def prepare(size: int) -> Callable[[], object]:
         service = {"spec": {"ports": [{"name": f"p{n}", "port": 80, "targetPort": f"p{n}"} for n in range(size)]}}
         pod = {"spec": {"containers": [{"ports": [{"name": f"p{n}", "containerPort": n + 1} for n in range(size)]}]}}
-        assert [one.port for one in ports_at(service, pod)] == list(range(1, size + 1))
+        assert [entry.port for entry in ports_at(service, pod)] == list(range(1, size + 1))
         return lambda: ports_at(service, pod)
 
     assert_linear_work(prepare, 500)

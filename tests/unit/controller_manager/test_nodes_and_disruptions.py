@@ -159,9 +159,9 @@ def test_pod_of_a_deleted_node_gets_a_disruption_condition() -> None:
         await api.create(resources.PODS, held)
         async with managed(api, "pod-garbage-collector-controller"):
             await asyncio.sleep(100)
-        found = api.get(resources.PODS, "default", "web")
-        assert found is not None
-        return found
+        obj = api.get(resources.PODS, "default", "web")
+        assert obj is not None
+        return obj
 
     web = virtual_time.run(play())
     reported = condition(web, "DisruptionTarget")
@@ -179,11 +179,9 @@ def test_a_rollout_does_not_use_up_the_budget() -> None:
         api = MemoryApi()
         await HollowCluster(api).start()
         template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "main", "image": "v1"}]}}
-        wanted = {"replicas": 10, "selector": {"matchLabels": labels}, "template": template}
+        spec = {"replicas": 10, "selector": {"matchLabels": labels}, "template": template}
         async with managed(api, "deployment-controller,replicaset-controller,disruption-controller"):
-            await api.create(
-                resources.DEPLOYMENTS, {"metadata": {"name": "web", "namespace": "default"}, "spec": wanted}
-            )
+            await api.create(resources.DEPLOYMENTS, {"metadata": {"name": "web", "namespace": "default"}, "spec": spec})
             budget = {"maxUnavailable": 1, "selector": {"matchLabels": labels}}
             await api.create(BUDGETS, {"metadata": {"name": "web", "namespace": "default"}, "spec": budget})
             await settle(api)
@@ -192,9 +190,9 @@ def test_a_rollout_does_not_use_up_the_budget() -> None:
             await asyncio.sleep(0.15)  # mid-rollout
             assert len(api.list(resources.REPLICA_SETS)) == 2
             await settle(api)
-        found = api.get(BUDGETS, "default", "web")
-        assert found is not None
-        return found["status"]
+        stored = api.get(BUDGETS, "default", "web")
+        assert stored is not None
+        return stored["status"]
 
     status = virtual_time.run(play())
 

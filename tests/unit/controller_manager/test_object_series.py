@@ -35,17 +35,17 @@ def test_deployment_produces_the_series_that_dashboards_use() -> None:
         await HollowCluster(api).start()
         series = ObjectSeries()
         assert series.text() == ""  # not the leader
-        given = {"requests": {"cpu": "250m"}, "limits": {"memory": "64Mi"}}
+        amounts = {"requests": {"cpu": "250m"}, "limits": {"memory": "64Mi"}}
         template = {
             "metadata": {"labels": {"app": "web"}},
-            "spec": {"containers": [{"name": "c", "image": "v1", "resources": given}]},
+            "spec": {"containers": [{"name": "c", "image": "v1", "resources": amounts}]},
         }
         spec: dict[str, Any] = {"replicas": 2, "selector": {"matchLabels": {"app": "web"}}, "template": template}
         await api.create(resources.DEPLOYMENTS, {"metadata": {"name": "web", "namespace": "default"}, "spec": spec})
         client: Any = MemoryClient(api)
-        wanted = "deployment,replicaset,node-lifecycle-controller"
+        controllers = "deployment,replicaset,node-lifecycle-controller"
         running = asyncio.ensure_future(
-            run_controllers(client, ManagerSettings(), wanted=wanted, own_accounts=False, series=series)
+            run_controllers(client, ManagerSettings(), wanted=controllers, own_accounts=False, series=series)
         )
         await asyncio.sleep(10)
         text = series.text()

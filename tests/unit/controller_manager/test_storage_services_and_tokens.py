@@ -42,9 +42,9 @@ PROTECTION = (
 
 
 def claim(name: str, **spec: Any) -> Object:
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, **spec}
+    claim_spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, **spec}
     metadata = {"name": name, "namespace": "default", "finalizers": ["kubernetes.io/pvc-protection"]}
-    return {"metadata": metadata, "spec": wanted}
+    return {"metadata": metadata, "spec": claim_spec}
 
 
 def test_claim_is_deleted_once_no_running_pod_uses_it() -> None:
@@ -154,8 +154,8 @@ def test_manual_endpoints_are_mirrored_to_slices() -> None:
 
         async def check() -> None:
             await settle(api)
-            found = api.list(resources.ENDPOINT_SLICES)
-            seen.append([e["addresses"][0] for s in found for e in s["endpoints"]])
+            slices = api.list(resources.ENDPOINT_SLICES)
+            seen.append([e["addresses"][0] for s in slices for e in s["endpoints"]])
 
         async with managed(api, "endpointslice-mirroring-controller,endpointslice-controller"):
             written = endpoints({"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 5432}]})
@@ -203,7 +203,7 @@ def test_service_cidr_is_kept_while_only_it_contains_an_address(
 
 def test_service_cidr_becomes_ready_and_is_deleted_after_its_last_address() -> None:
     async def play() -> list[Any]:
-        api, found = MemoryApi(), []
+        api, states = MemoryApi(), []
 
         def state() -> Any:
             service_cidr = api.get(SERVICE_CIDRS, "", "more")
@@ -216,13 +216,13 @@ def test_service_cidr_becomes_ready_and_is_deleted_after_its_last_address() -> N
             taken = {"metadata": {"name": "203.0.113.10", "labels": labels}, "spec": {"parentRef": parent}}
             await api.create(IP_ADDRESSES, taken)
             await settle(api)
-            found.append(state())
+            states.append(state())
             await api.delete(SERVICE_CIDRS, "", "more")
             await settle(api)
-            found.append(state())
+            states.append(state())
             await api.delete(IP_ADDRESSES, "", "203.0.113.10")
             await settle(api)
-            return [*found, state()]
+            return [*states, state()]
 
     assert virtual_time.run(play()) == [[("True", "")], [("False", "Terminating")], None]
 
@@ -250,9 +250,9 @@ def test_token_secret_is_populated_and_deleted_with_its_account(tmp_path: pathli
         async with managed(api, "serviceaccount-token-controller", settings=settings):
             account = {"metadata": {"name": "ci", "namespace": "kube-system"}}
             await api.create(resources.SERVICE_ACCOUNTS, account)
-            wanted = secret("ci-token", "kubernetes.io/service-account-token")
-            wanted["metadata"]["annotations"] = {"kubernetes.io/service-account.name": "ci"}
-            await api.create(resources.SECRETS, wanted)
+            obj = secret("ci-token", "kubernetes.io/service-account-token")
+            obj["metadata"]["annotations"] = {"kubernetes.io/service-account.name": "ci"}
+            await api.create(resources.SECRETS, obj)
             await settle(api)
             (filled,) = api.list(resources.SECRETS)
             await api.delete(resources.SERVICE_ACCOUNTS, "kube-system", "ci")
@@ -271,26 +271,26 @@ def test_unused_legacy_tokens_are_invalidated_then_deleted() -> None:
     day, invalid = 86400.0, "kubernetes.io/legacy-token-invalid-since"
 
     async def play() -> list[dict[str, bool]]:
-        api, found = MemoryApi(), []
+        api, states = MemoryApi(), []
         tracking = {"name": "kube-apiserver-legacy-service-account-token-tracking", "namespace": "kube-system"}
         await api.create(resources.CONFIG_MAPS, {"metadata": tracking, "data": {"since": virtual_time.stamp()[:10]}})
         account = {"metadata": {"name": "ci", "namespace": "kube-system"}}
         account["secrets"] = [{"name": "old"}, {"name": "in-use"}]
         await api.create(resources.SERVICE_ACCOUNTS, account)
         for name in ("old", "in-use", "hand-made"):
-            wanted = secret(name, "kubernetes.io/service-account-token", token="t")
-            wanted["metadata"]["annotations"] = {"kubernetes.io/service-account.name": "ci"}
-            wanted["metadata"]["labels"] = (
+            obj = secret(name, "kubernetes.io/service-account-token", token="t")
+            obj["metadata"]["annotations"] = {"kubernetes.io/service-account.name": "ci"}
+            obj["metadata"]["labels"] = (
                 {"kubernetes.io/legacy-token-last-used": "2999-01-01"} if name == "in-use" else {}
             )
-            await api.create(resources.SECRETS, wanted)
+            await api.create(resources.SECRETS, obj)
         settings = ManagerSettings(unused_token_period=3 * day)
         async with managed(api, "legacy-serviceaccount-token-cleaner-controller", settings=settings):
             for _ in range(3):
                 await asyncio.sleep(4.5 * day)
                 secrets = api.list(resources.SECRETS)
-                found.append({s["metadata"]["name"]: invalid in (s["metadata"].get("labels") or {}) for s in secrets})
-        return found
+                states.append({s["metadata"]["name"]: invalid in (s["metadata"].get("labels") or {}) for s in secrets})
+        return states
 
     first, _, last = virtual_time.run(play())
 

@@ -17,11 +17,13 @@ NAME = encode_name("web.team.svc.cluster.local")
 
 
 def headless(ports: int, endpoints: int) -> Any:
-    each: Object = {
+    endpoint_slice: Object = {
         "ports": [{"name": f"p{number}", "port": number + 1} for number in range(ports)],
         "endpoints": [{"addresses": [str(IPv4Address("10.244.0.1") + number)]} for number in range(endpoints)],
     }
-    return service_records({"metadata": METADATA, "spec": {"clusterIP": "None"}}, [each, each], "cluster.local")
+    return service_records(
+        {"metadata": METADATA, "spec": {"clusterIP": "None"}}, [endpoint_slice, endpoint_slice], "cluster.local"
+    )
 
 
 @given(st.text("ab.é") | st.sampled_from(["p" * 62, "p" * 63]))
@@ -49,8 +51,8 @@ def test_new_client_takes_a_connection_from_the_busiest() -> None:
             self.is_aborted = True
 
     connections, held = Connections(), [Connection() for _ in range(MAX_TCP_CONNECTIONS)]
-    for number, one in enumerate(held):
-        assert connections.add(cast(Any, one), f"10.244.0.{number // MAX_TCP_PER_CLIENT}")
+    for number, connection in enumerate(held):
+        assert connections.add(cast(Any, connection), f"10.244.0.{number // MAX_TCP_PER_CLIENT}")
     assert not connections.add(cast(Any, Connection()), "10.244.0.0")
     assert connections.add(cast(Any, Connection()), "10.244.1.1")
-    assert [one for one in held if one.is_aborted] == held[:1]
+    assert [candidate for candidate in held if candidate.is_aborted] == held[:1]

@@ -18,13 +18,13 @@ SCENARIO = read_yaml(Path(__file__).parents[2] / "scenarios/dns/records.yaml")
 
 @pytest.fixture(scope="module")
 def zone() -> Zone:
-    made = Zone("cluster.local", IPv4Address("10.96.0.10").packed, ["10.96.0.0/16", "10.244.0.0/16"])
-    made.synced = True
-    for each in SCENARIO["services"]:
-        service: Object = {"metadata": {"name": each["name"], "namespace": "prod"}, "spec": each["spec"]}
-        slices = [{"addressType": "IPv4", **s} for s in SCENARIO["slices"] if s["service"] == each["name"]]
-        made.put(Key("prod", each["name"]), service_records(service, slices, "cluster.local"))
-    return made
+    cluster_zone = Zone("cluster.local", IPv4Address("10.96.0.10").packed, ["10.96.0.0/16", "10.244.0.0/16"])
+    cluster_zone.synced = True
+    for entry in SCENARIO["services"]:
+        service: Object = {"metadata": {"name": entry["name"], "namespace": "prod"}, "spec": entry["spec"]}
+        slices = [{"addressType": "IPv4", **s} for s in SCENARIO["slices"] if s["service"] == entry["name"]]
+        cluster_zone.put(Key("prod", entry["name"]), service_records(service, slices, "cluster.local"))
+    return cluster_zone
 
 
 def ask(zone: Zone, name: str, rtype: str) -> dns.message.Message | None:
@@ -45,8 +45,8 @@ def test_responses_match_specification(zone: Zone, case: dict[str, Any]) -> None
         return
     assert message is not None
     assert dns.rcode.to_text(message.rcode()) == case["rcode"]
-    given = sorted(f"{dns.rdatatype.to_text(rr.rdtype)} {item}" for rr in message.answer for item in rr)
-    assert given == case["answers"]
+    records = sorted(f"{dns.rdatatype.to_text(rr.rdtype)} {item}" for rr in message.answer for item in rr)
+    assert records == case["answers"]
     assert any(rr.rdtype == dns.rdatatype.SOA for rr in message.authority) == case.get("soa", False)
 
 
@@ -64,15 +64,15 @@ def test_responses_match_specification(zone: Zone, case: dict[str, Any]) -> None
 )
 def test_dual_stack_names_resolve_in_both_families(name: str, rtype: str, answers: list[str]) -> None:
     networks = ["10.96.0.0/16", "fd00:10:96::/112", "10.244.0.0/16", "fd00:10:244::/56"]
-    made = Zone("cluster.local", IPv4Address("10.96.0.10").packed, networks)
-    made.synced = True
+    cluster_zone = Zone("cluster.local", IPv4Address("10.96.0.10").packed, networks)
+    cluster_zone.synced = True
     web = {"metadata": {"name": "web", "namespace": "prod"}, "spec": {"clusterIPs": ["10.96.0.9", "fd00:10:96::9"]}}
-    made.put(Key("prod", "web"), service_records(web, [], "cluster.local"))
+    cluster_zone.put(Key("prod", "web"), service_records(web, [], "cluster.local"))
     db = {"metadata": {"name": "db", "namespace": "prod"}, "spec": {"clusterIP": "None"}}
     ready = {"addressType": "IPv6", "endpoints": [{"addresses": ["fd00:10:244:1::5"]}]}
-    made.put(Key("prod", "db"), service_records(db, [ready], "cluster.local"))
+    cluster_zone.put(Key("prod", "db"), service_records(db, [ready], "cluster.local"))
 
-    message = ask(made, name, rtype)
+    message = ask(cluster_zone, name, rtype)
 
     assert message is not None
     assert [str(item) for rr in message.answer for item in rr] == answers

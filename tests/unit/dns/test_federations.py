@@ -21,8 +21,8 @@ from cluster.machinery.objects import Key
 
 @pytest.fixture
 def zone() -> Zone:
-    made = Zone("cluster.local", IPv4Address("10.96.0.10").packed, ["10.96.0.0/16"])
-    made.synced = True
+    cluster_zone = Zone("cluster.local", IPv4Address("10.96.0.10").packed, ["10.96.0.0/16"])
+    cluster_zone.synced = True
     for name, spec in (
         ("web", {"clusterIP": "10.96.7.7"}),
         ("idle", {"clusterIP": "10.96.7.8"}),
@@ -30,11 +30,11 @@ def zone() -> Zone:
     ):
         service = {"metadata": {"name": name, "namespace": "shop"}, "spec": spec}
         slices = [{"addressType": "IPv4", "endpoints": [{"addresses": ["10.244.0.1"], "hostname": "fed"}]}]
-        made.put(Key("shop", name), service_records(service, slices, "cluster.local"))
-        made.set_ready(Key("shop", name), name != "idle")
-    made.set_federations({"fed": "example.com", "shop": "example.org"})
-    made.set_location("z1", "r1")
-    return made
+        cluster_zone.put(Key("shop", name), service_records(service, slices, "cluster.local"))
+        cluster_zone.set_ready(Key("shop", name), name != "idle")
+    cluster_zone.set_federations({"fed": "example.com", "shop": "example.org"})
+    cluster_zone.set_location("z1", "r1")
+    return cluster_zone
 
 
 def answers(zone: Zone, name: str, rtype: str = "A") -> list[str] | None:
@@ -44,8 +44,8 @@ def answers(zone: Zone, name: str, rtype: str = "A") -> list[str] | None:
     answer = zone.answer(query.name, query.type, query.key)
     assert answer is not None
     read = dns.message.from_wire(answer.message(query.identity, query_flags(query), query.question, query.opt))
-    found = [one.to_text() for rrset in read.answer for one in rrset]
-    return None if read.rcode() else found
+    records = [record.to_text() for rrset in read.answer for record in rrset]
+    return None if read.rcode() else records
 
 
 LOCAL = "shop.svc.cluster.local."

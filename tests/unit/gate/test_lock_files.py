@@ -20,7 +20,7 @@ def test_every_dependency_is_locked_within_its_range() -> None:
     locked = pins(DEVELOPMENT)
     for line in [
         *PROJECT["dependencies"],
-        *(one for extra in PROJECT["optional-dependencies"].values() for one in extra),
+        *(text for extra in PROJECT["optional-dependencies"].values() for text in extra),
     ]:
         requirement = Requirement(line)
         version = locked.get(canonicalize_name(requirement.name))

@@ -66,7 +66,11 @@ def run(project: Path, *options: str, **environment: str) -> tuple[int, str]:
 
 def sleep_processes(project: Path) -> list[psutil.Process]:
     processes = psutil.process_iter(["cmdline", "cwd"])
-    return [one for one in processes if (one.info["cmdline"], one.info["cwd"]) == (["sleep", "7654"], str(project))]
+    return [
+        process
+        for process in processes
+        if (process.info["cmdline"], process.info["cwd"]) == (["sleep", "7654"], str(project))
+    ]
 
 
 def test_this_repository_uses_the_gate() -> None:

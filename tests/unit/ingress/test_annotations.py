@@ -73,9 +73,9 @@ def test_basic_authentication() -> None:
 
 def test_rewrites() -> None:
     def rewritten(target: str, at: str) -> tuple[object, PathKind]:
-        made = ingress({"a": [path(at, "web")]})
-        made["metadata"]["annotations"] = {f"{NGINX}rewrite-target": target}
-        (route,) = translated(made)[0].routes
+        obj = ingress({"a": [path(at, "web")]})
+        obj["metadata"]["annotations"] = {f"{NGINX}rewrite-target": target}
+        (route,) = translated(obj)[0].routes
         return route.filters, route.match.kind
 
     assert rewritten("/", "/app") == ((Rewrite(path=NewPath(PathChange.FULL, "/")),), PathKind.REGEX)
@@ -91,9 +91,9 @@ def test_custom_headers() -> None:
 
 
 def annotated(host: str, to: str, name: str = "web", **annotations: str) -> dict[str, object]:
-    made = ingress({host: [path("/", to)]}, name)
-    made["metadata"]["annotations"] = {f"{NGINX}{key.replace('_', '-')}": value for key, value in annotations.items()}
-    return made
+    obj = ingress({host: [path("/", to)]}, name)
+    obj["metadata"]["annotations"] = {f"{NGINX}{key.replace('_', '-')}": value for key, value in annotations.items()}
+    return obj
 
 
 def test_redirects() -> None:

@@ -42,8 +42,8 @@ def test_canary_directives_are_attributed_to_the_canary() -> None:
     traffic, _ = merge_ingresses(
         map(read_ingress, (ingress("old", "2026-01-01"), canary)), lambda _: "", OWN, (80, 443)
     )
-    made = configure(traffic, HaproxySettings(Path("/run/socket")))
-    assert {line.owner.name for line in made.head if line.owner and "unclosed" in line.text} == {"new"}
+    configuration = configure(traffic, HaproxySettings(Path("/run/socket")))
+    assert {line.owner.name for line in configuration.head if line.owner and "unclosed" in line.text} == {"new"}
 
 
 @pytest.mark.parametrize("text", ["nan", "-1", "soon"])

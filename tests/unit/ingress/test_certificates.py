@@ -13,15 +13,15 @@ NOW = dt.datetime.now(dt.UTC)
 
 
 def pair(name: str) -> tuple[bytes, bytes]:
-    made = issue_key_pair(make_authority("test", now=NOW), CertificateContent(name, usages=(Usage.SERVER,)), now=NOW)
-    return made.certificate_pem, made.key_pem
+    issued = issue_key_pair(make_authority("test", now=NOW), CertificateContent(name, usages=(Usage.SERVER,)), now=NOW)
+    return issued.certificate_pem, issued.key_pem
 
 
 def test_text_around_certificate_may_have_any_encoding() -> None:
     certificate, key = pair("a")
-    found = read_certificate(data("# für uns\n".encode("latin-1") + certificate, key))
-    assert certificate.decode().strip() in found
-    assert key.decode().strip() in found
+    loaded = read_certificate(data("# für uns\n".encode("latin-1") + certificate, key))
+    assert certificate.decode().strip() in loaded
+    assert key.decode().strip() in loaded
 
 
 def test_mismatched_key_is_rejected() -> None:

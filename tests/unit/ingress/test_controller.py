@@ -41,7 +41,7 @@ def test_failing_source_is_retried() -> None:
         services, slices = (Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES))
         controller = IngressController(manager, services, slices, [source], lambda _: None)
         controller.trigger_sync()
-        running = [asyncio.create_task(one.run()) for one in (services, slices, controller)]
+        running = [asyncio.create_task(component.run()) for component in (services, slices, controller)]
         async with asyncio.timeout(2 * RETRY_DELAY):
             await manager.applied.wait()
         assert requested == 2
@@ -80,7 +80,7 @@ def test_service_created_during_reload_gets_endpoints_immediately_and_cluster_ip
         services, slices = (Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES))
         controller = IngressController(manager, services, slices, [lambda: traffic], lambda _: None)
         controller.trigger_sync()
-        running = [asyncio.create_task(one.run()) for one in (services, slices, controller)]
+        running = [asyncio.create_task(component.run()) for component in (services, slices, controller)]
         async with asyncio.timeout(1):
             assert (await manager.asked.get()).addresses == {}
             metadata = {"name": "web", "namespace": "shop", "labels": {"kubernetes.io/service-name": "web"}}

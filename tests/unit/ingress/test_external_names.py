@@ -62,8 +62,11 @@ CLUSTER = ClusterAddresses(
         ("198.51.100.7 10.96.0.3", "another namespace"),
         ("10.244.9.9", "no Service"),
         ("10.250.0.9", "no Service"),
-        *((each, "of a node") for each in ("192.0.2.1", "192.0.2.10", "192.0.2.50", "192.0.2.200", "::ffff:a60:3")),
-        *((each, "of a node") for each in ("127.0.0.1", "0.0.0.0", "::1", "169.254.0.1", "fe80::1")),
+        *(
+            (address, "of a node")
+            for address in ("192.0.2.1", "192.0.2.10", "192.0.2.50", "192.0.2.200", "::ffff:a60:3")
+        ),
+        *((address, "of a node") for address in ("127.0.0.1", "0.0.0.0", "::1", "169.254.0.1", "fe80::1")),
         ("", "cannot be resolved"),
     ],
 )
@@ -78,8 +81,8 @@ def test_addresses_that_a_name_may_have(addresses: str, problem: str) -> None:
 )
 def test_ports(port: str, numbers: list[int]) -> None:
     ports = [{"name": "web", "port": 80, "targetPort": 8080}, {"name": "named", "port": 81, "targetPort": "http"}]
-    found = external_endpoints(ServicePort("team", "outside", port), {"spec": {"ports": ports}}, ["198.51.100.7"])
-    assert [each.port for each in found] == numbers
+    resolved = external_endpoints(ServicePort("team", "outside", port), {"spec": {"ports": ports}}, ["198.51.100.7"])
+    assert [endpoint.port for endpoint in resolved] == numbers
 
 
 @pytest.mark.parametrize(

@@ -43,9 +43,9 @@ def test_hosts_and_paths_of_a_known_service_need_no_reload() -> None:
 
 def test_user_values_cannot_inject_directives() -> None:
     bad, good = route("a", "bad", value="x\nfrontend mine"), route("b", "good", value="50% '} #$HOME")
-    made = configure(Traffic((LISTENER,), (bad, good)), SETTINGS)
-    assert [rejection.owner.name for rejection in made.refusals] == ["bad"]
-    text = [line.text for line in render_lines(made, {WEB: (Endpoint("192.0.2.1", 80),)}, "1")]
+    configuration = configure(Traffic((LISTENER,), (bad, good)), SETTINGS)
+    assert [rejection.owner.name for rejection in configuration.refusals] == ["bad"]
+    text = [line.text for line in render_lines(configuration, {WEB: (Endpoint("192.0.2.1", 80),)}, "1")]
     assert "  http-request set-header x-shop '50%% '\\''} #$HOME'" in text
     assert "  server 192.0.2.1:80 192.0.2.1:80" in text
     assert not any("mine" in line for line in text)
@@ -54,8 +54,8 @@ def test_user_values_cannot_inject_directives() -> None:
 def test_rejected_route_does_not_fall_through() -> None:
     """The route for all paths may allow clients that the narrower route would deny."""
     bad, broader = route("a", "bad", "/private", "x\nfrontend mine"), route("a", "good")
-    made = configure(Traffic((LISTENER,), (bad, broader)), SETTINGS)
-    private = made.pools[made.maps["prefixes.map"]["a|ingress/private/"]]
+    configuration = configure(Traffic((LISTENER,), (bad, broader)), SETTINGS)
+    private = configuration.pools[configuration.maps["prefixes.map"]["a|ingress/private/"]]
     assert private.target == FixedResponse(503)
 
 
@@ -78,5 +78,5 @@ def test_timeouts_are_capped_at_haproxy_maximum() -> None:
 
 def test_a_port_without_a_certificate_is_not_opened() -> None:
     secure = Listener("https", 443, Protocol.HTTPS, "ingress")
-    made = configure(Traffic((LISTENER, secure), (route("a"),)), SETTINGS)
-    assert [line.text for line in made.head if line.text.startswith("frontend")] == ["frontend port-80"]
+    configuration = configure(Traffic((LISTENER, secure), (route("a"),)), SETTINGS)
+    assert [line.text for line in configuration.head if line.text.startswith("frontend")] == ["frontend port-80"]

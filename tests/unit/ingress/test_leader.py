@@ -24,8 +24,8 @@ def test_endpoints_stay_until_the_nodes_are_known() -> None:
             {"metadata": {"name": SERVICE.name, "namespace": SERVICE.namespace}, "spec": {"ports": [{"port": 80}]}},
         )
         for node in ("n1", "gone"):
-            wanted = slice_of(service, node, "192.0.2.1", (80, 443), ready=False)
-            await api.create(resources.ENDPOINT_SLICES, wanted)
+            endpoint_slice = slice_of(service, node, "192.0.2.1", (80, 443), ready=False)
+            await api.create(resources.ENDPOINT_SLICES, endpoint_slice)
 
         services, slices, nodes = (
             Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES, resources.NODES)
@@ -40,14 +40,14 @@ def test_endpoints_stay_until_the_nodes_are_known() -> None:
         )
         leader = IngressLeader(client, "n1", source, services, slices, nodes, lambda: None)
         started = (services, slices, source.ingresses, source.classes, leader)
-        running = [asyncio.create_task(one.run()) for one in started]
+        running = [asyncio.create_task(component.run()) for component in started]
         await asyncio.sleep(60)
-        names = [one["metadata"]["name"] for one in api.list(resources.ENDPOINT_SLICES)]
+        names = [obj["metadata"]["name"] for obj in api.list(resources.ENDPOINT_SLICES)]
         assert names == ["ingress-n1", "ingress-gone"]
 
         running.append(asyncio.create_task(nodes.run()))
         await asyncio.sleep(60)
-        assert [one["metadata"]["name"] for one in api.list(resources.ENDPOINT_SLICES)] == ["ingress-n1"]
+        assert [obj["metadata"]["name"] for obj in api.list(resources.ENDPOINT_SLICES)] == ["ingress-n1"]
         for task in running:
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)

@@ -45,7 +45,7 @@ def test_pods_on_unreachable_nodes_are_last_resort() -> None:
 
 def test_services_also_skip_unreachable_nodes() -> None:
     service = {"metadata": {}, "spec": {"clusterIP": "10.96.0.1", "ports": [{"port": 80}]}}
-    slices = [{**each, "addressType": "IPv4"} for each in on_nodes(one={}, two={})]
+    slices = [{**endpoint_slice, "addressType": "IPv4"} for endpoint_slice in on_nodes(one={}, two={})]
 
     def chosen(*silent: str) -> list[str]:
         read = read_service(service, slices, NodeContext("three", silent=frozenset(silent)))

@@ -70,7 +70,7 @@ def test_methods_headers_and_parameters_come_after_the_path() -> None:
         Match("/v2"),
     ]
     routes = in_order(Route("t", owner, ANY_HOST, match) for match in matches)
-    assert [matches.index(each.match) for each in routes] == [4, 2, 1, 3, 0]
+    assert [matches.index(entry.match) for entry in routes] == [4, 2, 1, 3, 0]
 
 
 def test_older_of_equal_rules_wins_and_other_is_shadowed() -> None:

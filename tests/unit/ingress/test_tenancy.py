@@ -71,7 +71,7 @@ def test_shared_host_is_reported_to_its_oldest_ingress() -> None:
 def test_reserved_host_is_not_served_for_another_namespace(other: Object) -> None:
     traffic, notes = merged(ingress("shop/a", "*.shop.test"), other, pems={"tls": "PEM"}, reservations=Reservations({}))
     assert served_by(traffic, "www.shop.test", "/login") == ["shop"]
-    assert [each.name for each in traffic.listeners[1].certificates] == ["own"]
+    assert [certificate.name for certificate in traffic.listeners[1].certificates] == ["own"]
     assert reasons(notes) == [("team", "HostReserved")]
 
 

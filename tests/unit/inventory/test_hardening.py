@@ -41,9 +41,9 @@ def policy(spec: ClusterSpec) -> Policy:
     ],
 )
 def test_inventory_overrides_the_defaults_of_the_cluster(text: str, version: int, expected: object) -> None:
-    found = policy(cluster(text, version))
+    hardening = policy(cluster(text, version))
 
-    assert (found.profile, found.deny_external_ips, found.reserve_ingress_hosts) == expected
+    assert (hardening.profile, hardening.deny_external_ips, hardening.reserve_ingress_hosts) == expected
 
 
 def test_old_release_gets_no_flags_and_no_directives() -> None:

@@ -15,16 +15,16 @@ SETTINGS = CloudSettings(
 def tried(name: str) -> list[str]:
     """Return all placements of a host in order, as they appear in the cluster's specs."""
     settings: CloudSettings | None = SETTINGS
-    home, found = "", []
+    home, attempts = "", []
     while settings is not None:
         spec: ClusterSpec = cloud_cluster("prod", 2, settings, "/key")
         [host] = [host for host in spec.hosts if host.name == name]
         home = home or host.labels[ZONE_LABEL]
         place = placement_of(settings, host)
         assert (place.zone, place.type) == (host.labels[ZONE_LABEL], host.labels[TYPE_LABEL])
-        found.append(f"{place.zone} {place.type}{' spot' if place.is_spot else ''}")
+        attempts.append(f"{place.zone} {place.type}{' spot' if place.is_spot else ''}")
         settings = with_next_placement(settings, host, home)
-    return found
+    return attempts
 
 
 def test_fallback_order_is_type_then_on_demand_then_zone() -> None:

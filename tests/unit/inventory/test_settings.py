@@ -169,7 +169,9 @@ def test_services_have_the_listed_flags(service: str, show_help: Any, capsys: py
 
 def test_apiserver_has_the_listed_admission_plugins() -> None:
     assert set(service_flags.OPTIONAL_ADMISSION_PLUGINS) <= OFF_BY_DEFAULT
-    assert set(service_flags.DEFAULT_ADMISSION_PLUGINS) <= {one.name for one in PLUGINS} - OFF_BY_DEFAULT - ALWAYS_ON
+    assert (
+        set(service_flags.DEFAULT_ADMISSION_PLUGINS) <= {plugin.name for plugin in PLUGINS} - OFF_BY_DEFAULT - ALWAYS_ON
+    )
 
 
 @pytest.mark.parametrize("name", fields.KUBELET)

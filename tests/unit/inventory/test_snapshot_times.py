@@ -13,12 +13,12 @@ from inventory.topology import MAX_ETCD_MEMBERS
 
 def minutes_of(expressions: list[str]) -> list[int]:
     """Return the minutes of the day that `*-*-* H,…:M,…:00 UTC` expressions match."""
-    found = []
+    minutes = []
     for expression in expressions:
         matched = re.fullmatch(r"\*-\*-\* ([\d,]+):([\d,]+):00 UTC", expression)
         assert matched is not None, expression
-        found += [int(hour) * 60 + int(minute) for hour in matched[1].split(",") for minute in matched[2].split(",")]
-    return sorted(found)
+        minutes += [int(hour) * 60 + int(minute) for hour in matched[1].split(",") for minute in matched[2].split(",")]
+    return sorted(minutes)
 
 
 @pytest.mark.parametrize("interval", [5, 7, 15, 45, 60, 90, LONGEST])

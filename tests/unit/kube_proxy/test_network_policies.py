@@ -33,12 +33,12 @@ def test_policies_allow_the_specified_traffic(scenario: dict[str, Any], family: 
 
 @pytest.fixture
 def rules() -> PolicyRules:
-    made = PolicyRules("n1", "10.244.1.0/24")
+    policy_rules = PolicyRules("n1", "10.244.1.0/24")
     for name in "xyz":
-        made.put_namespace(name, {"ns": name})
+        policy_rules.put_namespace(name, {"ns": name})
     for name in PODS:
-        made.put_pod(Key(*name.split("/")), pod(name, {"pod": name[2:]}))
-    return made
+        policy_rules.put_pod(Key(*name.split("/")), pod(name, {"pod": name[2:]}))
+    return policy_rules
 
 
 def change(rules: PolicyRules) -> str:

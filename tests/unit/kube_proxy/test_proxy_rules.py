@@ -56,10 +56,10 @@ def test_services_become_rules(case: dict[str, Any]) -> None:
         assert proxied(case) is None
         return
     rules = rules_of(case)
-    for name, wanted in case.get("rules", {}).items():
-        assert wanted.items() <= rules.elements.get(name, {}).items(), name
-    for name, wanted in case.get("whole", {}).items():
-        assert rules.elements[name] == wanted
+    for name, expected in case.get("rules", {}).items():
+        assert expected.items() <= rules.elements.get(name, {}).items(), name
+    for name, expected in case.get("whole", {}).items():
+        assert rules.elements[name] == expected
     for name in case.get("absent", ()):
         assert not rules.elements.get(name), name
     for verdict in rules.elements.get("service-ips", {}).values():
@@ -71,70 +71,70 @@ def table() -> Table:
 
 
 def test_endpoint_change_is_incremental_and_resync_is_empty() -> None:
-    made = table()
+    rule_table = table()
     case = {"spec": {"clusterIP": "10.96.0.20"}, "endpoints": [{"addresses": ["10.244.0.2"]}]}
-    made.put(WEB, rules_of(case))
-    assert made.transaction().startswith("add table ip hanse-proxy\ndelete table")
-    made.applied()
-    assert made.transaction() == ""
-    made.put(WEB, rules_of({**case, "endpoints": [{"addresses": ["10.244.0.3"]}]}))
-    text = made.transaction()
+    rule_table.put(WEB, rules_of(case))
+    assert rule_table.transaction().startswith("add table ip hanse-proxy\ndelete table")
+    rule_table.applied()
+    assert rule_table.transaction() == ""
+    rule_table.put(WEB, rules_of({**case, "endpoints": [{"addresses": ["10.244.0.3"]}]}))
+    text = rule_table.transaction()
     assert "add element ip hanse-proxy endpoints-ip-tcp { 10.96.0.20 . 80 . 0 : 10.244.0.3 . 8080 }" in text
     assert "service-ips" not in text
-    made.applied()
-    assert made.transaction() == ""
+    rule_table.applied()
+    assert rule_table.transaction() == ""
 
 
 def test_address_claimed_twice_passes_to_second_owner() -> None:
-    made = table()
+    rule_table = table()
     first, second = Rules(), Rules()
     first.put("service-ips", "192.0.2.1 . tcp . 80", "goto a")
     second.put("service-ips", "192.0.2.1 . tcp . 80", "goto b")
-    made.put(Key("n", "a"), first)
-    made.put(Key("n", "b"), second)
-    assert "80 : goto a" in made.transaction()
-    made.applied()
-    made.put(Key("n", "a"), None)
-    assert "80 : goto b" in made.transaction()
+    rule_table.put(Key("n", "a"), first)
+    rule_table.put(Key("n", "b"), second)
+    assert "80 : goto a" in rule_table.transaction()
+    rule_table.applied()
+    rule_table.put(Key("n", "a"), None)
+    assert "80 : goto b" in rule_table.transaction()
 
 
 def test_changes_during_a_transaction_are_in_the_next() -> None:
-    made = table()
-    made.claim(WEB, ("cluster-ips", "10.96.0.20"))
+    rule_table = table()
+    rule_table.claim(WEB, ("cluster-ips", "10.96.0.20"))
     for address in ("10.96.0.21", "10.96.0.22"):  # the first replaces the entire table
-        made.transaction()
-        made.claim(WEB, ("cluster-ips", address))
-        made.applied()
-        assert f"add element ip hanse-proxy cluster-ips {{ {address} }}" in made.transaction()
-        made.applied()
-    made.release(WEB, ("cluster-ips", "10.96.0.20"))
-    made.transaction()
-    made.claim(WEB, ("cluster-ips", "10.96.0.20"))
-    made.applied()
-    assert "add element ip hanse-proxy cluster-ips { 10.96.0.20 }" in made.transaction()
+        rule_table.transaction()
+        rule_table.claim(WEB, ("cluster-ips", address))
+        rule_table.applied()
+        assert f"add element ip hanse-proxy cluster-ips {{ {address} }}" in rule_table.transaction()
+        rule_table.applied()
+    rule_table.release(WEB, ("cluster-ips", "10.96.0.20"))
+    rule_table.transaction()
+    rule_table.claim(WEB, ("cluster-ips", "10.96.0.20"))
+    rule_table.applied()
+    assert "add element ip hanse-proxy cluster-ips { 10.96.0.20 }" in rule_table.transaction()
 
 
 def test_unused_chains_are_emptied_then_deleted() -> None:
-    made = table()
+    rule_table = table()
     case = {
         "spec": {"clusterIP": "10.96.0.20", "sessionAffinity": "ClientIP"},
         "endpoints": [{"addresses": ["10.244.0.2"]}],
     }
-    made.put(WEB, rules_of(case))
-    made.transaction()
-    made.applied()
-    made.put(WEB, None)
-    assert "flush chain" in made.transaction()
-    assert "delete chain" not in made.transaction()
-    made.applied()
-    waiting = made.has_pending_deletions
+    rule_table.put(WEB, rules_of(case))
+    rule_table.transaction()
+    rule_table.applied()
+    rule_table.put(WEB, None)
+    assert "flush chain" in rule_table.transaction()
+    assert "delete chain" not in rule_table.transaction()
+    rule_table.applied()
+    waiting = rule_table.has_pending_deletions
     assert waiting
-    text = made.transaction()
+    text = rule_table.transaction()
     assert "delete chain" in text
     assert "delete set" in text
-    made.applied()
-    assert not made.has_pending_deletions
-    assert made.transaction() == ""
+    rule_table.applied()
+    assert not rule_table.has_pending_deletions
+    assert rule_table.transaction() == ""
 
 
 def test_udp_flows_to_removed_backend_are_stale() -> None:
@@ -172,11 +172,11 @@ def test_host_ports_map_to_local_pods() -> None:
 @pytest.mark.parametrize("mode", [Mode.VXLAN, Mode.HOST_ROUTES])
 def test_the_pod_network_is_changed_only_where_it_differs(mode: Mode) -> None:
     peers = [Peer("10.0.0.2", "10.244.1.0/24"), Peer("10.0.0.3", "10.244.2.0/24")]
-    wanted = desired(mode, peers, "10.244.0.0/16")
-    assert not plan_changes(mode, wanted, wanted)
-    everything = plan_changes(mode, wanted, Observed({}, {}, {}))
+    state = desired(mode, peers, "10.244.0.0/16")
+    assert not plan_changes(mode, state, state)
+    everything = plan_changes(mode, state, Observed({}, {}, {}))
     assert len(everything.ip) == (5 if mode is Mode.VXLAN else 3)
-    fewer = plan_changes(mode, desired(mode, peers[:1], "10.244.0.0/16"), wanted)
+    fewer = plan_changes(mode, desired(mode, peers[:1], "10.244.0.0/16"), state)
     assert fewer.ip[0] == "route del 10.244.2.0/24 proto 142"
 
 
@@ -200,8 +200,8 @@ def test_conntrack_limits_and_timeouts_are_set(tmp_path: Path, cores: int, allow
 
     set_up(tmp_path, cores)
 
-    found = {path.name: int(path.read_text()) for path in tmp_path.iterdir()}
-    assert found == {**TIMEOUTS, BE_LIBERAL: 1, "nf_conntrack_max": most}
+    values = {path.name: int(path.read_text()) for path in tmp_path.iterdir()}
+    assert values == {**TIMEOUTS, BE_LIBERAL: 1, "nf_conntrack_max": most}
 
 
 def test_unwritable_sysctls_are_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -213,9 +213,9 @@ def test_unwritable_sysctls_are_logged(tmp_path: Path, caplog: pytest.LogCapture
 async def test_proxy_mode_endpoint() -> None:
     server = HealthServer({}, allow=open_to_all, pages={"/proxyMode": "nftables"})
 
-    found = [await server.handle(make_mocked_request("GET", path)) for path in ("/proxyMode", "/other")]
+    responses = [await server.handle(make_mocked_request("GET", path)) for path in ("/proxyMode", "/other")]
 
-    assert [(response.status, response.text) for response in found if isinstance(response, web.Response)] == [
+    assert [(response.status, response.text) for response in responses if isinstance(response, web.Response)] == [
         (200, "nftables"),
         (404, "404 page not found\n"),
     ]

@@ -29,30 +29,30 @@ def service(ports: int, **spec: Any) -> Object:
 
 
 def read(ports: int, endpoints: int, **spec: Any) -> ProxiedService:
-    given = service(ports, **spec)
+    obj = service(ports, **spec)
     listed = [{"addresses": [address]} for address in addresses(endpoints)]
-    found = read_service(given, [{"addressType": "IPv4", "ports": given["spec"]["ports"], "endpoints": listed}], NODE)
-    assert found is not None
-    return found
+    proxied = read_service(obj, [{"addressType": "IPv4", "ports": obj["spec"]["ports"], "endpoints": listed}], NODE)
+    assert proxied is not None
+    return proxied
 
 
 def test_too_many_external_addresses_leave_the_cluster_ip() -> None:
-    found = read(100, 1, externalIPs=addresses(300))
-    assert [frontend.origin for frontend in found.frontends] == [Origin.CLUSTER_IP] * 100
-    assert "only on its cluster IP: it has 30100 combinations of address and port" in found.warning
+    proxied = read(100, 1, externalIPs=addresses(300))
+    assert [frontend.origin for frontend in proxied.frontends] == [Origin.CLUSTER_IP] * 100
+    assert "only on its cluster IP: it has 30100 combinations of address and port" in proxied.warning
 
 
 def test_too_many_ports_times_endpoints_are_not_served() -> None:
-    found = read(1000, 100)
-    assert (found.cluster_ips, found.frontends) == (("10.96.0.9",), ())
-    assert "not served: it needs 101000 nftables elements" in found.warning
+    proxied = read(1000, 100)
+    assert (proxied.cluster_ips, proxied.frontends) == (("10.96.0.9",), ())
+    assert "not served: it needs 101000 nftables elements" in proxied.warning
 
 
 @pytest.mark.parametrize(("ports", "has_affinity"), [(1000, True), (1001, False)])
 def test_too_many_affinity_sets_leave_the_service_without_affinity(ports: int, has_affinity: bool) -> None:
-    found = read(ports, 1, sessionAffinity="ClientIP")
-    assert [bool(frontend.affinity_seconds) for frontend in found.frontends] == [has_affinity] * ports
-    assert ("without session affinity" in found.warning) != has_affinity
+    proxied = read(ports, 1, sessionAffinity="ClientIP")
+    assert [bool(frontend.affinity_seconds) for frontend in proxied.frontends] == [has_affinity] * ports
+    assert ("without session affinity" in proxied.warning) != has_affinity
 
 
 def test_service_is_compiled_in_linear_time() -> None:
@@ -103,12 +103,15 @@ def test_builders_reject_text_that_ends_a_statement(before: str, end: str, after
 
 @given(st.text("eth0 ;}\n", min_size=1))
 def test_addresses_with_a_zone_are_ignored(zone: str) -> None:
-    given = service(1, clusterIP="fd00::9", type="LoadBalancer", externalIPs=[f"fd00::1%{zone}"])
-    given["spec"]["loadBalancerSourceRanges"] = [f"fd00::%{zone}/64"]
-    given["status"] = {"loadBalancer": {"ingress": [{"ip": "fd00::2"}]}}
-    found = read_service(given, [], NODE, IPV6)
-    assert found is not None
-    assert [(one.address, one.source_ranges) for one in found.frontends] == [("fd00::9", None), ("fd00::2", ())]
+    obj = service(1, clusterIP="fd00::9", type="LoadBalancer", externalIPs=[f"fd00::1%{zone}"])
+    obj["spec"]["loadBalancerSourceRanges"] = [f"fd00::%{zone}/64"]
+    obj["status"] = {"loadBalancer": {"ingress": [{"ip": "fd00::2"}]}}
+    proxied = read_service(obj, [], NODE, IPV6)
+    assert proxied is not None
+    assert [(frontend.address, frontend.source_ranges) for frontend in proxied.frontends] == [
+        ("fd00::9", None),
+        ("fd00::2", ()),
+    ]
 
 
 def test_spellings_of_one_host_ip_are_one_element() -> None:
@@ -125,9 +128,9 @@ def policy(peers: list[Object], ports: list[Object]) -> Object:
 def test_exceptions_are_subtracted_from_an_ip_block(holes: list[tuple[int, int]]) -> None:
     block, excepted = IPv4Network("10.0.0.0/26"), [IPv4Network(f"10.0.0.{a}/{n}", strict=False) for a, n in holes]
     left = [address for address in block if not any(address in hole for hole in excepted)]
-    found = read_policy(policy([{"ipBlock": {"cidr": str(block), "except": list(map(str, excepted))}}], []))
+    parsed = read_policy(policy([{"ipBlock": {"cidr": str(block), "except": list(map(str, excepted))}}], []))
     expected = [tuple(collapse_addresses(map(IPv4Network, left)))] if left else []
-    assert [one.peer for one in found.allowances[Direction.INGRESS]] == expected
+    assert [allowance.peer for allowance in parsed.allowances[Direction.INGRESS]] == expected
 
 
 def test_exceptions_are_subtracted_in_linear_time() -> None:
@@ -148,6 +151,6 @@ def test_exceptions_are_subtracted_in_linear_time() -> None:
     ],
 )
 def test_oversized_policy_isolates_and_allows_nothing(peers: int, ports: list[Object], excess: str) -> None:
-    given = policy([{"podSelector": {"matchLabels": {"app": str(number)}}} for number in range(peers)], ports)
-    assert excess in excess_of(given["spec"])
-    assert len(read_policy(given).allowances[Direction.INGRESS]) == (0 if excess else peers)
+    obj = policy([{"podSelector": {"matchLabels": {"app": str(number)}}} for number in range(peers)], ports)
+    assert excess in excess_of(obj["spec"])
+    assert len(read_policy(obj).allowances[Direction.INGRESS]) == (0 if excess else peers)

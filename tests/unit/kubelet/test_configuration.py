@@ -19,7 +19,7 @@ def settings(folder: Path, **files: str) -> KubeletSettings:
 
 
 def test_last_drop_in_overrides_and_other_fields_are_kept(tmp_path: Path) -> None:
-    found = settings(
+    loaded = settings(
         tmp_path,
         main_yaml=KIND + "maxPods: 50\nclusterDomain: a.example\nsystemReserved: {cpu: 100m, memory: 1Gi}",
         conf_d__10_conf=KIND + "maxPods: 60\nsystemReserved: {cpu: 200m}",
@@ -27,9 +27,9 @@ def test_last_drop_in_overrides_and_other_fields_are_kept(tmp_path: Path) -> Non
         conf_d__30_txt=KIND + "maxPods: 80",
     )
 
-    assert found.max_pods == 70
-    assert found.cluster_domain == "a.example"
-    assert found.system_reserved == {"cpu": "200m", "memory": "1Gi"}
+    assert loaded.max_pods == 70
+    assert loaded.cluster_domain == "a.example"
+    assert loaded.system_reserved == {"cpu": "200m", "memory": "1Gi"}
 
 
 def test_drop_in_without_kind_is_rejected(tmp_path: Path) -> None:

@@ -46,19 +46,19 @@ async def test_the_tail_of_a_log(tmp_path: Path, lines: int, text: bytes) -> Non
     path = tmp_path / "0.log"
     entries = ("one", "two", "three")
     await asyncio.to_thread(path.write_text, "".join(f"2026-01-01T00:00:00.1Z stdout F {w}\n" for w in entries))
-    found = [block async for block in read_log(path, LogOptions(tail_lines=lines), lambda: False)]
-    assert b"".join(found) == text
+    blocks = [block async for block in read_log(path, LogOptions(tail_lines=lines), lambda: False)]
+    assert b"".join(blocks) == text
 
 
 async def test_growing_log_returns_no_more_lines_than_requested(tmp_path: Path) -> None:
     path, line = tmp_path / "0.log", f"2026-01-01T00:00:00.1Z stdout F {'x' * 100}\n"
     await asyncio.to_thread(path.write_text, 3000 * line)
-    found = b""
+    content = b""
     async for block in read_log(path, LogOptions(tail_lines=2000), lambda: True):
-        found += block
+        content += block
         with path.open("a") as file:
             file.write(line)
-    assert found.count(b"\n") == 2000
+    assert content.count(b"\n") == 2000
 
 
 def test_cgroup_paths_match_upstream() -> None:

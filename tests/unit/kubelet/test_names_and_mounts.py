@@ -61,5 +61,5 @@ def test_projected_token_owner_and_mode(context, containers, owner, mode):
     volume = {"name": "t", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}
     spec = {"securityContext": context, "containers": [{"name": f"c{i}", **c} for i, c in enumerate(containers)]}
     sources = FileSources({}.get, {}.get, lambda _: "abc", PodFacts((), (), "n", {}))
-    found = volume_files({"metadata": {}, "spec": spec}, volume, sources)
-    assert found == {"token": (b"abc", mode, owner)}
+    files = volume_files({"metadata": {}, "spec": spec}, volume, sources)
+    assert files == {"token": (b"abc", mode, owner)}

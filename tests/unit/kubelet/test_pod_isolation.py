@@ -91,9 +91,9 @@ async def test_unused_volumes_are_not_set_up(tmp_path: Path) -> None:
         {"name": "host", "hostPath": {"path": str(tmp_path / "missing"), "type": "Directory"}},
         {"name": "claim", **CLAIM},
     ]
-    wanted = pod("p", {"emptyDir": {}}, *unused, {"name": "env", "emptyDir": {}})
-    wanted["spec"]["containers"][0]["env"] = [{"name": "A", "valueFrom": {"fileKeyRef": {"volumeName": "env"}}}]
-    assert sorted(await Volumes(tmp_path, None).set_up(wanted, FACTS, {})) == ["env", "v"]
+    obj = pod("p", {"emptyDir": {}}, *unused, {"name": "env", "emptyDir": {}})
+    obj["spec"]["containers"][0]["env"] = [{"name": "A", "valueFrom": {"fileKeyRef": {"volumeName": "env"}}}]
+    assert sorted(await Volumes(tmp_path, None).set_up(obj, FACTS, {})) == ["env", "v"]
 
 
 async def test_volume_is_mounted_only_where_its_node_affinity_allows(tmp_path: Path) -> None:

@@ -43,12 +43,12 @@ def test_container_exits_are_counted_once() -> None:
 def test_removed_volumes_are_reported_as_zero() -> None:
     series.count_volumes(["a", "a"], ["a"])
     series.count_volumes([], [])
-    wanted = 'volume_manager_total_volumes{plugin_name="a",state="desired_state_of_world"} 0'
-    assert wanted in samples("volume_manager_total_volumes")
+    line = 'volume_manager_total_volumes{plugin_name="a",state="desired_state_of_world"} 0'
+    assert line in samples("volume_manager_total_volumes")
 
 
 def test_plugins_have_upstreams_names() -> None:
     volumes = [{"name": "a", "emptyDir": {}}, {"name": "b", "hostPath": {"path": "/"}}, {"name": "c", "csi": {}}]
-    assert [plugin_of(one) for one in volumes] == [
+    assert [plugin_of(volume) for volume in volumes] == [
         f"kubernetes.io/{kind}" for kind in ("empty-dir", "host-path", "csi")
     ]

@@ -8,8 +8,8 @@ T = b"2026-12-22T06:00:00.123456789Z"
 
 
 def feed(joiner: Joiner, *lines: bytes, now: float = 0.0) -> list[tuple[str, bytes, int]]:
-    found = [m for number, line in enumerate(lines) for m in joiner.feed(T + b" " + line, Point(0, number), now)]
-    return [(message.stream, message.text, message.start.offset) for message in found]
+    joined = [m for number, line in enumerate(lines) for m in joiner.feed(T + b" " + line, Point(0, number), now)]
+    return [(message.stream, message.text, message.start.offset) for message in joined]
 
 
 def test_partial_lines_are_joined_per_stream() -> None:
@@ -39,8 +39,8 @@ def test_multiline_message_ends_at_next_match() -> None:
 
 def test_oversized_message_is_split_without_loss() -> None:
     joiner, part = Joiner(), b"x" * 16384
-    found = [text for _, text, _ in feed(joiner, *[b"stdout P " + part] * 65, b"stdout F end")]
-    assert [len(text) for text in found] == [MAX_BYTES, 16384 + 3]
+    texts = [text for _, text, _ in feed(joiner, *[b"stdout P " + part] * 65, b"stdout F end")]
+    assert [len(text) for text in texts] == [MAX_BYTES, 16384 + 3]
 
 
 def test_malformed_lines_are_counted() -> None:

@@ -65,13 +65,13 @@ class _Handler(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def server() -> Iterator[Server]:
-    made = Server()
-    thread = threading.Thread(target=made.serve_forever, kwargs={"poll_interval": 0.05})
+    http_server = Server()
+    thread = threading.Thread(target=http_server.serve_forever, kwargs={"poll_interval": 0.05})
     thread.start()
-    yield made
-    made.shutdown()
+    yield http_server
+    http_server.shutdown()
     thread.join()
-    made.server_close()
+    http_server.server_close()
 
 
 def output(server: Server, address: str, **files: Path) -> HttpOutput:
@@ -113,8 +113,8 @@ def test_opensearch_deduplicates_and_checks_each_record(server: Server) -> None:
 def test_credentials_are_read_from_their_file_each_time(server: Server, tmp_path: Path) -> None:
     file = tmp_path / "credentials"
     to = output(server, "http://SERVER/x", credentials_file=file)
-    for given in ("user:secret", "token"):
-        file.write_text(f"{given}\n")
+    for credentials in ("user:secret", "token"):
+        file.write_text(f"{credentials}\n")
         to.send([record("a")])
     file.unlink()
     with pytest.raises(RetryableError, match="cannot read the credentials"):

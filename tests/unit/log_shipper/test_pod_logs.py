@@ -33,7 +33,7 @@ class Reader:
                 os.close(file.descriptor)
 
     def scan(self, now: float) -> None:
-        self.lost += sum(one.lines for one in self.logs.scan(now))
+        self.lost += sum(batch.lines for batch in self.logs.scan(now))
 
     def read(self, now: float) -> None:
         for known in self.logs.unread(now):

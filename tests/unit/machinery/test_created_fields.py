@@ -60,7 +60,7 @@ def test_fast_path_matches_comparison(drawn: tuple[str, dict[str, Any]]) -> None
             field_sets.created(resource.shape, obj, left_out, ignored)
         return
     expected = field_sets.encode(field_sets.difference(field_sets.without_prefixes(taken, ignored), left_out))
-    found = field_sets.created(resource.shape, obj, left_out, ignored)
+    actual = field_sets.created(resource.shape, obj, left_out, ignored)
 
-    assert found == expected
-    assert list(found) == sorted(found)
+    assert actual == expected
+    assert list(actual) == sorted(actual)

@@ -39,17 +39,17 @@ def test_patch_matches_reference_implementation(doc: dict[str, Any], ops: list[d
     except Exception:
         expected = None
     try:
-        found = json_patch.apply(doc, ops, strict=True)
+        actual = json_patch.apply(doc, ops, strict=True)
     except Invalid:
-        found = None
+        actual = None
 
     assert doc == before
-    if expected is not None and found is not None:
-        assert found == expected
+    if expected is not None and actual is not None:
+        assert actual == expected
     elif expected is not None:
         # The reference is more lenient: it allows a move or copy into its own child, and mixes types.
         assert any(op["op"] in ("move", "test", "copy") or "-" in op["path"] for op in ops)
-    elif found is not None:
+    elif actual is not None:
         assert any(op["op"] in ("test", "move") for op in ops)
 
 

@@ -20,8 +20,8 @@ from cluster.machinery.log_receiver import ReceiverError, read_receiver
 def test_url_specifies_type_transport_servers_and_path(
     address: str, kind: str, transport: str, servers: tuple[tuple[str, int], ...], path: str
 ) -> None:
-    found = read_receiver(address)
-    assert (found.kind, found.transport, found.servers, found.path) == (kind, transport, servers, path)
+    receiver = read_receiver(address)
+    assert (receiver.kind, receiver.transport, receiver.servers, receiver.path) == (kind, transport, servers, path)
 
 
 @pytest.mark.parametrize(

@@ -82,8 +82,8 @@ def test_zero_value_structs_are_not_owned() -> None:
     managed_fields.on_update(resources.named("replicationcontrollers"), None, controller, "m", NOW)
 
     def template_of(obj: dict[str, Any]) -> dict[str, Any]:
-        found: dict[str, Any] = obj["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"]["f:template"]
-        return found
+        template_fields: dict[str, Any] = obj["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"]["f:template"]
+        return template_fields
 
     assert "." not in template_of(deployment)
     assert "." in template_of(controller)

@@ -17,8 +17,8 @@ items:
   - {{apiVersion: v1, kind: ConfigMap, metadata: {{name: b, labels: {{{MODE_LABEL}: EnsureExists}}}}, data: {{a: "y"}}}}
   - {{apiVersion: v1, kind: ConfigMap, metadata: {{name: c}}}}
 """
-    found = read_manifests(text.encode())
-    assert [(obj["metadata"]["name"], obj["metadata"]["labels"][MODE_LABEL]) for obj in found] == [
+    objects = read_manifests(text.encode())
+    assert [(obj["metadata"]["name"], obj["metadata"]["labels"][MODE_LABEL]) for obj in objects] == [
         ("system:a", "Reconcile"),
         ("b", "EnsureExists"),
         ("c", "Reconcile"),

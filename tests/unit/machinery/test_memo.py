@@ -103,13 +103,13 @@ def test_near_twins_get_the_same_results_with_and_without_memos(
     write: Callable[[Object], Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     specs = [spec(), *near_twins(200)]
-    first, second = [write(one) for one in specs], [write(one) for one in specs]
+    first, second = [write(entry) for entry in specs], [write(entry) for entry in specs]
     for cache in memo.all_memos():
         cache.clear()
         monkeypatch.setattr(cache, "entry_limit", 0)
-    computed = [write(one) for one in specs]
+    computed = [write(entry) for entry in specs]
     assert first == second == computed
-    assert len({repr(one) for one in computed}) > 100
+    assert len({repr(value) for value in computed}) > 100
 
 
 def test_pods_of_one_template_are_validated_once(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -122,8 +122,8 @@ def test_token_volume_names_must_match_and_be_unique() -> None:
     other = "kube-api-access-zzzzz"
     unmounted, with_two, repeated = spec(), spec(), spec(other)
     unmounted["volumes"][-1]["name"] = other
-    for one in (with_two, repeated):
-        one["volumes"].insert(0, {"name": other, "emptyDir": {}})
+    for changed in (with_two, repeated):
+        changed["volumes"].insert(0, {"name": other, "emptyDir": {}})
     assert not created(pod(spec()))[3]
     assert not created(pod(with_two))[3]
     assert [error.reason for error in created(pod(unmounted))[3]] == ["FieldValueNotFound"]

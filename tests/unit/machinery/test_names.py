@@ -40,10 +40,10 @@ def test_generate_name_may_end_in_a_dash() -> None:
 
 
 def test_generated_name_fits_and_differs() -> None:
-    made = {names.generate("x" * 80) for _ in range(50)}
+    generated = {names.generate("x" * 80) for _ in range(50)}
 
-    assert all(len(name) == 63 for name in made)
-    assert len(made) > 40
+    assert all(len(name) == 63 for name in generated)
+    assert len(generated) > 40
 
 
 @pytest.mark.parametrize("name", ["a/b/c", "/a", "UPPER.com/a", "a/", "a b"])

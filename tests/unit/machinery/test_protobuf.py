@@ -187,7 +187,7 @@ def test_random_messages_round_trip() -> None:
 
 
 def _random_object(dice: random.Random, message: str, shape: Shape, depth: int) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    obj: dict[str, Any] = {}
     for name, field in messages.flattened(message).items():
         if dice.random() < 0.4 or name not in shape.fields:
             continue
@@ -195,12 +195,12 @@ def _random_object(dice: random.Random, message: str, shape: Shape, depth: int) 
         if make is None:
             continue
         if field.many == "list":
-            found[name] = [make() for _ in range(dice.randrange(1, 3))]
+            obj[name] = [make() for _ in range(dice.randrange(1, 3))]
         elif field.many == "map":
-            found[name] = {f"k{n}": make() for n in range(dice.randrange(1, 3))}
+            obj[name] = {f"k{n}": make() for n in range(dice.randrange(1, 3))}
         else:
-            found[name] = make()
-    return found
+            obj[name] = make()
+    return obj
 
 
 def _maker(dice: random.Random, kind: str, depth: int) -> Any:
@@ -222,25 +222,25 @@ def _maker(dice: random.Random, kind: str, depth: int) -> Any:
 
 def _without_zeros(message: str, obj: dict[str, Any]) -> dict[str, Any]:
     """Return the object as Go would serialize it to JSON: without zero scalars, but with all structs."""
-    found: dict[str, Any] = {}
+    result: dict[str, Any] = {}
     for name, field in messages.flattened(message).items():
         is_struct = messages.is_known(field.type) and field.type not in ("Quantity", "IntOrString", "meta.v1.Time")
         value = obj.get(name)
         if value is None:
             if is_struct and not field.many and not field.pointer:
-                found[name] = _without_zeros(field.type, {})
+                result[name] = _without_zeros(field.type, {})
             elif field.type == "Quantity" and not field.many and not field.pointer:
-                found[name] = "0"
+                result[name] = "0"
             continue
         if is_struct and field.many == "list":
-            found[name] = [_without_zeros(field.type, item) for item in value]
+            result[name] = [_without_zeros(field.type, item) for item in value]
         elif is_struct and field.many == "map":
-            found[name] = {key: _without_zeros(field.type, item) for key, item in value.items()}
+            result[name] = {key: _without_zeros(field.type, item) for key, item in value.items()}
         elif is_struct:
-            found[name] = _without_zeros(field.type, value)
+            result[name] = _without_zeros(field.type, value)
         elif field.many or field.pointer or value not in ("", 0, False):
-            found[name] = value
-    return found
+            result[name] = value
+    return result
 
 
 def test_deployment_of_a_typed_client_equals_its_json() -> None:

@@ -21,17 +21,17 @@ Key = ec.EllipticCurvePrivateKey
 
 def certificate(name: str, key: Key, issuer: str, signer: Key, *, ca: bool) -> x509.Certificate:
     """Create a certificate as EKS and many tools do: without key identifiers or CA key usage."""
-    subject, by = (x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, one)]) for one in (name, issuer))
-    made = x509.CertificateBuilder(by, subject, key.public_key(), x509.random_serial_number())
-    made = made.not_valid_before(NOW - dt.timedelta(hours=1)).not_valid_after(NOW + dt.timedelta(hours=1))
-    made = made.add_extension(x509.BasicConstraints(ca, None), critical=ca)
+    subject, by = (x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)]) for common_name in (name, issuer))
+    builder = x509.CertificateBuilder(by, subject, key.public_key(), x509.random_serial_number())
+    builder = builder.not_valid_before(NOW - dt.timedelta(hours=1)).not_valid_after(NOW + dt.timedelta(hours=1))
+    builder = builder.add_extension(x509.BasicConstraints(ca, None), critical=ca)
     if not ca:
-        made = made.add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False)
-    return made.sign(signer, hashes.SHA256())
+        builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False)
+    return builder.sign(signer, hashes.SHA256())
 
 
-def pem(one: x509.Certificate) -> str:
-    return one.public_bytes(serialization.Encoding.PEM).decode()
+def pem(cert: x509.Certificate) -> str:
+    return cert.public_bytes(serialization.Encoding.PEM).decode()
 
 
 @pytest.fixture(scope="module")
@@ -70,9 +70,9 @@ def _as_new_pythons_have_it(monkeypatch: pytest.MonkeyPatch) -> None:
     original = ssl.create_default_context
 
     def strict(*args: object, **more: object) -> ssl.SSLContext:
-        made = original(*args, **more)  # type: ignore[arg-type]
-        made.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
-        return made
+        context = original(*args, **more)  # type: ignore[arg-type]
+        context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+        return context
 
     monkeypatch.setattr(ssl, "create_default_context", strict)
 
@@ -102,8 +102,8 @@ def test_untrusted_or_mismatched_certificates_are_rejected(chain: tuple[ssl.SSLC
 def test_text_between_certificates_is_ignored(chain: tuple[ssl.SSLContext, str, str, str]) -> None:
     server, root, _, _ = chain
     bundle = f"# Autorité de Zürich\n{root}"
-    for given in (bundle, bundle.encode(), bundle.encode("latin-1")):
-        shake_hands(server, verifying_context(cadata=given))
+    for cadata in (bundle, bundle.encode(), bundle.encode("latin-1")):
+        shake_hands(server, verifying_context(cadata=cadata))
     with pytest.raises(ssl.SSLError):
         verifying_context(cadata="no certificate")
 
@@ -115,10 +115,10 @@ def test_all_clients_use_verifying_context() -> None:
         "provisioner/operations/etcd_members.py",
         "provisioner/actions/status/controllers.py",
     }
-    found = set()
+    paths = set()
     for package in ("cluster", "federation", "provisioner", "inventory"):
         for path in (ROOT / package).rglob("*.py"):
             text = "" if "generated" in path.parts else path.read_text()
             if re.search(r"\bcreate_default_context\b", text) and "CERT_NONE" not in text:
-                found.add(str(path.relative_to(ROOT)))
-    assert found == {"cluster/net/server_verification.py", *on_hosts}
+                paths.add(str(path.relative_to(ROOT)))
+    assert paths == {"cluster/net/server_verification.py", *on_hosts}

@@ -77,15 +77,15 @@ def test_apiserver_certificate_has_every_name_clients_use() -> None:
 
 @pytest.mark.parametrize("entry", CERTIFICATES, ids=lambda e: e.name)
 def test_issued_certificate_matches_catalogue(entry, authority) -> None:  # type: ignore[no-untyped-def]
-    wanted = entry.content(MASTER, ClusterFacts())
+    content = entry.content(MASTER, ClusterFacts())
 
-    pair = issue_key_pair(authority, wanted, now=NOW, lifetime=entry.lifetime)
+    pair = issue_key_pair(authority, content, now=NOW, lifetime=entry.lifetime)
 
     info = inspect_certificate(pair.certificate_pem)
-    assert info.content == wanted
+    assert info.content == content
     assert info.not_before == NOW - dt.timedelta(minutes=5)
     assert info.days_left(NOW) == 90
-    assert needs_renewal(pair.certificate_pem, wanted, authority.certificate_pem, now=NOW) == ""
+    assert needs_renewal(pair.certificate_pem, content, authority.certificate_pem, now=NOW) == ""
     assert pair.key_pem.startswith(b"-----BEGIN PRIVATE KEY")
     assert "PRIVATE" not in repr(pair)
 
@@ -109,15 +109,15 @@ def test_kubelet_certificate_has_node_name_and_group() -> None:
     ],
 )
 def test_renewal_is_due(authority: Authority, days: int, change: dict[str, tuple[str, ...]], why: str) -> None:
-    given = {"common_name": "system:node:n1", "organizations": ("system:nodes",), "dns_names": ("n1",)}
+    subject = {"common_name": "system:node:n1", "organizations": ("system:nodes",), "dns_names": ("n1",)}
     usages = {"usages": (Usage.SERVER,)}
-    pair = issue_key_pair(authority, CertificateContent(**given, **usages), now=NOW)  # type: ignore[arg-type]
-    wanted = CertificateContent(**(given | usages | change))  # type: ignore[arg-type]
+    pair = issue_key_pair(authority, CertificateContent(**subject, **usages), now=NOW)  # type: ignore[arg-type]
+    desired = CertificateContent(**(subject | usages | change))  # type: ignore[arg-type]
 
-    found = needs_renewal(pair.certificate_pem, wanted, authority.certificate_pem, now=NOW + dt.timedelta(days=days))
+    reasons = needs_renewal(pair.certificate_pem, desired, authority.certificate_pem, now=NOW + dt.timedelta(days=days))
 
-    assert found.startswith(why)
-    assert bool(found) == bool(why)
+    assert reasons.startswith(why)
+    assert bool(reasons) == bool(why)
 
 
 def test_certificate_of_another_ca_with_the_same_name_needs_renewal(authority: Authority) -> None:

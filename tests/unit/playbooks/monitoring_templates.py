@@ -30,7 +30,7 @@ def variables(*, monitored: bool) -> tuple[Mapping[str, Any], Mapping[str, Any]]
     spec = topology.with_monitoring(ON if monitored else OFF)
     context = ExportContext(release="r1", known_hosts="", pki={}, interfaces={})
     everyone = ansible_inventory(spec, context)["all"]
-    return everyone["vars"], {name: one["hanse_host"] for name, one in everyone["hosts"].items()}
+    return everyone["vars"], {name: host["hanse_host"] for name, host in everyone["hosts"].items()}
 
 
 def rendered(role: str, template: str, *, monitored: bool = True, host: str = "prod-1", **more: Any) -> str:

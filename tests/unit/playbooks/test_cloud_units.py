@@ -24,5 +24,5 @@ def test_controller_manager_uses_the_cloud_only_with_a_role() -> None:
     asking, silent = unit(MADE).splitlines(), unit("").splitlines()
 
     reported = ["HANSE_CLOUD=aws", "HANSE_CLOUD_CLUSTER_ID=1-2", "AWS_DEFAULT_REGION=r"]
-    assert [line for line in asking if line not in silent] == [f"Environment={one}" for one in reported]
+    assert [line for line in asking if line not in silent] == [f"Environment={variable}" for variable in reported]
     assert [line for line in silent if line not in asking] == []

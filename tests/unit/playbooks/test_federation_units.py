@@ -59,7 +59,7 @@ def test_a_hosted_zone_has_its_id_and_credentials() -> None:
 @pytest.mark.parametrize("secondaries", [(), ("192.0.2.7", "ns9.example.com=192.0.2.9")])
 def test_name_servers_get_their_secondaries(secondaries: tuple[str, ...]) -> None:
     words = command("federation-dns", ZoneSettings(secondaries=secondaries))
-    assert [word for word in words if "secondary" in word] == [f"--secondary={one}" for one in secondaries]
+    assert [word for word in words if "secondary" in word] == [f"--secondary={secondary}" for secondary in secondaries]
     assert sum(word.startswith("--name-server=") for word in words) == 3
     assert not any("transfer" in word for word in words)
 

@@ -22,15 +22,15 @@ def module(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> ModuleTyp
     spec.loader.exec_module(loaded)
     monkeypatch.setattr(loaded, "RECORDS", tmp_path / "records")
     monkeypatch.setattr(loaded, "UNIT_DIR", tmp_path / "units")
-    monkeypatch.setattr(loaded, "owner_of", lambda wanted: (os.getuid(), os.getgid()))
+    monkeypatch.setattr(loaded, "owner_of", lambda entry: (os.getuid(), os.getgid()))
     return loaded
 
 
-def state(**given: Any) -> dict[str, Any]:
+def state(**fields: Any) -> dict[str, Any]:
     lists: dict[str, Any] = {
         name: [] for name in ("users", "directories", "files", "secrets", "renewed", "links", "units")
     }
-    return {"role": "r", "release": "1", **lists, **given}
+    return {"role": "r", "release": "1", **lists, **fields}
 
 
 def install(module: ModuleType, params: dict[str, Any], check: bool = False) -> Any:
@@ -40,14 +40,14 @@ def install(module: ModuleType, params: dict[str, Any], check: bool = False) -> 
 
 
 def test_second_run_changes_nothing(module: ModuleType, tmp_path: pathlib.Path) -> None:
-    wanted = state(
+    desired = state(
         directories=[{"path": str(tmp_path / "etc"), "mode": "0750"}],
         files=[{"path": str(tmp_path / "etc/a.conf"), "content": "a\n", "mode": "0640"}],
         links=[{"path": str(tmp_path / "current"), "target": "etc"}],
         units=[{"name": "x.service", "content": "[Service]\nExecStart=/bin/true\n"}],
     )
 
-    first, second = install(module, wanted), install(module, wanted)
+    first, second = install(module, desired), install(module, desired)
 
     assert len(first.paths) == 5
     assert second.paths == []
@@ -70,9 +70,9 @@ def test_optional_file_never_replaces_or_removes_the_hosts_own(module: ModuleTyp
 def test_check_mode_reports_the_diff_and_changes_nothing(module: ModuleType, tmp_path: pathlib.Path) -> None:
     path = tmp_path / "a.conf"
     path.write_text("old\n")
-    wanted = state(files=[{"path": str(path), "content": "new\n"}])
+    desired = state(files=[{"path": str(path), "content": "new\n"}])
 
-    installer = install(module, wanted, check=True)
+    installer = install(module, desired, check=True)
 
     assert installer.diffs == [
         {"before_header": str(path), "after_header": str(path), "before": "old\n", "after": "new\n"}
@@ -112,12 +112,12 @@ def test_empty_role_creates_nothing(module: ModuleType) -> None:
 
 
 def test_uninstall_removes_everything_that_was_created(module: ModuleType, tmp_path: pathlib.Path) -> None:
-    made = tmp_path / "made"
+    directory = tmp_path / "made"
     install(
         module,
         state(
-            directories=[{"path": str(made)}, {"path": str(made / "sub")}],
-            files=[{"path": str(made / "sub/f"), "content": "1"}],
+            directories=[{"path": str(directory)}, {"path": str(directory / "sub")}],
+            files=[{"path": str(directory / "sub/f"), "content": "1"}],
             units=[{"name": "x.service", "content": "[Service]\n"}],
         ),
     )
@@ -125,7 +125,7 @@ def test_uninstall_removes_everything_that_was_created(module: ModuleType, tmp_p
 
     module.uninstall_role(state(), installer)
 
-    assert not made.exists()
+    assert not directory.exists()
     assert not (tmp_path / "units/x.service").exists()
     assert list(module.RECORDS.iterdir()) == []
 
@@ -206,12 +206,12 @@ def test_pair_renewed_by_the_host_is_kept_until_another_is_sent(module: ModuleTy
 def test_incomplete_pair_is_replaced_entirely(module: ModuleType, tmp_path: pathlib.Path) -> None:
     files = [str(tmp_path / name) for name in ("a.crt", "a.key")]
     secrets = [{"path": path, "content": base64.b64encode(b"sent").decode()} for path in files]
-    wanted = state(secrets=secrets, renewed=[str(tmp_path / "a")])
-    install(module, wanted)
+    desired = state(secrets=secrets, renewed=[str(tmp_path / "a")])
+    install(module, desired)
     pathlib.Path(files[0]).write_bytes(b"the host's own")
     pathlib.Path(files[1]).unlink()
 
-    assert install(module, wanted).paths == [module.SECRETS] * 2
+    assert install(module, desired).paths == [module.SECRETS] * 2
 
 
 def test_private_file_has_no_content_in_the_diff(module: ModuleType, tmp_path: pathlib.Path) -> None:
@@ -256,8 +256,8 @@ def test_dropped_sysctl_gets_its_original_value(
     (tmp_path / "vm/swappiness").write_text("60\n")
     seen = []
 
-    for wanted in ({"vm.swappiness": "1"}, {"vm.swappiness": "2"}, {}):
-        module.set_own_sysctls(wanted, module.Installer(False))
+    for sysctls in ({"vm.swappiness": "1"}, {"vm.swappiness": "2"}, {}):
+        module.set_own_sysctls(sysctls, module.Installer(False))
         seen.append((tmp_path / "vm/swappiness").read_text())
 
     assert seen == ["1\n", "2\n", "60\n"]

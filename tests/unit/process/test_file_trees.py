@@ -63,8 +63,8 @@ def test_walk_yields_everything_but_the_skipped(tmp_path_factory: pytest.TempPat
     for parts in paths:
         root.joinpath(*parts).mkdir(parents=True, exist_ok=True)
     expected = [path for path in root.rglob("*") if not path.is_relative_to(root / "a/b")]
-    found = [os.stat(name, dir_fd=parent).st_ino for parent, name, _ in walk(root, skip={("a", "b")})]
-    assert sorted(found) == sorted(path.stat().st_ino for path in expected)
+    inodes = [os.stat(name, dir_fd=parent).st_ino for parent, name, _ in walk(root, skip={("a", "b")})]
+    assert sorted(inodes) == sorted(path.stat().st_ino for path in expected)
 
 
 def test_only_regular_files_are_opened(tmp_path: Path) -> None:

@@ -61,9 +61,9 @@ def test_a_key_file_with_a_comma_in_its_name_is_one_file(tmp_path: pathlib.Path)
     key = tmp_path / "a,b.pem"
     key.touch()
 
-    given = options.parse([STORE, f"--service-account-key-file={key}", "--service-account-key-file=c,d"])
+    parsed = options.parse([STORE, f"--service-account-key-file={key}", "--service-account-key-file=c,d"])
 
-    assert given.service_account_key_file == (str(key), "c", "d")
+    assert parsed.service_account_key_file == (str(key), "c", "d")
 
 
 @pytest.mark.parametrize("path", ["/srv/my data/it's 100% ${HOME}", "/srv/plain", "/srv/a\nb", "/srv/Grüße"])

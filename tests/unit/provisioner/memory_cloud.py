@@ -29,21 +29,21 @@ class MemoryCloud:
     def make(self, thing: CloudResource, existing: Mapping[str, ExistingResource], token: str) -> ExistingResource:
         if thing.kind == "machine" and token in self._tokens:
             return self._tokens[token]
-        made = ExistingResource(str(next(self._ids)))
+        resource = ExistingResource(str(next(self._ids)))
         if thing.kind == "role-of":  # the association has the machine's ID
-            made = existing[f"machine/{thing.name.partition('/')[2]}"]
-        self._tokens[token] = made
-        self.things.append((thing.name, made))
-        return made
+            resource = existing[f"machine/{thing.name.partition('/')[2]}"]
+        self._tokens[token] = resource
+        self.things.append((thing.name, resource))
+        return resource
 
-    def remove(self, name: str, there: Mapping[str, ExistingResource]) -> None:
+    def remove(self, name: str, existing: Mapping[str, ExistingResource]) -> None:
         if name.startswith("role-of/"):
             return
         kind, _, host = name.partition("/")
-        ending = {name} | ({f"{one}/{host}" for one in OF_MACHINES} if kind == "machine" else set())
-        self.things = [(known, found) for known, found in self.things if known not in ending]
+        ending = {name} | ({f"{prefix}/{host}" for prefix in OF_MACHINES} if kind == "machine" else set())
+        self.things = [(known, resource) for known, resource in self.things if known not in ending]
 
-    def leftovers(self, there: Mapping[str, ExistingResource]) -> tuple[()]:
+    def leftovers(self, existing: Mapping[str, ExistingResource]) -> tuple[()]:
         return ()
 
     def former_disks(self) -> tuple[()]:

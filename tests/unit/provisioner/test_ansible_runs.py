@@ -80,9 +80,9 @@ def test_environment_has_a_utf8_locale_and_no_inherited_ansible_settings() -> No
         "TITLE": "Gr\udcfc\udcdfe", "ANSIBLE_STDOUT_CALLBACK": "awx_display",
     }  # fmt: skip
 
-    given = ansible_runs.environment(inherited, {"ANSIBLE_CONFIG": "/ours"}, {"ANSIBLE_REMOTE_USER"})
+    environment = ansible_runs.environment(inherited, {"ANSIBLE_CONFIG": "/ours"}, {"ANSIBLE_REMOTE_USER"})
 
-    assert given == {
+    assert environment == {
         "LC_ALL": "C.UTF-8", "PYTHONUTF8": "1", "PYTHONIOENCODING": "utf-8", "LANG": "de_DE.UTF-8",
         "SSH_AUTH_SOCK": "/agent", "ANSIBLE_STDOUT_CALLBACK": "awx_display", "ANSIBLE_CONFIG": "/ours",
     }  # fmt: skip

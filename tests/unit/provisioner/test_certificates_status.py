@@ -18,19 +18,19 @@ MADE = dt.datetime(2026, 3, 1, tzinfo=dt.UTC)
 
 def test_every_certificate_is_listed_with_its_days_left(tmp_path: pathlib.Path) -> None:
     count = issue_certificates(SPEC, tmp_path, MADE)
-    found = read_certificates(SPEC, tmp_path, MADE)
-    assert len(found) == count + 3
-    assert {one.host for one in found} == {"", "dev-1", "dev-2", "dev-3"}
-    assert not any(one.due for one in found)
-    assert all(89 <= (one.days_left or 0) <= 91 for one in found if one.host)
+    certificates = read_certificates(SPEC, tmp_path, MADE)
+    assert len(certificates) == count + 3
+    assert {certificate.host for certificate in certificates} == {"", "dev-1", "dev-2", "dev-3"}
+    assert not any(certificate.due for certificate in certificates)
+    assert all(89 <= (certificate.days_left or 0) <= 91 for certificate in certificates if certificate.host)
 
 
 def test_leaves_are_due_in_the_last_third_of_their_life(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
-    assert not any(one.due for one in read_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=59)))
+    assert not any(certificate.due for certificate in read_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=59)))
     late = read_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=61))
-    assert all(one.due for one in late if one.host)
-    assert not any(one.due for one in late if one.name.endswith("ca"))
+    assert all(certificate.due for certificate in late if certificate.host)
+    assert not any(certificate.due for certificate in late if certificate.name.endswith("ca"))
 
 
 def test_missing_corrupt_and_expired_certificates_are_reported(tmp_path: pathlib.Path) -> None:
@@ -41,7 +41,7 @@ def test_missing_corrupt_and_expired_certificates_are_reported(tmp_path: pathlib
     text = "\n".join(lines(read_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=120))))
     assert "expired" in text
     assert "missing" in text
-    assert sum(one.days_left is None for one in read_certificates(SPEC, tmp_path, MADE)) == 2
+    assert sum(certificate.days_left is None for certificate in read_certificates(SPEC, tmp_path, MADE)) == 2
 
 
 def test_rotation_reissues_leaves_and_keeps_cas(tmp_path: pathlib.Path) -> None:
@@ -60,10 +60,13 @@ def test_certificates_that_expire_soon_are_reported_with_advice(tmp_path: pathli
     assert advice(read_certificates(SPEC, tmp_path, MADE), ClusterHome(tmp_path, "dev")) == ""
     assert pending_leaves(SPEC, tmp_path, MADE) == 0
     soon = read_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=80))
-    assert all(one.expires_soon for one in soon if one.host)
+    assert all(certificate.expires_soon for certificate in soon if certificate.host)
     assert "expires soon" in "\n".join(lines(soon))
     assert "certs rotate --due dev" in advice(soon, ClusterHome(tmp_path, "dev"))
-    assert pending_leaves(SPEC, tmp_path, MADE + dt.timedelta(days=80)) == sum(bool(one.host) for one in soon) + 1
+    assert (
+        pending_leaves(SPEC, tmp_path, MADE + dt.timedelta(days=80))
+        == sum(bool(certificate.host) for certificate in soon) + 1
+    )
 
 
 def test_ca_that_expires_before_a_new_leaf_is_due_for_rotation(tmp_path: pathlib.Path) -> None:
@@ -77,7 +80,7 @@ def test_both_ca_generations_are_listed_during_a_rotation(tmp_path: pathlib.Path
     issue_certificates(SPEC, tmp_path, MADE)
     rotation.begin(SPEC, tmp_path, MADE)
     rotation.settle(tmp_path, rotation.Stage.TRUST)
-    names = [one.name for one in read_certificates(SPEC, tmp_path, MADE)]
+    names = [certificate.name for certificate in read_certificates(SPEC, tmp_path, MADE)]
     assert names[:2] == ["ca", "ca, trusted too"]
 
 

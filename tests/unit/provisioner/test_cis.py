@@ -20,7 +20,7 @@ def host(name: str, unit: str, service: Service | None, files: Mapping[str, File
 
 
 def result(number: str, *hosts: Host) -> Result:
-    return next(found for found in evaluate(hosts) if found.item.number == number)
+    return next(outcome for outcome in evaluate(hosts) if outcome.item.number == number)
 
 
 def node(name: str, config: str = "", mode: int = 0o600, **flags: str) -> Host:
@@ -36,15 +36,15 @@ def test_items_are_numbered_like_the_benchmark() -> None:
 
 
 def test_item_fails_if_it_fails_on_one_host() -> None:
-    found = result("4.1.5", node("a"), node("b", mode=0o640), node("c", mode=0o400))
+    outcome = result("4.1.5", node("a"), node("b", mode=0o640), node("c", mode=0o400))
 
-    assert found[1:] == (Status.FAIL, "/etc/kubernetes/kubelet.conf has mode 640", ("b",))
+    assert outcome[1:] == (Status.FAIL, "/etc/kubernetes/kubelet.conf has mode 640", ("b",))
 
 
 def test_stopped_service_fails_all_its_items() -> None:
     results = evaluate([host("a", API, None)])
 
-    assert {found.status for found in results if found.item.service == API} == {Status.FAIL}
+    assert {outcome.status for outcome in results if outcome.item.service == API} == {Status.FAIL}
 
 
 def test_kubelet_flag_overrides_its_configuration() -> None:

@@ -146,8 +146,8 @@ def test_restore_on_new_hosts_is_not_available_for_federations() -> None:
 
 @pytest.mark.parametrize("typed", ["dve", ""])
 def test_destroy_on_a_terminal_requires_typing_the_name(home: pathlib.Path, typed: str) -> None:
-    found = ClusterHome(home, "dev")
-    found.write_record(ClusterRecord(provider="local", nodes=1, subnet="10.89.0.0/24"))
+    cluster_home = ClusterHome(home, "dev")
+    cluster_home.write_record(ClusterRecord(provider="local", nodes=1, subnet="10.89.0.0/24"))
     command = [sys.executable, "-m", "provisioner", "destroy", "dev"]
     operator, terminal = pty.openpty()
     with subprocess.Popen(command, stdin=terminal, stdout=terminal, stderr=subprocess.PIPE, text=True) as process:
@@ -156,7 +156,7 @@ def test_destroy_on_a_terminal_requires_typing_the_name(home: pathlib.Path, type
     os.close(terminal)
     os.close(operator)
 
-    assert (process.returncode, found.read_record() is not None) == (1, True), message
+    assert (process.returncode, cluster_home.read_record() is not None) == (1, True), message
     assert "all workloads and data on dev-1" in message
     assert "There is no snapshot on this machine, so this cannot be undone." in message
     assert "nothing was destroyed: the name typed is not dev. Run the command again, or use --yes" in message
@@ -177,11 +177,15 @@ def test_destroy_does_not_prompt_in_scripts(home: pathlib.Path, monkeypatch: pyt
 
 
 def test_lock_holder_is_reported_with_its_command(home: pathlib.Path) -> None:
-    found = ClusterHome(home, "dev")
+    cluster_home = ClusterHome(home, "dev")
 
     @click.command("add")
     def add() -> None:
-        with found.lock(), pytest.raises(LockedError, match=rf"process {os.getpid()} \(add\) holds"), found.lock():
+        with (
+            cluster_home.lock(),
+            pytest.raises(LockedError, match=rf"process {os.getpid()} \(add\) holds"),
+            cluster_home.lock(),
+        ):
             pass
 
     assert CliRunner().invoke(add).exception is None

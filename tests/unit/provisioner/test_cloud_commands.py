@@ -48,8 +48,8 @@ def test_bastion_is_a_reachable_master_that_is_not_being_removed() -> None:
     dead = {"prod-2"}
 
     assert with_reachable_bastion(SPEC, answers=lambda _: True) is SPEC
-    found = with_reachable_bastion(SPEC, ["prod-1"], answers=lambda host: host.name not in dead)
-    assert bastions(found) == {"admin@192.0.2.3:22"}
+    changed = with_reachable_bastion(SPEC, ["prod-1"], answers=lambda host: host.name not in dead)
+    assert bastions(changed) == {"admin@192.0.2.3:22"}
     assert with_reachable_bastion(SPEC, answers=lambda _: False) is SPEC
 
 
@@ -118,8 +118,8 @@ def test_state_is_removed_if_no_resource_was_created(
 def test_aws_profile_can_be_changed_for_an_existing_cluster(tmp_path: pathlib.Path) -> None:
     home, known = ClusterHome(tmp_path, "prod"), ClusterRecord(provider="aws", nodes=5, cloud=SETTINGS)
 
-    def profile(said: CloudOptions, provider: Provider = Provider.AWS) -> str:
-        record = cloud_record(home, known, provider, said, nodes=None, masters=None, etcd_members=None)
+    def profile(options: CloudOptions, provider: Provider = Provider.AWS) -> str:
+        record = cloud_record(home, known, provider, options, nodes=None, masters=None, etcd_members=None)
         assert record.cloud is not None
         return record.cloud.profile
 
@@ -132,9 +132,9 @@ def test_aws_profile_can_be_changed_for_an_existing_cluster(tmp_path: pathlib.Pa
 def test_all_quotas_that_are_too_low_are_named() -> None:
     needed, used = {VPCS: 1, ADDRESSES: 3, CPUS: 10}, {VPCS: 5, ADDRESSES: 3, CPUS: 0}
 
-    found = shortages(needed, used, {VPCS: 5, ADDRESSES: 5})
+    messages = shortages(needed, used, {VPCS: 5, ADDRESSES: 5})
 
-    assert [text.partition(":")[0] for text in found] == ["VPCs", "Elastic IP addresses"]
+    assert [text.partition(":")[0] for text in messages] == ["VPCs", "Elastic IP addresses"]
     assert shortages(needed, used, {VPCS: 6, ADDRESSES: 6, CPUS: 10}) == []
 
 

@@ -21,12 +21,12 @@ NETWORK = network_resources(SPEC, SETTINGS)
 def allowed(group: str, port: int) -> set[str]:
     """Return the sources that may reach this TCP port on the group's hosts."""
     [rules] = [thing.settings["rules"] for thing in NETWORK if thing.name == f"rules/{group}"]
-    found: set[str] = set()
+    sources: set[str] = set()
     for rule in rules:
         first, last = rule.get("ports", (0, 65535))
         if rule["protocol"] in ("tcp", "-1") and first <= port <= last:
-            found |= {*rule.get("from_groups", ()), *rule.get("from_networks", ())}
-    return found
+            sources |= {*rule.get("from_groups", ()), *rule.get("from_networks", ())}
+    return sources
 
 
 def test_etcd_is_closed_to_workers_and_node_ports_to_the_world() -> None:
@@ -37,11 +37,11 @@ def test_etcd_is_closed_to_workers_and_node_ports_to_the_world() -> None:
 
 
 def test_terminating_machines_are_recreated() -> None:
-    wanted = [CloudResource("machine/a"), CloudResource("machine/b"), CloudResource("machine/c")]
+    desired = [CloudResource("machine/a"), CloudResource("machine/b"), CloudResource("machine/c")]
 
     existing = {"machine/a": ExistingResource("1"), "machine/b": ExistingResource("2", "leaving")}
 
-    assert [thing.name for thing in missing(wanted, existing)] == ["machine/b", "machine/c"]
+    assert [thing.name for thing in missing(desired, existing)] == ["machine/b", "machine/c"]
 
 
 def test_resources_are_deleted_before_their_dependencies() -> None:

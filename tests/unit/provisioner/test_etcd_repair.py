@@ -23,7 +23,7 @@ HEALTHY = tuple(
 
 
 def changed(**of: Mapping[str, object]) -> list[MemberSpace]:
-    return [dataclasses.replace(one, **of.get(one.host, {})) for one in HEALTHY]  # type: ignore[arg-type]
+    return [dataclasses.replace(member, **of.get(member.host, {})) for member in HEALTHY]  # type: ignore[arg-type]
 
 
 def ids(*spaces: MemberSpace) -> list[str]:
@@ -35,11 +35,11 @@ def test_plan_is_empty_if_there_is_enough_space() -> None:
 
 
 def test_alarm_is_disarmed_after_defragmenting_with_the_leader_last() -> None:
-    found = plan_repair("dev", changed(h2={"alarms": ("NOSPACE",)}))
-    assert [one.id for one in found] == [
+    plan = plan_repair("dev", changed(h2={"alarms": ("NOSPACE",)}))
+    assert [action.id for action in plan] == [
         "etcd/compact", "h2/defragment", "h3/defragment", "h1/defragment", "etcd/disarm",
     ]  # fmt: skip
-    assert all(earlier.id in later.after for earlier, later in zip(found, list(found)[1:], strict=False))
+    assert all(earlier.id in later.after for earlier, later in zip(plan, list(plan)[1:], strict=False))
 
 
 def test_database_near_its_quota_is_compacted_before_the_alarm() -> None:
@@ -48,14 +48,16 @@ def test_database_near_its_quota_is_compacted_before_the_alarm() -> None:
 
 
 def test_restore_leftovers_are_removed_first_if_disk_space_is_low() -> None:
-    found = ids(*changed(h3={"disk_free": 5 * MB, "left_over": 40 * MB, "alarms": ("NOSPACE",)}, h2={"left_over": 9}))
-    assert found[:2] == ["h3/clear", "etcd/compact"]
-    assert "h2/clear" not in found
+    action_ids = ids(
+        *changed(h3={"disk_free": 5 * MB, "left_over": 40 * MB, "alarms": ("NOSPACE",)}, h2={"left_over": 9})
+    )
+    assert action_ids[:2] == ["h3/clear", "etcd/compact"]
+    assert "h2/clear" not in action_ids
 
 
 def test_unresponsive_member_is_skipped() -> None:
-    found = ids(*changed(h1={"answers": False}, h2={"alarms": ("NOSPACE",)}))
-    assert found == ["etcd/compact", "h2/defragment", "h3/defragment", "etcd/disarm"]
+    action_ids = ids(*changed(h1={"answers": False}, h2={"alarms": ("NOSPACE",)}))
+    assert action_ids == ["etcd/compact", "h2/defragment", "h3/defragment", "etcd/disarm"]
 
 
 def test_lost_quorum_error_lists_full_disks_and_the_recovery_command() -> None:
@@ -78,7 +80,7 @@ def test_alarm_stays_if_live_data_fills_the_quota() -> None:
 async def test_alarms_are_filtered_by_member() -> None:
     transport = FakeTransport()
     reported = "memberID:13803658152347727308 alarm:NOSPACE \nmemberID:17 alarm:CORRUPT \n"
-    transport.answers["/opt/hanse/current/bin/etcdctl"] = lambda argv, given: CommandResult(0, reported, "")
+    transport.answers["/opt/hanse/current/bin/etcdctl"] = lambda argv, stdin: CommandResult(0, reported, "")
     assert await etcd.alarms(transport) == ("CORRUPT", "NOSPACE")
     assert await etcd.alarms(transport, 17) == ("CORRUPT",)
     assert await etcd.alarms(transport, 18) == ()
@@ -88,15 +90,15 @@ def test_status_shows_the_leader_and_each_members_lag() -> None:
     def state(applied: int, *, leads: bool) -> etcd.EtcdState:
         return etcd.EtcdState("3.5.16", 20 * MB, 10 * MB, leads, 3, applied, 900, ("NOSPACE",))
 
-    found = [
+    statuses = [
         MemberStatus("h1", state(1000, leads=True), True),
         MemberStatus("h2", state(990, leads=False), False),
         MemberStatus("h3", None, False, "the etcd member does not respond"),
     ]
-    assert [(one["leader"], one["behind"], one["quota_bytes"]) for one in as_json(found, 7)] == [
+    assert [(member["leader"], member["behind"], member["quota_bytes"]) for member in as_json(statuses, 7)] == [
         (True, 0, 7), (False, 10, 7), (False, None, 7),
     ]  # fmt: skip
-    message = lines(found, 100 * MB)
+    message = lines(statuses, 100 * MB)
     assert "leader, healthy" in message[0]
     assert "10 behind, alarm NOSPACE" in message[1]
     assert message[2].endswith("does not respond")
@@ -109,8 +111,8 @@ def members(*, healthy: str = "123", voters: str = "123", there: str = "123") ->
     return tuple(Member(f"dev-{n}", healthy=n in healthy, voter=n in voters) for n in there)
 
 
-def replacement(found: tuple[Member, ...]) -> list[str]:
-    return [action.id for action in plan_replacement(SPEC, found, "dev-3")]
+def replacement(current: tuple[Member, ...]) -> list[str]:
+    return [action.id for action in plan_replacement(SPEC, current, "dev-3")]
 
 
 def test_corrupt_member_is_removed_before_it_rejoins() -> None:

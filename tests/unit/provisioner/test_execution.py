@@ -137,8 +137,8 @@ def test_ledger_records_the_operator_and_the_outcome(tmp_path: pathlib.Path) -> 
     with pytest.raises(ProvisionError), ledger.running("grow dev by two"):
         raise ProvisionError("no", why="reasons", next_step="Try.")
 
-    found = [(entry.event, entry.what, entry.why) for entry in read_entries(tmp_path / "ledger")]
-    assert found == [
+    entries = [(entry.event, entry.what, entry.why) for entry in read_entries(tmp_path / "ledger")]
+    assert entries == [
         ("run-begun", "grow dev by one", "ann@desk"),
         ("run-ended", "grow dev by one", ""),
         ("run-begun", "grow dev by two", "ann@desk"),
@@ -176,13 +176,13 @@ async def test_incomplete_action_is_retried_after_a_lost_connection(
     tmp_path: pathlib.Path, before_the_loss: bool, times: int
 ) -> None:
     world = World()
-    wanted = world.step("a")
+    step = world.step("a")
     lost = False
 
     async def do() -> None:
         nonlocal lost
         if lost or before_the_loss:
-            await wanted.do()
+            await step.do()
         else:
             world.order.append("a")
         if not lost:
@@ -190,7 +190,7 @@ async def test_incomplete_action_is_retried_after_a_lost_connection(
             raise a_loss()
 
     plan = ActionPlan("grow", "dev", (Action("a", "make a", "one"),))
-    await execute_plan(plan, {"a": Step(do, wanted.done)}, Ledger(tmp_path / "ledger", "grow"))
+    await execute_plan(plan, {"a": Step(do, step.done)}, Ledger(tmp_path / "ledger", "grow"))
 
     assert world.order == ["a"] * times
     assert [entry.event for entry in read_entries(tmp_path / "ledger")] == ["begun", "done"]

@@ -34,11 +34,11 @@ def test_host_output_is_parsed_and_unrelated_files_are_ignored() -> None:
     newer, older = taken(3).name, taken(50).name
     message = f"failed\n1772000000\n77 ./{newer}\n5 ./{older}\n5 ./other-20260301T110000Z-5.snapshot\n5 ./x.snapshot\n"
 
-    found = parse_host_snapshots(message, "dev")
+    snapshots = parse_host_snapshots(message, "dev")
 
-    assert [(one.name, size) for one, size in found.sizes.items()] == [(older, 5), (newer, 77)]
-    assert (found.newest, found.failed) == (newer, True)
-    assert found.since == dt.datetime.fromtimestamp(1772000000, dt.UTC)
+    assert [(snapshot.name, size) for snapshot, size in snapshots.sizes.items()] == [(older, 5), (newer, 77)]
+    assert (snapshots.newest, snapshots.failed) == (newer, True)
+    assert snapshots.since == dt.datetime.fromtimestamp(1772000000, dt.UTC)
     assert parse_host_snapshots("inactive\n0\n", "dev") == HostSnapshots({}, False, None)
     assert parse_host_snapshots("", "dev").newest == ""
 

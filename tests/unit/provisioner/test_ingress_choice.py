@@ -33,5 +33,5 @@ def test_ingress_role_follows_option_inventory_and_default(
     assert [host.has(Role.INGRESS) for host in spec.hosts] == [serves, serves]
 
 
-def options(text: str, said: bool | None) -> ClusterOptions:
-    return ClusterOptions(inventory=InventoryFile(text, "hosts.yaml"), ingress=said)
+def options(text: str, enabled: bool | None) -> ClusterOptions:
+    return ClusterOptions(inventory=InventoryFile(text, "hosts.yaml"), ingress=enabled)

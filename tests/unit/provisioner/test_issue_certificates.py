@@ -69,15 +69,15 @@ def test_secret_encryption_key_is_created_once_and_sent_only_to_masters(
     spec: ClusterSpec, tmp_path: pathlib.Path
 ) -> None:
     issue_certificates(spec, tmp_path, NOW)
-    made = tmp_path / "encryption.yaml"
-    content = made.read_bytes()
+    file = tmp_path / "encryption.yaml"
+    content = file.read_bytes()
 
-    assert set(encryption_config.load(content, str(made))) == {"secrets"}
-    assert stat.S_IMODE(made.stat().st_mode) == 0o600
+    assert set(encryption_config.load(content, str(file))) == {"secrets"}
+    assert stat.S_IMODE(file.stat().st_mode) == 0o600
     master, worker = (host_files(host, tmp_path) for host in spec.hosts)
-    assert (master["encryption.yaml"], "encryption.yaml" in worker) == (str(made), False)
+    assert (master["encryption.yaml"], "encryption.yaml" in worker) == (str(file), False)
     issue_certificates(spec, tmp_path, NOW)
-    assert made.read_bytes() == content
+    assert file.read_bytes() == content
 
 
 def test_old_certificates_are_renewed_and_cas_stay(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:

@@ -30,9 +30,9 @@ def test_each_resource_exists_once_wherever_runs_were_killed(
         grown, ["prod-1"], {host.name: host.roles for host in grown.hosts} | {guest.name: grown.hosts[0].roles}
     )
 
-    def machines(reach: Reach, wanted: Any = spec) -> CloudMachines:
+    def machines(reach: Reach, desired: Any = spec) -> CloudMachines:
         return CloudMachines(
-            home, cloud, network_resources(wanted, SETTINGS), lambda host, key: machine_resources(host, SETTINGS, key),
+            home, cloud, network_resources(desired, SETTINGS), lambda host, key: machine_resources(host, SETTINGS, key),
             reach=reach, visibility_timeout=0.0, poll_interval=0.001,
         )  # fmt: skip
 

@@ -102,5 +102,5 @@ async def test_verify_fails_over_to_another_master_for_exec(
     async with ApiClient(ClientConfig(servers=run.spec.api_servers)) as client:
         checks = verify._Checks(run, client, "default", lambda _: None)
         await checks._shell("Service", "web", "curl", "hello")
-    assert [one.ok for one in checks.done] == [True]
+    assert [check.ok for check in checks.done] == [True]
     assert requested == ["https://192.0.2.1:6443", "https://192.0.2.2:6443"]

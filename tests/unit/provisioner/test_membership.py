@@ -27,22 +27,22 @@ def states(most: int) -> Iterator[tuple[Member, ...]]:
 
 def changes(members: tuple[Member, ...]) -> Iterator[tuple[tuple[str, ...], tuple[str, ...]]]:
     """Yield (coming, going) for every combination of added, removed dead and removed live members."""
-    dead = [one.name for one in members if not one.healthy]
-    alive = [one.name for one in members if one.healthy]
+    dead = [member.name for member in members if not member.healthy]
+    alive = [member.name for member in members if member.healthy]
     for gone, left, come in itertools.product(range(len(dead) + 1), range(len(alive) + 1), range(4)):
         yield tuple(f"n{index}" for index in range(come)), (*dead[:gone], *alive[:left])
 
 
 def have_quorum(members: tuple[Member, ...]) -> bool:
-    voters = [one for one in members if one.voter]
-    return sum(one.healthy for one in voters) * 2 > len(voters)
+    voters = [member for member in members if member.voter]
+    return sum(voter.healthy for voter in voters) * 2 > len(voters)
 
 
 def test_no_step_of_any_plan_risks_the_quorum() -> None:
     plans = refusals = 0
     for members in states(7):
         for coming, going in changes(members):
-            end = {one.name for one in members} - set(going) | set(coming)
+            end = {member.name for member in members} - set(going) | set(coming)
             try:
                 steps = plan_membership(members, coming, going)
             except InventoryError:
@@ -57,9 +57,9 @@ def test_no_step_of_any_plan_risks_the_quorum() -> None:
                 assert have_quorum(now), (members, steps, step)
                 now = after(now, step)
                 assert have_quorum(now), (members, steps, step)
-                assert sum(not one.voter for one in now) <= 1
-            assert {one.name for one in now} == end
-            assert all(one.voter for one in now)
+                assert sum(not member.voter for member in now) <= 1
+            assert {member.name for member in now} == end
+            assert all(member.voter for member in now)
             assert len(end) % 2 == 1 or not (coming or going)
     assert plans > 100
     assert refusals > 100
@@ -67,7 +67,7 @@ def test_no_step_of_any_plan_risks_the_quorum() -> None:
 
 def test_every_safe_change_is_allowed() -> None:
     for members in states(7):
-        dead = [one.name for one in members if not one.healthy]
+        dead = [member.name for member in members if not member.healthy]
         if not have_quorum(members) or len(members) % 2 == 0:
             continue
         # Replace all dead members in one change.
@@ -90,7 +90,9 @@ def test_plan_interrupted_at_any_step_reaches_the_same_result() -> None:
                 for again in plan_membership(now, coming, going):
                     assert have_quorum(then)
                     then = after(then, again)
-                assert {one.name for one in then} == {one.name for one in members} - set(going) | set(coming)
+                assert {member.name for member in then} == {member.name for member in members} - set(going) | set(
+                    coming
+                )
 
 
 def test_applied_step_needs_no_safety_check() -> None:

@@ -23,8 +23,8 @@ def claim(name: str, **metadata: str) -> Object:
     return {"metadata": {"namespace": "shop", "name": name, "uid": f"uid-{name}", **metadata}}
 
 
-def names(found: Object) -> dict[str, list[str]]:
-    return {host: [str(one) for one in kept] for host, kept in found.items()}
+def names(obj: Object) -> dict[str, list[str]]:
+    return {host: [str(change) for change in kept] for host, kept in obj.items()}
 
 
 HOST = "kubernetes.io/hostname"
@@ -62,6 +62,6 @@ def test_claims_are_deleted_before_pods_are_evicted() -> None:
 
     steps = [action.id for action in plan]
     assert steps.index("n1/cordon") < steps.index("n1/volumes") < steps.index("n1/drain")
-    [told] = [action.changes for action in plan if action.id == "n1/volumes"]
-    assert str(told[0]) == "claims: shop/db -> (none)"
+    [changes] = [action.changes for action in plan if action.id == "n1/volumes"]
+    assert str(changes[0]) == "claims: shop/db -> (none)"
     assert "n1/volumes" not in [action.id for action in plan_removal(spec, hosts[:1], dead=False)]

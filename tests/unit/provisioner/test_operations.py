@@ -16,12 +16,12 @@ from tests.fakes.fake_transport import FakeTransport
 
 async def test_unit_that_fails_to_start_is_reported_with_its_log() -> None:
     transport = FakeTransport("dev-1")
-    transport.answers["systemctl"] = lambda argv, given: (
+    transport.answers["systemctl"] = lambda argv, stdin: (
         CommandResult(1, "", "Job failed")
         if argv[1] == "start"
         else CommandResult(0, "etcd.service loaded failed\n", "")
     )
-    transport.answers["journalctl"] = lambda argv, given: CommandResult(
+    transport.answers["journalctl"] = lambda argv, stdin: CommandResult(
         0, "etcd.service: Failed\nbind: address already in use\n", ""
     )
 
@@ -31,7 +31,7 @@ async def test_unit_that_fails_to_start_is_reported_with_its_log() -> None:
 
 async def test_units_are_started_with_one_command() -> None:
     transport = FakeTransport()
-    transport.answers["systemctl"] = lambda argv, given: CommandResult(0, "", "")
+    transport.answers["systemctl"] = lambda argv, stdin: CommandResult(0, "", "")
 
     await start_units(transport, ["kubelet", "kube-proxy"])
 
@@ -42,7 +42,7 @@ async def test_etcd_members_are_read_and_a_dead_etcd_has_none() -> None:
     transport = FakeTransport()
     assert await etcd.members(transport) == []
     response = '{"members": [{"ID": 255, "name": "a", "peerURLs": ["https://x:2380"], "isLearner": true}]}'
-    transport.answers["/opt/hanse/current/bin/etcdctl"] = lambda argv, given: CommandResult(0, response, "")
+    transport.answers["/opt/hanse/current/bin/etcdctl"] = lambda argv, stdin: CommandResult(0, response, "")
 
     assert await etcd.members(transport) == [etcd.EtcdMember("a", "ff", ("https://x:2380",), True)]
 
@@ -58,7 +58,7 @@ def test_fields_added_by_the_server_are_not_a_difference() -> None:
 def test_dns_service_has_the_tenth_address_and_is_ignored_by_kube_proxy() -> None:
     spec = local_cluster("dev", 1, "10.89.0.0/24", "/key")
 
-    service = next(wanted for _, wanted in addons(spec) if wanted["kind"] == "Service")
+    service = next(obj for _, obj in addons(spec) if obj["kind"] == "Service")
 
     assert service["spec"]["clusterIP"] == "10.96.0.10"
     assert service["metadata"]["labels"]["service.kubernetes.io/service-proxy-name"] == "cluster-dns"
@@ -67,7 +67,7 @@ def test_dns_service_has_the_tenth_address_and_is_ignored_by_kube_proxy() -> Non
 def test_load_balancer_addresses_become_an_address_pool() -> None:
     text = "hosts: [{name: a, address: 192.0.2.1}]\nnetwork: {load_balancer_addresses: [192.0.2.7, 192.0.2.8/29]}"
 
-    pool = next(wanted for _, wanted in addons(load_cluster(text, "f")) if wanted["kind"] == "ConfigMap")
+    pool = next(obj for _, obj in addons(load_cluster(text, "f")) if obj["kind"] == "ConfigMap")
 
     assert pool["data"] == {"addresses": "192.0.2.7, 192.0.2.8/29"}
 
@@ -101,7 +101,7 @@ def test_exit_codes_come_from_the_status_channel(status: bytes, code: int) -> No
 async def test_etcd_member_that_stops_too_slowly_is_killed(takes_long: bool) -> None:
     transport = FakeTransport()
     if takes_long:
-        transport.answers["timeout"] = lambda argv, given: CommandResult(124, "", "")
+        transport.answers["timeout"] = lambda argv, stdin: CommandResult(124, "", "")
 
     await stop_units(transport, ("kubelet", "etcd"))
     await stop_units(transport, ("kubelet",))

@@ -42,10 +42,10 @@ def test_addons_follow_the_inventory(home: ClusterHome, tmp_path: Path) -> None:
     for name in ("web/a.yaml", "web/.a.yaml", "web/notes.txt", "b.yaml", "c.yaml"):
         (tmp_path / name).write_text(MANIFEST)
     spec = described(home, tmp_path, HOSTS + "addons: [web, b.yaml]\n", str(tmp_path / "c.yaml"))
-    given = read_operator_files(spec)
-    assert pending_operator_files(given, home.files) == [f"store addons/{name}.yaml" for name in "abc"]
-    keep_operator_files(given, home.files)
-    assert pending_operator_files(given, home.files) == pending_operator_files(None, home.files) == []
+    files = read_operator_files(spec)
+    assert pending_operator_files(files, home.files) == [f"store addons/{name}.yaml" for name in "abc"]
+    keep_operator_files(files, home.files)
+    assert pending_operator_files(files, home.files) == pending_operator_files(None, home.files) == []
     assert _own(spec, home).keys() == {"a.yaml", "b.yaml", "c.yaml"}
     assert {file.stat().st_mode & 0o777 for file in _own(spec, home).values()} == {0o600}
 

@@ -77,7 +77,7 @@ def test_the_journal_remembers_the_value_from_before_the_first_run(tmp_path: pat
     journal.record_creation("sysctl", "ip_forward", before="0")
     journal.record_creation("sysctl", "ip_forward", before="1")
 
-    assert [made.before for made in journal.entries()] == ["0"]
+    assert [entry.before for entry in journal.entries()] == ["0"]
 
 
 def test_journal_line_truncated_by_a_crash_is_skipped(tmp_path: pathlib.Path) -> None:
@@ -86,7 +86,7 @@ def test_journal_line_truncated_by_a_crash_is_skipped(tmp_path: pathlib.Path) ->
     with (tmp_path / "journal").open("a") as file:
         file.write('{"kind": "mach')
 
-    assert [made.name for made in journal.entries()] == ["br0"]
+    assert [entry.name for entry in journal.entries()] == ["br0"]
 
 
 def test_removed_resources_are_deleted_from_the_journal(tmp_path: pathlib.Path) -> None:
@@ -96,7 +96,7 @@ def test_removed_resources_are_deleted_from_the_journal(tmp_path: pathlib.Path) 
 
     journal.record_removal("machine", "dev-1")
 
-    assert [made.kind for made in journal.entries()] == ["bridge"]
+    assert [entry.kind for entry in journal.entries()] == ["bridge"]
 
 
 def test_second_run_on_a_locked_cluster_is_rejected(tmp_path: pathlib.Path) -> None:

@@ -28,29 +28,29 @@ def change(
 ) -> tuple[ControlPlaneChange, tuple[Member, ...]]:
     old = [host(f"m{number}") for number in range(masters)]
     new = [host(f"n{number}") for number in range(coming)]
-    names = frozenset(one.name for one in old[:dead])
-    members = tuple(Member(one.name, healthy=one.name not in names) for one in old)
+    names = frozenset(master.name for master in old[:dead])
+    members = tuple(Member(master.name, healthy=master.name not in names) for master in old)
     after = spec(*old[going:], *new, provider=provider)
     return ControlPlaneChange(
         "nodes replace", spec(*old, provider=provider), after, tuple(new), tuple(old[:going]), names
     ), members
 
 
-def planned(wanted: ControlPlaneChange, members: tuple[Member, ...]) -> ActionPlan:
-    return plan_change(wanted, plan_membership(members, wanted.new_members, wanted.old_members))
+def planned(requested: ControlPlaneChange, members: tuple[Member, ...]) -> ActionPlan:
+    return plan_change(requested, plan_membership(members, requested.new_members, requested.old_members))
 
 
 def before(plan: ActionPlan, action: str) -> set[str]:
     """Return all actions that are guaranteed to be done before this one starts."""
-    needs = {one.id: one.after for one in plan}
-    found: set[str] = set()
+    needs = {step.id: step.after for step in plan}
+    visited: set[str] = set()
     waiting = list(needs[action])
     while waiting:
-        one = waiting.pop()
-        if one not in found:
-            found.add(one)
-            waiting += needs[one]
-    return found
+        current = waiting.pop()
+        if current not in visited:
+            visited.add(current)
+            waiting += needs[current]
+    return visited
 
 
 def test_every_change_of_one_to_seven_masters_keeps_its_order() -> None:
@@ -58,34 +58,34 @@ def test_every_change_of_one_to_seven_masters_keeps_its_order() -> None:
     for masters, coming, going, dead in itertools.product(range(1, 8), range(4), range(4), range(4)):
         if dead > going or going > masters:
             continue
-        wanted, members = change(masters, coming, going, dead)
+        requested, members = change(masters, coming, going, dead)
         try:
-            check_change(wanted)
-            plan = planned(wanted, members)
+            check_change(requested)
+            plan = planned(requested, members)
         except ProvisionError:
             continue
         plans += 1
         ids = {action.id for action in plan}
-        for one in wanted.coming:
-            assert {f"{one.name}/files", "snapshot"} <= before(plan, f"etcd/add {one.name}")
-            assert f"etcd/promote {one.name}" in before(plan, f"{one.name}/control-plane")
-            assert f"{one.name}/control-plane" in before(plan, f"{one.name}/services")
-        for one in wanted.going:
-            gone = before(plan, f"etcd/remove {one.name}")
-            assert f"{one.name}/lead" in gone
-            assert f"etcd/remove {one.name}" in before(plan, f"{one.name}/node")
-            if one.name in wanted.dead:
-                assert not {f"{one.name}/drain", f"{one.name}/stop", f"{one.name}/clean"} & ids
-                assert f"{one.name}/revoke" in gone
+        for master in requested.coming:
+            assert {f"{master.name}/files", "snapshot"} <= before(plan, f"etcd/add {master.name}")
+            assert f"etcd/promote {master.name}" in before(plan, f"{master.name}/control-plane")
+            assert f"{master.name}/control-plane" in before(plan, f"{master.name}/services")
+        for master in requested.going:
+            gone = before(plan, f"etcd/remove {master.name}")
+            assert f"{master.name}/lead" in gone
+            assert f"etcd/remove {master.name}" in before(plan, f"{master.name}/node")
+            if master.name in requested.dead:
+                assert not {f"{master.name}/drain", f"{master.name}/stop", f"{master.name}/clean"} & ids
+                assert f"{master.name}/revoke" in gone
                 # Their Pods are removed from Services immediately, without waiting for slow steps.
-                assert before(plan, f"{one.name}/pods") == {f"{one.name}/cordon"}
-                assert f"{one.name}/pods" in before(plan, f"{one.name}/node")
+                assert before(plan, f"{master.name}/pods") == {f"{master.name}/cordon"}
+                assert f"{master.name}/pods" in before(plan, f"{master.name}/node")
             else:
-                assert {f"{one.name}/drain", f"{one.name}/stop"} <= gone
+                assert {f"{master.name}/drain", f"{master.name}/stop"} <= gone
                 # Revoked after its services have stopped, and distributed to all hosts before its keys are deleted.
-                assert gone <= before(plan, f"{one.name}/revoke")
-                assert "clients" in before(plan, f"{one.name}/clean")
-        if wanted.concerns_masters:
+                assert gone <= before(plan, f"{master.name}/revoke")
+                assert "clients" in before(plan, f"{master.name}/clean")
+        if requested.concerns_masters:
             assert {action for action in ids if action.startswith("etcd/")} <= before(plan, "clients")
     assert plans > 40
 
@@ -113,9 +113,9 @@ def test_plan_lists_its_changes_and_is_deterministic() -> None:
 
 def test_replacing_a_worker_affects_no_other_host() -> None:
     one, other = host("w1", WORKER), host("w2", WORKER)
-    wanted = ControlPlaneChange("nodes replace", spec(host("m0"), one), spec(host("m0"), other), (other,), (one,))
+    requested = ControlPlaneChange("nodes replace", spec(host("m0"), one), spec(host("m0"), other), (other,), (one,))
 
-    plan = plan_change(wanted, ())
+    plan = plan_change(requested, ())
 
     assert {action.host for action in plan} == {"w1", "w2"}
 

@@ -48,19 +48,19 @@ def pool(nodes, kind="small", zones=("a", "b"), **machine):
     return NodePool(name="web", nodes=nodes, machine=MachineSettings(instance_types=(kind,), zones=zones, **machine))
 
 
-def settled(wanted, pools=EMPTY):
-    pools = with_pool(pools, wanted)
-    return after_steps(pools, list(remaining_steps(pools, wanted, HERE)))
+def settled(desired, pools=EMPTY):
+    pools = with_pool(pools, desired)
+    return after_steps(pools, list(remaining_steps(pools, desired, HERE)))
 
 
-def steps(pools, wanted, **seen):
+def steps(pools, desired, **seen):
     """Return the steps as text, such as `+3a -1`."""
-    found = remaining_steps(with_pool(pools, wanted), wanted, dataclasses.replace(HERE, **seen))
+    remaining = remaining_steps(with_pool(pools, desired), desired, dataclasses.replace(HERE, **seen))
     return " ".join(
-        "+" + ",".join(one.name[6:] + one.zone for one in step.members)
+        "+" + ",".join(member.name[6:] + member.zone for member in step.members)
         if isinstance(step, Join)
         else f"-{step.member.name[6:]}"
-        for step in found
+        for step in remaining
     )
 
 
@@ -97,32 +97,32 @@ def test_a_node_that_never_joined_goes_first_when_its_settings_are_corrected():
     pools = with_members(pools, next_step(pools, broken, HERE).members)
 
     assert steps(pools, pool(1, image="good")) == "-2 +3a -1"
-    assert [one.name for one in abandoned(with_pool(pools, pool(1)), HERE)] == ["c-web-2"]
+    assert [member.name for member in abandoned(with_pool(pools, pool(1)), HERE)] == ["c-web-2"]
 
 
 @pytest.mark.parametrize("seed", range(30))
 def test_any_interrupted_history_converges_without_losing_capacity(seed):
     chance, pools, names = random.Random(seed), EMPTY, set()
     for _ in range(12):
-        wanted = pool(chance.randint(0, 5), chance.choice("xy"), tuple(chance.sample("abc", chance.randint(1, 3))))
-        pools = with_pool(pools, wanted)
-        while chance.random() < 0.8 and (step := next_step(pools, wanted, HERE)):
-            serving = [one for one in pools.members if one.state is not MemberState.JOINING]
+        desired = pool(chance.randint(0, 5), chance.choice("xy"), tuple(chance.sample("abc", chance.randint(1, 3))))
+        pools = with_pool(pools, desired)
+        while chance.random() < 0.8 and (step := next_step(pools, desired, HERE)):
+            serving = [member for member in pools.members if member.state is not MemberState.JOINING]
             if isinstance(step, Leave):
-                assert step.member not in serving or len(serving) > wanted.nodes
+                assert step.member not in serving or len(serving) > desired.nodes
                 begun = with_members(pools, [step.member], MemberState.LEAVING if step.member in serving else None)
             else:
                 begun = with_members(pools, step.members)
-                assert len(begun.members) <= max(len(pools.members), wanted.nodes + 1)
-                new = {one.name for one in begun.members} - {one.name for one in pools.members}
+                assert len(begun.members) <= max(len(pools.members), desired.nodes + 1)
+                new = {member.name for member in begun.members} - {member.name for member in pools.members}
                 assert not new & names
                 names |= new
             pools = chance.choice([begun, after_steps(pools, [step])])
-            assert len({one.slot for one in pools.members}) == len(pools.members)
-    final = settled(wanted, pools).members
-    assert [(one.machine.instance_types, one.state) for one in final] == [
-        (wanted.machine.instance_types, MemberState.READY)
-    ] * wanted.nodes
+            assert len({member.slot for member in pools.members}) == len(pools.members)
+    final = settled(desired, pools).members
+    assert [(member.machine.instance_types, member.state) for member in final] == [
+        (desired.machine.instance_types, MemberState.READY)
+    ] * desired.nodes
 
 
 def test_addresses_are_reused_but_not_exceeded():
@@ -136,11 +136,11 @@ def test_addresses_are_reused_but_not_exceeded():
 def home(tmp_path, monkeypatch):
     """A local cluster with a pool of two nodes."""
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
-    wanted = NodePool(name="web", nodes=2, labels={"tier": "web"})
-    record = with_requested_pool(LOCAL, wanted)
-    found = ClusterHome(tmp_path, "c")
-    found.write_record(with_pools(record, settled(record.pools.pool("web"))))
-    return found
+    web = NodePool(name="web", nodes=2, labels={"tier": "web"})
+    record = with_requested_pool(LOCAL, web)
+    cluster_home = ClusterHome(tmp_path, "c")
+    cluster_home.write_record(with_pools(record, settled(record.pools.pool("web"))))
+    return cluster_home
 
 
 def described(home):
@@ -173,8 +173,8 @@ def test_the_nodes_commands_keep_pools_consistent(home):
 
 def test_cloud_members_have_their_own_machines_and_fallbacks(home):
     cloud = CloudSettings(cluster_id="0", region="r", zones=("a", "b", "c"), instance_type="t", image="i")
-    wanted = pool(1, "m", ("b", "c"), user="ubuntu", spot=True)
-    home.write_record(record := with_pools(ClusterRecord(provider="aws", nodes=1, cloud=cloud), settled(wanted)))
+    desired = pool(1, "m", ("b", "c"), user="ubuntu", spot=True)
+    home.write_record(record := with_pools(ClusterRecord(provider="aws", nodes=1, cloud=cloud), settled(desired)))
     master, member = described(home).spec.hosts
 
     assert home.read_record() == record
@@ -183,7 +183,7 @@ def test_cloud_members_have_their_own_machines_and_fallbacks(home):
         ("b", "m", True),
         ("a", "t", False),
     )
-    assert [(one.zone, one.is_spot) for one in placements(record.cloud, member, "b")] == [
+    assert [(placement.zone, placement.is_spot) for placement in placements(record.cloud, member, "b")] == [
         ("b", True), ("b", False), ("c", True), ("c", False),
     ]  # fmt: skip
     assert with_pools(record, EMPTY).cloud == cloud

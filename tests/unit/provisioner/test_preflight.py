@@ -147,11 +147,11 @@ SEEDED: list[tuple[str, dict[str, Any], str]] = [
 
 @pytest.mark.parametrize(("check", "data", "message"), SEEDED, ids=[row[0] for row in SEEDED])
 def test_each_problem_is_found_by_its_check(spec: ClusterSpec, check: str, data: dict[str, Any], message: str) -> None:
-    found = {result.check: result for result in results(spec, **data)}
-    assert check in found
-    assert message in found[check].why
-    assert found[check].fix.endswith(".")
-    assert set(found) <= {check, "kernel.nf-tables", "os.localhost", "kernel.conntrack"}
+    by_check = {result.check: result for result in results(spec, **data)}
+    assert check in by_check
+    assert message in by_check[check].why
+    assert by_check[check].fix.endswith(".")
+    assert set(by_check) <= {check, "kernel.nf-tables", "os.localhost", "kernel.conntrack"}
 
 
 FACTS: list[tuple[str, dict[str, Any]]] = [
@@ -170,15 +170,15 @@ FACTS: list[tuple[str, dict[str, Any]]] = [
 
 @pytest.mark.parametrize(("check", "facts"), FACTS, ids=[row[0] for row in FACTS])
 def test_each_problem_in_the_facts_is_found(spec: ClusterSpec, check: str, facts: dict[str, Any]) -> None:
-    wanted = dataclasses.replace(spec, hosts=tuple(dataclasses.replace(host, interface="eth0") for host in spec.hosts))
-    assert [result.check for result in results(wanted, facts=facts)] == [check]
+    changed = dataclasses.replace(spec, hosts=tuple(dataclasses.replace(host, interface="eth0") for host in spec.hosts))
+    assert [result.check for result in results(changed, facts=facts)] == [check]
 
 
 def test_ipv6_must_be_enabled_on_an_ipv6_host(spec: ClusterSpec) -> None:
     hosts = tuple(dataclasses.replace(host, address="fd00::1") for host in spec.hosts[:1])
     six = dataclasses.replace(spec, hosts=hosts)
-    found = results(six, settings={"net/ipv6/conf/all/disable_ipv6": "1"})
-    assert [result.check for result in found] == ["kernel.ipv6"]
+    findings = results(six, settings={"net/ipv6/conf/all/disable_ipv6": "1"})
+    assert [result.check for result in findings] == ["kernel.ipv6"]
 
 
 def test_files_and_services_of_an_installed_host_are_not_leftovers(spec: ClusterSpec) -> None:
@@ -195,8 +195,8 @@ def test_cloned_hosts_are_found(spec: ClusterSpec) -> None:
     one, other = subject(spec, 0), subject(spec, 1)
     same: dict[str, Any] = {key: one.examined[key] for key in ("machine_id", "product_uuid", "hostname", "devices")}
     copied = dataclasses.replace(other, examined=Examined({**other.examined.data, **same}))
-    found = {result.check for result in run_checks(Fleet(spec, (one, copied)))}
-    assert found == {"fleet.machine-id", "fleet.product-uuid", "fleet.mac", "fleet.hostnames"}
+    checks = {result.check for result in run_checks(Fleet(spec, (one, copied)))}
+    assert checks == {"fleet.machine-id", "fleet.product-uuid", "fleet.mac", "fleet.hostnames"}
 
 
 @pytest.mark.parametrize(
@@ -210,17 +210,17 @@ def test_cloned_hosts_are_found(spec: ClusterSpec) -> None:
 def test_connectivity_problems_between_hosts_are_reported(
     spec: ClusterSpec, reach: Reach, check: str, message: str
 ) -> None:
-    (found,) = run_checks(Fleet(spec, (subject(spec, 0), subject(spec, 1)), (reach,)))
-    assert (found.check, found.host) == (check, "dev-1")
-    assert message in found.why
+    (finding,) = run_checks(Fleet(spec, (subject(spec, 0), subject(spec, 1)), (reach,)))
+    assert (finding.check, finding.host) == (check, "dev-1")
+    assert message in finding.why
 
 
 def test_high_latency_between_etcd_members_is_a_warning() -> None:
     far = without_interfaces(local_cluster("dev", 3, "10.89.0.0/24", "/key"))
-    (found,) = run_checks(
+    (finding,) = run_checks(
         Fleet(far, tuple(subject(far, n) for n in range(3)), (Reach("dev-1", "dev-2", seconds=0.25),))
     )
-    assert (found.check, found.severity) == ("fleet.distance", Severity.WARNING)
+    assert (finding.check, finding.severity) == ("fleet.distance", Severity.WARNING)
 
 
 def test_clocks_distributions_and_addresses_are_compared(spec: ClusterSpec) -> None:
@@ -251,8 +251,8 @@ def test_examining_this_machine_returns_all_data_that_the_checks_need(spec: Clus
     assert set(data) == set(FIT)
     assert data["machine_id"] is not None
     assert data["devices"]
-    found = run_checks(Fleet(spec, (dataclasses.replace(subject(spec), examined=Examined(data, 0.1)),)))
-    assert all(result.why for result in found)
+    findings = run_checks(Fleet(spec, (dataclasses.replace(subject(spec), examined=Examined(data, 0.1)),)))
+    assert all(result.why for result in findings)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="ping needs root for its raw socket")
@@ -283,10 +283,10 @@ def test_probes_tell_open_ports_from_closed_ones() -> None:
     ],
 )  # fmt: skip
 def test_other_distributions_are_only_a_warning(spec: ClusterSpec, os_id: str, version: str, supported: bool) -> None:
-    found = results(spec, facts={"os_id": os_id, "os_version": version})
+    findings = results(spec, facts={"os_id": os_id, "os_version": version})
 
     expected = [] if supported else [("os.distribution", Severity.WARNING)]
-    assert [(result.check, result.severity) for result in found] == expected
+    assert [(result.check, result.severity) for result in findings] == expected
 
 
 def test_architectures_can_be_mixed(spec: ClusterSpec) -> None:

@@ -13,8 +13,8 @@ def test_all_missing_programs_are_reported_together(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(shutil, "which", lambda program: "/bin/mount" if program == "mount" else None)
 
-    wanted = "`apt-get install iproute2 mmdebstrap nftables openssh-client systemd-container tar`"
-    with pytest.raises(HostUnfitError, match=wanted):
+    command = "`apt-get install iproute2 mmdebstrap nftables openssh-client systemd-container tar`"
+    with pytest.raises(HostUnfitError, match=command):
         programs.require_programs()
     with pytest.raises(HostUnfitError, match="`apt-get install openssh-client`"):
         programs.require_ssh()

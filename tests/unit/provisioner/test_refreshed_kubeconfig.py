@@ -21,12 +21,12 @@ def test_cluster_entry_is_updated_and_the_current_context_is_kept(tmp_path: path
 
     assert kubeconfig.refresh_in_file(path, config("hanse-a", "new"))
 
-    found = kubeconfig.read(path)
-    assert {one["name"]: one["cluster"]["certificate-authority-data"] for one in found["clusters"]} == {
+    document = kubeconfig.read(path)
+    assert {cluster["name"]: cluster["cluster"]["certificate-authority-data"] for cluster in document["clusters"]} == {
         "hanse-a": "new",
         "other": "theirs",
     }
-    assert found["current-context"] == "other"
+    assert document["current-context"] == "other"
 
 
 def test_a_file_without_the_cluster_is_left_alone(tmp_path: pathlib.Path) -> None:

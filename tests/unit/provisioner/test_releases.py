@@ -43,13 +43,13 @@ def test_cluster_stays_on_its_release_when_another_one_is_installed(tmp_path: pa
     first = release(tmp_path, "first")
     keep_release(home, first)
     first.archive(AMD64).unlink()
-    said: list[str] = []
+    messages: list[str] = []
 
-    found = bundle_of(home, said.append)
+    bundle = bundle_of(home, messages.append)
 
-    assert (found.digest, found.archive(AMD64).read_bytes()) == ("first", b"first")
-    assert "stays on its release first" in said[0]
-    assert "provision upgrade dev" in said[0]
+    assert (bundle.digest, bundle.archive(AMD64).read_bytes()) == ("first", b"first")
+    assert "stays on its release first" in messages[0]
+    assert "provision upgrade dev" in messages[0]
 
 
 def test_unfinished_upgrade_blocks_other_changes(tmp_path: pathlib.Path) -> None:
@@ -57,11 +57,11 @@ def test_unfinished_upgrade_blocks_other_changes(tmp_path: pathlib.Path) -> None
     keep_release(home, release(tmp_path, "first"))
     begin_upgrade(home, release(tmp_path, "second"))
 
-    with pytest.raises(ProvisionError, match="partly upgraded") as told:
+    with pytest.raises(ProvisionError, match="partly upgraded") as raised:
         bundle_of(home, print)
 
-    assert "the upgrade to second did not finish" in told.value.why
-    assert "`provision upgrade dev` to resume, or with --back to roll back to first" in told.value.next_step
+    assert "the upgrade to second did not finish" in raised.value.why
+    assert "`provision upgrade dev` to resume, or with --back to roll back to first" in raised.value.next_step
     assert earlier_release(home) == "first"
     end_upgrade(home)
     assert (recorded_bundle(home) or release(tmp_path, "none")).digest == "first"
@@ -136,5 +136,5 @@ def test_imported_archive_of_another_architecture_is_added_to_the_clusters_relea
     bundle = with_architectures(home, recorded_bundle(home), [ARM64], (), print)
 
     assert bundle.checksums == {AMD64: "sum", ARM64: "other sum"}
-    assert [bundle.archive(one).read_bytes() for one in bundle.architectures] == [b"first", b"arm64"]
+    assert [bundle.archive(architecture).read_bytes() for architecture in bundle.architectures] == [b"first", b"arm64"]
     assert recorded_bundle(home) == bundle

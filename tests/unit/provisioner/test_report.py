@@ -100,7 +100,7 @@ def test_the_command_writes_one_file(tmp_path: pathlib.Path, monkeypatch: pytest
 
     assert done.exit_code == 0, done.stderr
     assert "Join nodes" in (tmp_path / "page.html").read_text()
-    assert [one.event for one in read_entries(ledger.path)] == ["run-begun", "begun", "done", "run-ended"]
+    assert [record.event for record in read_entries(ledger.path)] == ["run-begun", "begun", "done", "run-ended"]
     rejected = CliRunner().invoke(provision, ["report", "dev", "--output", "/proc/no/page.html"])
     assert rejected.exit_code == 1
     assert "cannot write /proc/no/page.html" in rejected.stderr

@@ -39,7 +39,7 @@ def signer(pki: pathlib.Path, which: str) -> x509.Certificate:
 
 def signed(pki: pathlib.Path) -> set[str]:
     """Return the generations of the cluster CA that signed the leaves."""
-    found = set()
+    signers = set()
     for entry, _, path in leaf_files(SPEC, pki):
         if entry.authority != "ca":
             continue
@@ -47,8 +47,8 @@ def signed(pki: pathlib.Path) -> set[str]:
         for which in ("old", "new"):
             with contextlib.suppress(InvalidSignature):
                 leaf.verify_directly_issued_by(signer(pki, which))
-                found.add(which)
-    return found
+                signers.add(which)
+    return signers
 
 
 @pytest.mark.parametrize(
@@ -97,9 +97,9 @@ def test_a_leaf_of_the_new_generation_is_trusted_by_the_bundle(pki: pathlib.Path
 
 
 def test_starting_twice_keeps_the_new_generation(pki: pathlib.Path) -> None:
-    made = rotation.generation(pki, "new", "ca.key")
+    key = rotation.generation(pki, "new", "ca.key")
     rotation.begin(SPEC, pki, NOW)
-    assert rotation.generation(pki, "new", "ca.key") == made
+    assert rotation.generation(pki, "new", "ca.key") == key
 
 
 def test_progress_is_stored_and_corruption_is_reported(pki: pathlib.Path) -> None:
@@ -120,9 +120,13 @@ def test_nothing_of_a_generation_is_readable_by_others(pki: pathlib.Path) -> Non
 
 
 def test_only_running_pods_count_as_outdated() -> None:
-    found = [PodCredentials("a", "old", "k1"), PodCredentials("b", "new", "k2"), PodCredentials("gone", "old", "k1")]
-    assert with_outdated_bundle(found, {"a", "b"}, "new") == ["a"]
-    assert signed_by(found, {"a", "b"}, ["k1"]) == ["a"]
+    credentials = [
+        PodCredentials("a", "old", "k1"),
+        PodCredentials("b", "new", "k2"),
+        PodCredentials("gone", "old", "k1"),
+    ]
+    assert with_outdated_bundle(credentials, {"a", "b"}, "new") == ["a"]
+    assert signed_by(credentials, {"a", "b"}, ["k1"]) == ["a"]
 
 
 def test_key_ids_match_those_of_the_apiserver(pki: pathlib.Path) -> None:

@@ -46,8 +46,8 @@ def running(folder: pathlib.Path, to: str, facts: HostFacts, *, has_program: boo
     for host in run.spec.hosts:
         transport = FakeTransport(host.name)
         for program in ("systemctl", "sh"):
-            transport.answers[program] = lambda argv, given: CommandResult(0, "", "")
-        transport.answers["test"] = lambda argv, given: CommandResult(int(not has_program), "", "")
+            transport.answers[program] = lambda argv, stdin: CommandResult(0, "", "")
+        transport.answers["test"] = lambda argv, stdin: CommandResult(int(not has_program), "", "")
         run.transports[host.name], run.facts[host.name] = transport, facts
     return run
 

@@ -32,9 +32,9 @@ def cluster(folder: pathlib.Path, *, empty: Sequence[str], formed: bool) -> Run:
     for host in spec.with_role(Role.ETCD):
         transport = FakeTransport(host.name)
         for program in ("systemctl", "sh", ETCDCTL):
-            transport.answers[program] = lambda argv, given: DONE
+            transport.answers[program] = lambda argv, stdin: DONE
         has_data = CommandResult(int(host.name in empty), "", "")
-        transport.answers["test"] = lambda argv, given, result=has_data: result  # type: ignore[misc]
+        transport.answers["test"] = lambda argv, stdin, result=has_data: result  # type: ignore[misc]
         run.transports[host.name] = transport
     return run
 

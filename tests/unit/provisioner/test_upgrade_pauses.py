@@ -73,8 +73,11 @@ def test_new_minor_version_of_etcd_is_installed_last_one_member_at_a_time() -> N
 def test_patch_version_of_etcd_is_installed_with_its_host() -> None:
     plan = plan_upgrade(SPEC, "old", "new", etcd=EtcdVersions("3.5.16", "3.5.17"))
     by_id = {action.id: action for action in plan}
-    assert [str(one) for one in by_id["dev-1/upgrade"].changes] == ["release: old -> new", "etcd: 3.5.16 -> 3.5.17"]
-    assert [str(one) for one in by_id["dev-4/upgrade"].changes] == ["release: old -> new"]
+    assert [str(change) for change in by_id["dev-1/upgrade"].changes] == [
+        "release: old -> new",
+        "etcd: 3.5.16 -> 3.5.17",
+    ]
+    assert [str(change) for change in by_id["dev-4/upgrade"].changes] == ["release: old -> new"]
     assert "dev-1/etcd" not in by_id
 
 

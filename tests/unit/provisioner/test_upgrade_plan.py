@@ -26,11 +26,11 @@ AMD64 = Architecture.AMD64
 @pytest.mark.parametrize("machines", [1, 2, 3, 5, 8, 15, 100])
 def test_masters_are_upgraded_one_by_one_then_one_worker_then_batches(machines: int, percent: int) -> None:
     spec = local_cluster("dev", machines, "10.89.0.0/24", "/key")
-    found = batches(spec, percent)
-    assert sorted(host.name for batch in found for host in batch) == sorted(host.name for host in spec.hosts)
-    workers = [batch for batch in found if not any(role != "node" for host in batch for role in host.roles)]
-    assert all(len(batch) == 1 for batch in found if batch not in workers)
-    assert found[len(found) - len(workers) :] == workers
+    planned = batches(spec, percent)
+    assert sorted(host.name for batch in planned for host in batch) == sorted(host.name for host in spec.hosts)
+    workers = [batch for batch in planned if not any(role != "node" for host in batch for role in host.roles)]
+    assert all(len(batch) == 1 for batch in planned if batch not in workers)
+    assert planned[len(planned) - len(workers) :] == workers
     if workers:
         assert len(workers[0]) == 1
         count = sum(len(batch) for batch in workers)

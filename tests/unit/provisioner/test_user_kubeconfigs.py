@@ -21,7 +21,7 @@ def config(name: str, server: str = "https://one") -> kubeconfig.Config:
 
 
 def contexts(path: pathlib.Path) -> list[str]:
-    return [one["name"] for one in kubeconfig.read(path).get("contexts") or []]
+    return [context["name"] for context in kubeconfig.read(path).get("contexts") or []]
 
 
 @pytest.fixture

@@ -18,8 +18,8 @@ FOLDERS = ("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/e
 
 @pytest.fixture
 def spec() -> ClusterSpec:
-    made = local_cluster("dev", 2, "10.89.0.0/24", "/key")
-    return dataclasses.replace(made, hosts=tuple(dataclasses.replace(host, interface="") for host in made.hosts))
+    cluster = local_cluster("dev", 2, "10.89.0.0/24", "/key")
+    return dataclasses.replace(cluster, hosts=tuple(dataclasses.replace(host, interface="") for host in cluster.hosts))
 
 
 def fit(address: str) -> HostFacts:
@@ -79,7 +79,7 @@ def test_another_program_on_a_required_port_is_an_error_on_an_installed_host_too
 def test_another_bgp_daemon_conflicts_only_if_the_host_announces_routes(spec: ClusterSpec) -> None:
     facts = {"dev-1": dataclasses.replace(fit("10.89.0.11"), listening={179: "bgpd"})}
     announcing = dataclasses.replace(
-        spec, hosts=tuple(dataclasses.replace(one, tells_routes=True) for one in spec.hosts)
+        spec, hosts=tuple(dataclasses.replace(host, tells_routes=True) for host in spec.hosts)
     )
 
     assert unfit_hosts(spec, facts) == []

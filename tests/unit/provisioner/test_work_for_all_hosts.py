@@ -89,7 +89,7 @@ async def test_journal_is_read_as_often_for_many_machines_as_for_few(
         machines = CloudMachines(home, cloud, network, lambda host, key: machine_resources(host, SETTINGS, key))
         reads.clear()
         await machines.create(spec.hosts, lambda *_: None)
-        assert {made.name for made in journal.Journal(home.journal).entries()} == cloud.observe().keys()
+        assert {entry.name for entry in journal.Journal(home.journal).entries()} == cloud.observe().keys()
         await machines.destroy(lambda *_: None)
         assert journal.Journal(home.journal).entries() == []
         return len(reads)

@@ -27,10 +27,10 @@ BIND = ZoneSettings(provider="rfc2136", servers=("192.0.2.53", "192.0.2.54"))
 @pytest.fixture
 def home(tmp_path: Path) -> ClusterHome:
     """The state directory of a federation with an external DNS provider."""
-    made = ClusterHome(tmp_path, "prod", kind=FEDERATION)
-    _, record = describe_options(made, ClusterOptions(hosts=HOSTS, dns_zone="fed.example.com", served=BIND))
-    made.write_record(record)
-    return made
+    federation_home = ClusterHome(tmp_path, "prod", kind=FEDERATION)
+    _, record = describe_options(federation_home, ClusterOptions(hosts=HOSTS, dns_zone="fed.example.com", served=BIND))
+    federation_home.write_record(record)
+    return federation_home
 
 
 def test_zone_settings_are_kept_until_new_ones_are_given(home: ClusterHome) -> None:
@@ -52,11 +52,11 @@ def test_name_server_is_stopped_when_an_external_provider_serves_the_zone(home: 
 def test_keys_are_stored_once_and_removed_when_omitted(home: ClusterHome, tmp_path: Path) -> None:
     (tmp_path / "tsig").write_bytes(b"secret")
     home.pki.mkdir()
-    given = read_zone_keys({UPDATE_KEY: tmp_path / "tsig", CREDENTIALS: tmp_path / "tsig"})
-    assert pending_zone_keys(given, home.pki) == ["store zone-update.key", "store zone-credentials"]
-    keep_zone_keys(given, home.pki)
+    keys = read_zone_keys({UPDATE_KEY: tmp_path / "tsig", CREDENTIALS: tmp_path / "tsig"})
+    assert pending_zone_keys(keys, home.pki) == ["store zone-update.key", "store zone-credentials"]
+    keep_zone_keys(keys, home.pki)
     assert (home.pki / UPDATE_KEY).stat().st_mode & 0o777 == 0o600
-    assert pending_zone_keys(given, home.pki) == pending_zone_keys(None, home.pki) == []
+    assert pending_zone_keys(keys, home.pki) == pending_zone_keys(None, home.pki) == []
     spec, _ = describe_options(home, ClusterOptions())
     assert host_files(spec.hosts[0], home.pki)[UPDATE_KEY] == str(home.pki / UPDATE_KEY)
 

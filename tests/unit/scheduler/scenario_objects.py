@@ -7,50 +7,56 @@ from cluster.scheduler.pod_info import PodInfo
 _serial = iter(range(100_000))
 
 
-def node_of(given: dict[str, Any]) -> dict[str, Any]:
-    amounts = {"cpu": given.get("cpu", "4"), "memory": given.get("memory", "8Gi"), "pods": str(given.get("pods", 110))}
+def node_of(description: dict[str, Any]) -> dict[str, Any]:
+    amounts = {
+        "cpu": description.get("cpu", "4"),
+        "memory": description.get("memory", "8Gi"),
+        "pods": str(description.get("pods", 110)),
+    }
     return {
         "metadata": {
-            "name": given["name"],
-            "labels": {"kubernetes.io/hostname": given["name"], **given.get("labels", {})},
+            "name": description["name"],
+            "labels": {"kubernetes.io/hostname": description["name"], **description.get("labels", {})},
         },
-        "spec": {"taints": given.get("taints", []), "unschedulable": given.get("unschedulable", False)},
+        "spec": {"taints": description.get("taints", []), "unschedulable": description.get("unschedulable", False)},
         "status": {
-            "allocatable": amounts | given.get("resources", {}),
-            "declaredFeatures": given.get("features", []),
-            "images": [{"names": [name], "sizeBytes": size} for name, size in given.get("images", {}).items()],
+            "allocatable": amounts | description.get("resources", {}),
+            "declaredFeatures": description.get("features", []),
+            "images": [{"names": [name], "sizeBytes": size} for name, size in description.get("images", {}).items()],
         },
     }
 
 
-def pod_of(given: dict[str, Any]) -> PodInfo:
+def pod_of(description: dict[str, Any]) -> PodInfo:
     number = next(_serial)
-    requests = {key: given[key] for key in ("cpu", "memory") if key in given} | given.get("requests", {})
+    requests = {key: description[key] for key in ("cpu", "memory") if key in description} | description.get(
+        "requests", {}
+    )
     container: dict[str, Any] = {
         "name": "c",
-        "image": given.get("image", "web:1"),
+        "image": description.get("image", "web:1"),
         "resources": {"requests": requests},
     }
-    if "hostPort" in given:
-        container["ports"] = [{"containerPort": given["hostPort"], "hostPort": given["hostPort"]}]
-    owner = [{"uid": given.get("owner"), "kind": "ReplicaSet", "name": "rs", "controller": True}]
+    if "hostPort" in description:
+        container["ports"] = [{"containerPort": description["hostPort"], "hostPort": description["hostPort"]}]
+    owner = [{"uid": description.get("owner"), "kind": "ReplicaSet", "name": "rs", "controller": True}]
     return PodInfo.of(
         {
             "metadata": {
-                "name": given.get("name", f"p{number}"),
-                "namespace": given.get("namespace", "default"),
+                "name": description.get("name", f"p{number}"),
+                "namespace": description.get("namespace", "default"),
                 "uid": f"u{number}",
-                "labels": given.get("labels", {}),
-                "ownerReferences": owner if "owner" in given else [],
-                **({"deletionTimestamp": "2026-01-01T00:00:00Z"} if given.get("leaving") else {}),
+                "labels": description.get("labels", {}),
+                "ownerReferences": owner if "owner" in description else [],
+                **({"deletionTimestamp": "2026-01-01T00:00:00Z"} if description.get("leaving") else {}),
             },
             "spec": {
                 "containers": [container],
-                "priority": given.get("priority", 0),
-                **({"nodeName": given["node"]} if "node" in given else {}),
-                **given.get("spec", {}),
+                "priority": description.get("priority", 0),
+                **({"nodeName": description["node"]} if "node" in description else {}),
+                **description.get("spec", {}),
             },
-            "status": {"startTime": given.get("started"), "conditions": given.get("conditions", [])}
-            | given.get("status", {}),
+            "status": {"startTime": description.get("started"), "conditions": description.get("conditions", [])}
+            | description.get("status", {}),
         }
     )

@@ -94,49 +94,49 @@ def test_cached_scheduler_matches_the_reference(seed: int, monkeypatch: pytest.M
     placed: list[PodInfo] = []
     outcomes = set()
     for step in range(160):
-        one = pod(step, *rng.choice(templates))
-        totals = plain.totals(one)
-        chosen, message = _choose(cycle, one)
+        candidate = pod(step, *rng.choice(templates))
+        totals = plain.totals(candidate)
+        chosen, message = _choose(cycle, candidate)
         if message:
             assert not totals
-            assert message == _message(plain, state, one)
-            outcomes.add(_check_preemption(plain, state, cycle, one))
+            assert message == _message(plain, state, candidate)
+            outcomes.add(_check_preemption(plain, state, cycle, candidate))
         else:
             assert chosen in totals
-            assert totals[chosen] == max(totals.values()) or not sees_all, (step, one.pod["spec"], chosen, totals)
-            state.assume(one, chosen)
-            placed.append(one)
+            assert totals[chosen] == max(totals.values()) or not sees_all, (step, candidate.pod["spec"], chosen, totals)
+            state.assume(candidate, chosen)
+            placed.append(candidate)
             outcomes.add("placed")
         _apply_random_change(rng, state, placed, step)
     assert "placed" in outcomes
 
 
-def _choose(cycle: Cycle, one: PodInfo) -> tuple[str, str]:
+def _choose(cycle: Cycle, candidate: PodInfo) -> tuple[str, str]:
     try:
-        return cycle.choose(one), ""
+        return cycle.choose(candidate), ""
     except Unschedulable as why:
         return "", str(why)
 
 
-def _message(plain: Plain, state: ClusterState, one: PodInfo) -> str:
-    refusals = {Rejection(name, plain.reasons(one, info), False): 1 for name, info in state.ready.items()}
+def _message(plain: Plain, state: ClusterState, candidate: PodInfo) -> str:
+    refusals = {Rejection(name, plain.reasons(candidate, info), False): 1 for name, info in state.ready.items()}
     return fit_message(len(refusals), refusals)
 
 
-def _check_preemption(plain: Plain, state: ClusterState, cycle: Cycle, one: PodInfo) -> str:
+def _check_preemption(plain: Plain, state: ClusterState, cycle: Cycle, candidate: PodInfo) -> str:
     """Check that the Pod fits once the victims are removed, and that no victim could have been spared."""
-    plan = cycle.preempt(one, ())
+    plan = cycle.preempt(candidate, ())
     if not isinstance(plan, Preemption):
         for info in state.ready.values():
-            lesser = frozenset(uid for uid, other in info.pods.items() if other.priority < one.priority)
-            fits = bool(lesser) and not plain.reasons(one, info, lesser)
-            rejected = cycle._class_of(one).refusal_of(info.name)
+            lesser = frozenset(uid for uid, other in info.pods.items() if other.priority < candidate.priority)
+            fits = bool(lesser) and not plain.reasons(candidate, info, lesser)
+            rejected = cycle._class_of(candidate).refusal_of(info.name)
             assert not fits or rejected is None or rejected.final, (info.name, plan)
         return "no victims"
     info, victims = state.ready[plan.node_name], frozenset(victim.uid for victim in plan.victims)
-    assert all(victim.priority < one.priority for victim in plan.victims)
-    assert plain.reasons(one, info, victims) == ()
-    assert all(plain.reasons(one, info, victims - {uid}) for uid in victims)
+    assert all(victim.priority < candidate.priority for victim in plan.victims)
+    assert plain.reasons(candidate, info, victims) == ()
+    assert all(plain.reasons(candidate, info, victims - {uid}) for uid in victims)
     return "evicted"
 
 

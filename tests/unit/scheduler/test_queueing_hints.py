@@ -22,8 +22,8 @@ APART = {
 }
 
 
-def waiting(given: dict[str, Any]) -> PodInfo:
-    info = pod_of(given)
+def waiting(description: dict[str, Any]) -> PodInfo:
+    info = pod_of(description)
     info.pod["spec"]["schedulerName"] = "default-scheduler"
     return info
 

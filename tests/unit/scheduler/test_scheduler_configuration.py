@@ -44,10 +44,10 @@ def test_profiles_differ_and_inherit(file) -> None:
           disabled: [{name: PodTopologySpread}]
           enabled: [{name: NodeResourcesFit, weight: 5}]
     """
-    found = read_configuration(file(text))
-    plain, packer = found.profiles
+    configuration = read_configuration(file(text))
+    plain, packer = configuration.profiles
 
-    assert (found.first_backoff, found.last_backoff) == (2, 60)
+    assert (configuration.first_backoff, configuration.last_backoff) == (2, 60)
     assert (plain.name, plain.nodes_to_score, plain.weights["NodeResourcesFit"]) == ("default-scheduler", 30, 1)
     assert (packer.name, packer.nodes_to_score, packer.weights["NodeResourcesFit"]) == ("packer", 100, 5)
     assert "PodTopologySpread" not in packer.weights

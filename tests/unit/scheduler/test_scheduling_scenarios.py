@@ -60,21 +60,21 @@ def selectors_of(case: dict[str, Any]) -> DefaultSelectors:
     return selectors
 
 
-def object_of(given: dict[str, Any]) -> dict[str, Any]:
+def object_of(description: dict[str, Any]) -> dict[str, Any]:
     """Expand a scenario's short form of an object with its metadata."""
-    name, kind = given["name"], given["kind"]
-    metadata = {"name": name, "uid": f"uid-of-{name}", "resourceVersion": "1", **given.get("metadata", {})}
+    name, kind = description["name"], description["kind"]
+    metadata = {"name": name, "uid": f"uid-of-{name}", "resourceVersion": "1", **description.get("metadata", {})}
     if kind in ("PersistentVolumeClaim", "ResourceClaim", "CSIStorageCapacity"):
-        metadata["namespace"] = given.get("namespace", "default")
-    found = {"spec": {}, **given, "metadata": metadata}
-    if kind == "PersistentVolumeClaim" and found["spec"].get("volumeName") and "status" not in given:
+        metadata["namespace"] = description.get("namespace", "default")
+    obj = {"spec": {}, **description, "metadata": metadata}
+    if kind == "PersistentVolumeClaim" and obj["spec"].get("volumeName") and "status" not in description:
         metadata["annotations"] = {"pv.kubernetes.io/bind-completed": "yes"}
-    return found
+    return obj
 
 
 def lookups(case: dict[str, Any]) -> Callable[[str], Callable[[Key], Any]]:
-    found = {(obj["kind"], obj["name"]): object_of(obj) for obj in case.get("objects", [])}
-    return lambda kind: lambda key: found.get((kind, key.name))
+    objects = {(obj["kind"], obj["name"]): object_of(obj) for obj in case.get("objects", [])}
+    return lambda kind: lambda key: objects.get((kind, key.name))
 
 
 def claims_of(case: dict[str, Any]) -> Claims:
@@ -132,7 +132,7 @@ def test_scenario(case: dict[str, Any], tmp_path: pathlib.Path) -> None:
 def preempt(cycle: Cycle, profile: Profile, pod: PodInfo, budgets: list[dict[str, Any]]) -> Preemption | str:
     if not profile.preempts:
         return ""
-    found = [
+    parsed_budgets = [
         Budget.of(
             {
                 "metadata": {"namespace": "default"},
@@ -145,7 +145,7 @@ def preempt(cycle: Cycle, profile: Profile, pod: PodInfo, budgets: list[dict[str
         )
         for budget in budgets
     ]
-    return cycle.ineligible_to_preempt(pod) or cycle.preempt(pod, tuple(found))
+    return cycle.ineligible_to_preempt(pod) or cycle.preempt(pod, tuple(parsed_budgets))
 
 
 def test_assumed_resources_are_reserved_and_freed_when_binding_fails() -> None:

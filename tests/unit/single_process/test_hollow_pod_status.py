@@ -39,10 +39,10 @@ def test_final_phase(metadata, policy, phase):
 def test_sidecar_runs_until_the_job_ends():
     inits = [{"name": "init", "image": "a"}, {"name": "side", "image": "b", "restartPolicy": "Always"}]
     status, changes_at = at(0, JOB, restartPolicy="Never", initContainers=inits)
-    assert [[*one["state"]] for one in status["initContainerStatuses"]] == [["terminated"], ["running"]]
+    assert [[*entry["state"]] for entry in status["initContainerStatuses"]] == [["terminated"], ["running"]]
     assert (status["phase"], changes_at) == ("Running", 1)
     status, _ = at(1, JOB, restartPolicy="Never", initContainers=inits)
-    assert [[*one["state"]] for one in status["initContainerStatuses"]] == [["terminated"], ["terminated"]]
+    assert [[*entry["state"]] for entry in status["initContainerStatuses"]] == [["terminated"], ["terminated"]]
     assert status["phase"] == "Succeeded"
 
 

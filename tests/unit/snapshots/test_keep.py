@@ -36,10 +36,10 @@ def test_snapshots_are_listed_oldest_first_and_other_files_ignored(tmp_path: pat
     for name in (".dev.snapshot.half", "other.snapshot", "dev-20261399T000000Z-1.snapshot"):
         (tmp_path / name).touch()
 
-    found = snapshots_in(tmp_path)
+    snapshots = snapshots_in(tmp_path)
 
-    assert [snapshot.revision for snapshot in found] == [100, 101, 102]
-    assert (found[0].taken, found[0].cluster) == (START, "dev-1")
+    assert [snapshot.revision for snapshot in snapshots] == [100, 101, 102]
+    assert (snapshots[0].taken, snapshots[0].cluster) == (START, "dev-1")
     assert snapshots_in(tmp_path / "none") == []
     assert parsed(pathlib.Path("dev")) is None
 
@@ -78,7 +78,7 @@ def test_pruning_respects_the_limit_and_is_idempotent(keep: int) -> None:
 def test_separate_locations_keep_the_same_snapshots() -> None:
     """Otherwise a snapshot that was fetched and pruned would be fetched again."""
     everywhere = [one(number) for number in range(400)]
-    wanted = thinned(everywhere, 48)
+    kept = thinned(everywhere, 48)
     here = thinned(everywhere[:300], 48)
-    fetched = sorted({*here, *wanted}, key=lambda snapshot: snapshot.taken)
-    assert thinned(fetched, 48) == wanted
+    fetched = sorted({*here, *kept}, key=lambda snapshot: snapshot.taken)
+    assert thinned(fetched, 48) == kept

@@ -262,12 +262,12 @@ async def test_slow_watch_falls_back_to_history(monkeypatch: pytest.MonkeyPatch)
     stream: Any = store.watch(b"/", b"0", await store.current_revision() + 1, lambda _: None)
     assert (await anext(stream)).created
     await put(store, b"/0")
-    found = list((await anext(stream)).events)
+    events = list((await anext(stream)).events)
     for number in range(1, 500):
         await put(store, b"/%d" % number)
-    while len(found) < 500:
-        found += (await anext(stream)).events
-    assert [event.kv.key for event in found] == [b"/%d" % number for number in range(500)]
+    while len(events) < 500:
+        events += (await anext(stream)).events
+    assert [event.kv.key for event in events] == [b"/%d" % number for number in range(500)]
     await stream.aclose()
     await store.close()
 

@@ -29,11 +29,11 @@ def filtered(*events: tuple[bytes, int], fragment: bool = False) -> list[tuple[i
     response = pb.WatchResponse(header=pb.ResponseHeader(revision=99), fragment=fragment)
     for key, revision in events:
         response.events.append(pb.Event(kv=pb.KeyValue(key=key, mod_revision=revision)))
-    found = []
+    revisions = []
     for part in filter_to_range(response, b"/b/", b"/b0"):
         keys = [event.kv.key for event in part.events]
-        found.append((part.events[-1].kv.mod_revision if keys else part.header.revision, keys))
-    return found
+        revisions.append((part.events[-1].kv.mod_revision if keys else part.header.revision, keys))
+    return revisions
 
 
 def test_events_of_other_keys_become_progress() -> None:

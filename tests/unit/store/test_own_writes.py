@@ -30,11 +30,11 @@ def thing(**metadata: Any) -> dict[str, Any]:
 def test_entry_built_from_object_equals_entry_parsed_from_bytes(metadata: dict[str, Any], rest: dict[str, Any]) -> None:
     obj = {"apiVersion": "v1", "kind": "Thing", "metadata": metadata, **rest}
     value = encode_stored(obj)
-    made, read = Entry.of(obj, value, 7), Entry(value, 7)
+    written, read = Entry.of(obj, value, 7), Entry(value, 7)
 
     for name in ("kind", "api_version", "name", "namespace", "uid", "labels", "revision", "item", "object_bytes"):
-        assert getattr(made, name) == getattr(read, name), name
-    assert made.decode() == read.decode()
+        assert getattr(written, name) == getattr(read, name), name
+    assert written.decode() == read.decode()
     assert read.value == value
 
 
@@ -69,9 +69,9 @@ def test_other_writers_event_does_not_match() -> None:
     assert writes.seen(b"/registry/things/b", value, 7) is None
     # The same bytes at another revision are a different write, so the entry has that revision.
     write.at(8)
-    found = writes.seen(KEY, value, 7)
-    assert found is not None
-    assert found.revision == 7
+    entry = writes.seen(KEY, value, 7)
+    assert entry is not None
+    assert entry.revision == 7
 
 
 def test_writes_without_events_do_not_accumulate() -> None:

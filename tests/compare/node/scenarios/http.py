@@ -18,8 +18,8 @@ def redirect(target, location, status="302 Found"):
 
 def http_get(path="/", headers=(), **fields):
     pairs = [(SCENARIO_HEADER, "$NAMESPACE"), *headers]
-    given = [{"name": name, "value": value} for name, value in pairs]
-    return {"httpGet": {"path": path, "port": HTTP_PORT, "httpHeaders": given, **fields}}
+    entries = [{"name": name, "value": value} for name, value in pairs]
+    return {"httpGet": {"path": path, "port": HTTP_PORT, "httpHeaders": entries, **fields}}
 
 
 RESPONSES = {
@@ -78,8 +78,8 @@ def _probed(name, action, responses, steps, **fields):
 
 
 def scenarios():
-    for name, given in RESPONSES.items():
-        yield _probed(f"response-{name}", http_get(), [given], [RESULT])
+    for name, reply in RESPONSES.items():
+        yield _probed(f"response-{name}", http_get(), [reply], [RESULT])
     for name, path in PATHS.items():
         yield _probed(f"path-{name}", http_get(path), [response()], [RESULT, {"requests": 1}])
     for name, headers in HEADERS.items():
@@ -106,9 +106,9 @@ def _redirects():
     yield _probed("redirect-loop", http_get(), [redirect("*", "/again")], [RESULT])
     yield _probed("redirect-to-error", http_get(), [redirect("/", "/gone"), response(status="404 Not Found")], [RESULT])
     yield _probed("redirect-to-other-scheme", http_get(), [redirect("/", "ftp://$NODE_IP/")], [RESULT])
-    for name, given in (
+    for name, reply in (
         ("to-other-host", redirect("/", "http://[::ffff:$NODE_IP]:780/login")),
         ("without-location", response(status="302 Found", body="moved")),
         ("status-300", redirect("/", "/other", "300 Multiple Choices")),
     ):
-        yield _probed(f"redirect-{name}", http_get(), [given], [RESULT, events(event("ProbeWarning"))])
+        yield _probed(f"redirect-{name}", http_get(), [reply], [RESULT, events(event("ProbeWarning"))])

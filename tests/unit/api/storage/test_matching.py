@@ -18,8 +18,8 @@ from cluster.machinery.objects import Object
 
 
 def claim(size: str = "5Gi", **spec: Any) -> Object:
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
-    return {"metadata": {"namespace": "shop", "name": "data", "uid": "u1"}, "spec": wanted}
+    claim_spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
+    return {"metadata": {"namespace": "shop", "name": "data", "uid": "u1"}, "spec": claim_spec}
 
 
 def volume(name: str, size: str = "10Gi", *, phase: str = "Available", **spec: Any) -> Object:
@@ -36,8 +36,8 @@ def on_host(name: str) -> Object:
     return {"nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}}}
 
 
-def found(wanted: Object, *volumes: Object, **how: Any) -> str | None:
-    chosen = find_matching_volume(wanted, volumes, **how)
+def found(claim_object: Object, *volumes: Object, **how: Any) -> str | None:
+    chosen = find_matching_volume(claim_object, volumes, **how)
     return None if chosen is None else str(chosen["metadata"]["name"])
 
 

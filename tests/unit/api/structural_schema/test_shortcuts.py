@@ -37,5 +37,5 @@ def test_nested_nulls_are_dropped_unless_nullable() -> None:
 
 @pytest.mark.parametrize("length", [1, 1000])
 def test_a_match_depends_on_the_pattern_and_the_text(length: int) -> None:
-    found = [searcher(pattern)(text * length) for _, pattern, text in itertools.product(range(2), "ab", "ab")]
-    assert found == [True, False, False, True] * 2
+    results = [searcher(pattern)(text * length) for _, pattern, text in itertools.product(range(2), "ab", "ab")]
+    assert results == [True, False, False, True] * 2

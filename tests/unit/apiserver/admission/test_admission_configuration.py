@@ -37,11 +37,11 @@ def plugin_context(name: str, fields: dict[str, Any], *objects: dict[str, Any]) 
 
 def test_plugin_is_configured_inline_or_by_a_relative_path(tmp_path: Path) -> None:
     (tmp_path / "rate.yaml").write_text(yaml.safe_dump(RATE))
-    found = load(
+    loaded = load(
         tmp_path, {"name": "EventRateLimit", "path": "rate.yaml"}, {"name": "PodSecurity", "configuration": SECURITY}
     )
-    assert found["EventRateLimit"].fields == RATE
-    assert found["PodSecurity"].fields == SECURITY
+    assert loaded["EventRateLimit"].fields == RATE
+    assert loaded["PodSecurity"].fields == SECURITY
     assert configuration.load("") == {}
 
 

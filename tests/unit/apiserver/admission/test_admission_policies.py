@@ -233,8 +233,8 @@ def mutation(expression: str, kind: str = "JSONPatch") -> Object:
 
 
 def mutating(*mutations: Object, **spec: Any) -> tuple[Object, Object]:
-    made = policy("MutatingAdmissionPolicy", mutations=list(mutations), reinvocationPolicy="Never", **spec)
-    return made, binding("MutatingAdmissionPolicyBinding")
+    obj = policy("MutatingAdmissionPolicy", mutations=list(mutations), reinvocationPolicy="Never", **spec)
+    return obj, binding("MutatingAdmissionPolicyBinding")
 
 
 @pytest.mark.parametrize(

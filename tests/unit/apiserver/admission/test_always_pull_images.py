@@ -16,9 +16,9 @@ def container(name, image):
 async def test_containers_and_image_volumes_are_pulled_except_those_of_the_release():
     containers = [container("a", "r.test/a"), container("b", "hanse.local/web:1")]
     volumes = [{"name": "v", "image": {"reference": "r.test/v", "pullPolicy": "Never"}}]
-    given = pod(containers=containers, initContainers=[container("i", "r.test/i")], volumes=volumes)
+    obj = pod(containers=containers, initContainers=[container("i", "r.test/i")], volumes=volumes)
 
-    spec = (await admit(world(), request(given), PLUGIN)).obj["spec"]
+    spec = (await admit(world(), request(obj), PLUGIN)).obj["spec"]
 
     assert [c["imagePullPolicy"] for c in spec["initContainers"] + spec["containers"]] == ["Always", "Always", "Never"]
     assert spec["volumes"][0]["image"]["pullPolicy"] == "Always"

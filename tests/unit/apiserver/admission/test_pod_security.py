@@ -96,10 +96,10 @@ PER_CONTAINER = [
 @pytest.mark.parametrize("kind", ["containers", "initContainers", "ephemeralContainers"])
 @pytest.mark.parametrize(("security", "reason"), PER_CONTAINER, ids=[str(s) for s, _ in PER_CONTAINER])
 def test_restricted_checks_every_kind_of_container(kind: str, security: dict[str, Any], reason: str) -> None:
-    found = violations("restricted", {}, spec(security, kind))
+    reported = violations("restricted", {}, spec(security, kind))
 
-    assert [v.reason for v in found] == [reason]
-    assert 'container "c"' in found[0].detail
+    assert [v.reason for v in reported] == [reason]
+    assert 'container "c"' in reported[0].detail
 
 
 @pytest.mark.parametrize("kind", ["containers", "initContainers", "ephemeralContainers"])

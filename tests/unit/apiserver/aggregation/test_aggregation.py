@@ -52,8 +52,8 @@ def test_only_automanaged_api_services_are_reconciled(
 ) -> None:
     changes = next_changes(present, WANTED, ["v1.apps"], at_start)
 
-    found = {"create": changes.create, "update": changes.update, "delete": changes.delete}
-    assert [name for name, listed in found.items() if listed] == ([outcome] if outcome else [])
+    by_operation = {"create": changes.create, "update": changes.update, "delete": changes.delete}
+    assert [name for name, listed in by_operation.items() if listed] == ([outcome] if outcome else [])
 
 
 def test_served_crd_versions_get_an_api_service_unless_built_in() -> None:
@@ -92,9 +92,9 @@ def test_external_name_service_must_be_probed() -> None:
 
 
 def test_missing_service_port_is_reported() -> None:
-    found = availability_from_endpoints(BACKEND, {"spec": {"type": "ClusterIP", "ports": [{"port": 80}]}}, [])
+    condition = availability_from_endpoints(BACKEND, {"spec": {"type": "ClusterIP", "ports": [{"port": 80}]}}, [])
 
-    assert found == Availability("False", "ServicePortError", 'service/s in "ns" is not listening on port 443')
+    assert condition == Availability("False", "ServicePortError", 'service/s in "ns" is not listening on port 443')
 
 
 @pytest.mark.parametrize(
@@ -155,7 +155,7 @@ def test_groups_and_versions_are_ordered_by_priority() -> None:
         AggregatedGroupVersion("b.example.com", "v1", 17900, 10),
         AggregatedGroupVersion("b.example.com", "v1alpha1", 17900, 20),
     ]
-    found = orjson.loads(Discovery([], "", aggregated).groups.body)["groups"]
+    groups = orjson.loads(Discovery([], "", aggregated).groups.body)["groups"]
 
-    assert [group["name"] for group in found] == ["b.example.com", "a.example.com"]
-    assert found[0]["preferredVersion"]["version"] == "v1alpha1"
+    assert [group["name"] for group in groups] == ["b.example.com", "a.example.com"]
+    assert groups[0]["preferredVersion"]["version"] == "v1alpha1"

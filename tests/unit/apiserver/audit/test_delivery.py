@@ -37,8 +37,8 @@ class Backend:
 
 
 @contextlib.asynccontextmanager
-async def running(backend: Backend, given: QueueSettings) -> AsyncIterator[AuditQueue]:
-    queue = AuditQueue("test", given, backend.deliver)
+async def running(backend: Backend, queue_settings: QueueSettings) -> AsyncIterator[AuditQueue]:
+    queue = AuditQueue("test", queue_settings, backend.deliver)
     task = asyncio.create_task(queue.run())
     yield queue
     task.cancel()
@@ -109,8 +109,8 @@ async def test_events_that_shutdown_cannot_deliver_in_time_are_reported(caplog: 
 
 async def test_batches_are_limited_in_number_and_bytes() -> None:
     backend = Backend()
-    given = QueueSettings(BATCH, 100, 3, 0.0, 0.0, 0, 30, 30)
-    queue = AuditQueue("test", given, backend.deliver)
+    queue_settings = QueueSettings(BATCH, 100, 3, 0.0, 0.0, 0, 30, 30)
+    queue = AuditQueue("test", queue_settings, backend.deliver)
     for number in range(7):
         queue.put({"event": number})
     await queue.drain()

@@ -16,8 +16,8 @@ def loaded(rules: str, head: str = HEAD) -> policy.Policy:
     return policy.load(f"{head}rules:\n{rules}\n".encode(), "policy.yaml")
 
 
-def pods(verb: str = "get", **given: str) -> Attributes:
-    return Attributes(ALICE, verb, **{"version": "v1", "resource": "pods", "namespace": "shop", **given})
+def pods(verb: str = "get", **attributes: str) -> Attributes:
+    return Attributes(ALICE, verb, **{"version": "v1", "resource": "pods", "namespace": "shop", **attributes})
 
 
 @pytest.mark.parametrize(
@@ -57,25 +57,25 @@ def test_rule_matching_agrees_with_upstream(rule: str, attributes: Attributes, *
 
 
 def test_first_matching_rule_applies_and_default_is_none() -> None:
-    found = loaded("- {level: None, verbs: [watch]}\n- {level: Request, users: [alice]}")
-    assert found.decide(pods("watch")).level == Level.NONE
-    assert found.decide(pods()).level == Level.REQUEST
-    assert found.decide(Attributes(ANONYMOUS, "get", path="/")).level == Level.NONE
+    audit_policy = loaded("- {level: None, verbs: [watch]}\n- {level: Request, users: [alice]}")
+    assert audit_policy.decide(pods("watch")).level == Level.NONE
+    assert audit_policy.decide(pods()).level == Level.REQUEST
+    assert audit_policy.decide(Attributes(ANONYMOUS, "get", path="/")).level == Level.NONE
 
 
 def test_user_rules_do_not_match_failed_authentication() -> None:
-    found = loaded("- {level: Request, userGroups: ['system:unauthenticated']}\n- {level: Metadata}")
+    audit_policy = loaded("- {level: Request, userGroups: ['system:unauthenticated']}\n- {level: Metadata}")
     requested = Attributes(ANONYMOUS, "get", path="/")
-    assert found.decide(requested, known=True).level == Level.REQUEST
-    assert found.decide(requested, known=False).level == Level.METADATA
+    assert audit_policy.decide(requested, known=True).level == Level.REQUEST
+    assert audit_policy.decide(requested, known=False).level == Level.METADATA
 
 
 def test_stages_and_managed_fields_are_omitted_by_policy_or_rule() -> None:
     head = f"{HEAD}omitStages: [RequestReceived]\nomitManagedFields: true\n"
-    found = loaded(
+    audit_policy = loaded(
         "- {level: Request, users: [alice], omitStages: [Panic], omitManagedFields: false}\n- {level: Metadata}", head
     )
-    first, second = found.decide(pods()), found.decide(Attributes(ANONYMOUS, "get"))
+    first, second = audit_policy.decide(pods()), audit_policy.decide(Attributes(ANONYMOUS, "get"))
     assert first.omitted == {Stage.REQUEST_RECEIVED, Stage.PANIC}
     assert (first.omit_managed_fields, second.omit_managed_fields) == (False, True)
 

@@ -109,9 +109,11 @@ async def test_anonymous_is_opt_in_and_does_not_apply_to_invalid_tokens() -> Non
 
 async def test_websocket_carries_a_token_as_its_protocol() -> None:
     encoded = base64.urlsafe_b64encode(b"right").rstrip(b"=").decode()
-    given = headers(("Sec-WebSocket-Protocol", f"base64url.bearer.authorization.k8s.io.{encoded}, v5.channel.k8s.io"))
+    request_headers = headers(
+        ("Sec-WebSocket-Protocol", f"base64url.bearer.authorization.k8s.io.{encoded}, v5.channel.k8s.io")
+    )
 
-    user = await authenticator().authenticate(given)
+    user = await authenticator().authenticate(request_headers)
 
     assert user is not None
     assert user.name == "admin"
@@ -175,15 +177,15 @@ def bootstrap_secret(**change: str) -> dict[str, Any]:
     ],
 )
 async def test_bootstrap_token(change: dict[str, str], good: bool) -> None:
-    given = headers(("Authorization", "Bearer abcdef.0123456789abcdef"))
+    request_headers = headers(("Authorization", "Bearer abcdef.0123456789abcdef"))
 
-    user = await authenticator(bootstrap_secret(**change), bootstrap_tokens=True).authenticate(given)
+    user = await authenticator(bootstrap_secret(**change), bootstrap_tokens=True).authenticate(request_headers)
 
     assert (user is not None) is good
     if user is not None:
         assert user.name == "system:bootstrap:abcdef"
         assert user.groups[0] == "system:bootstrappers"
-    assert await authenticator(bootstrap_secret(**change)).authenticate(given) is None, "disabled by default"
+    assert await authenticator(bootstrap_secret(**change)).authenticate(request_headers) is None, "disabled by default"
 
 
 def test_token_file(tmp_path: Any) -> None:

@@ -28,12 +28,12 @@ def request_rule(mode):
     return {"verbs": [f"impersonate-on:{mode}:list"], "apiGroups": [""], "resources": ["pods"]}
 
 
-async def attempt(wanted, *rules, request=LIST_PODS, constrained=True):
+async def attempt(target, *rules, request=LIST_PODS, constrained=True):
     rbac = {"apiVersion": "rbac.authorization.k8s.io/v1", "metadata": {"name": "r"}}
     binding = {"roleRef": {"kind": "ClusterRole", "name": "r"}, "subjects": [{"kind": "User", "name": AGENT.name}]}
     role = {**rbac, "kind": "ClusterRole", "rules": list(rules)}
     authorizer = build_authorizer(["RBAC"], FakeObjects(role, {**rbac, "kind": "ClusterRoleBinding", **binding}))
-    return await impersonate(wanted, request, authorizer, constrained=constrained)
+    return await impersonate(target, request, authorizer, constrained=constrained)
 
 
 def test_headers():

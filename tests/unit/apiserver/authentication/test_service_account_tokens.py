@@ -197,13 +197,13 @@ async def test_token_of_another_issuer_is_not_recognized(token: str) -> None:
 
 
 async def test_valid_token_identifies_its_service_account() -> None:
-    found = await verifier(objects()).verify(GOOD, (ISSUER,))
+    result = await verifier(objects()).verify(GOOD, (ISSUER,))
 
-    assert found is not None
-    assert found.user.name == "system:serviceaccount:ns:sa"
-    assert found.user.groups == ("system:serviceaccounts", "system:serviceaccounts:ns")
-    assert found.user.uid == "uid-sa"
-    assert found.audiences == (ISSUER,)
+    assert result is not None
+    assert result.user.name == "system:serviceaccount:ns:sa"
+    assert result.user.groups == ("system:serviceaccounts", "system:serviceaccounts:ns")
+    assert result.user.uid == "uid-sa"
+    assert result.audiences == (ISSUER,)
 
 
 async def test_signed_token_is_bound_to_pod_and_node() -> None:
@@ -211,14 +211,14 @@ async def test_signed_token_is_bound_to_pod_and_node() -> None:
     reference = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "uid-p"}
 
     response = await issuer(reader).create_token({"spec": {"boundObjectRef": reference}}, "ns", "sa")
-    found = await verifier(reader).verify(response["status"]["token"], (ISSUER,))
+    result = await verifier(reader).verify(response["status"]["token"], (ISSUER,))
 
     assert response["status"]["expirationTimestamp"] == dt.datetime.fromtimestamp(NOW + 3600, dt.UTC).strftime(
         "%Y-%m-%dT%H:%M:%SZ"
     )
     assert response["spec"]["audiences"] == [ISSUER]
-    assert found is not None
-    extra = {key.removeprefix("authentication.kubernetes.io/"): value for key, value in found.user.extra.items()}
+    assert result is not None
+    extra = {key.removeprefix("authentication.kubernetes.io/"): value for key, value in result.user.extra.items()}
     assert extra.pop("credential-id")[0].startswith("JTI=")
     assert extra == {
         "node-name": ("n1",), "node-uid": ("uid-n1",), "pod-name": ("p",), "pod-uid": ("uid-p",),
@@ -268,10 +268,10 @@ async def test_legacy_token_is_valid_while_its_secret_contains_it() -> None:
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s", "namespace": "ns"}}
     reader.put({**secret, "data": {"token": base64.b64encode(token.encode()).decode()}})
 
-    found = await verifier(reader).verify(token, (ISSUER,))
+    result = await verifier(reader).verify(token, (ISSUER,))
 
-    assert found is not None
-    assert found.user.name == "system:serviceaccount:ns:sa"
+    assert result is not None
+    assert result.user.name == "system:serviceaccount:ns:sa"
 
 
 async def test_legacy_token_use_is_recorded_and_invalidated_token_is_rejected() -> None:

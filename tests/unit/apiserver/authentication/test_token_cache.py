@@ -40,15 +40,15 @@ class Server:
         )
 
     async def token(self) -> str:
-        made = await self.issuer.create_token(REQUEST, "ns", "sa")
-        return str(made["status"]["token"])
+        response = await self.issuer.create_token(REQUEST, "ns", "sa")
+        return str(response["status"]["token"])
 
     def cached_user(self, token: str) -> UserInfo | None:
         return self.authenticator.cached_user(hashlib.sha256(token.encode()).digest(), None)
 
     async def verify(self, token: str) -> UserInfo | None:
-        found = await self.authenticator.authenticate_token(token, (ISSUER,))
-        return found.user if found else None
+        result = await self.authenticator.authenticate_token(token, (ISSUER,))
+        return result.user if result else None
 
 
 async def test_static_tokens_are_valid_until_the_file_changes() -> None:
@@ -100,7 +100,7 @@ async def test_token_bound_to_a_terminating_object_is_not_cached() -> None:
 
 async def test_token_for_another_audience_is_not_cached() -> None:
     server = Server()
-    made = await server.issuer.create_token({"spec": {"audiences": ["vault"]}}, "ns", "sa")
-    token = str(made["status"]["token"])
+    response = await server.issuer.create_token({"spec": {"audiences": ["vault"]}}, "ns", "sa")
+    token = str(response["status"]["token"])
     assert await server.authenticator.authenticate_token(token, ("vault",)) is not None
     assert server.cached_user(token) is None

@@ -19,8 +19,8 @@ def webhook(file: Path, **change: Any) -> dict[str, Any]:
         "timeout": "3s", "subjectAccessReviewVersion": "v1", "failurePolicy": "Deny",
         "connectionInfo": {"type": "KubeConfigFile", "kubeConfigFile": str(file)},
     }  # fmt: skip
-    given = {key: value for key, value in (base | change).items() if value is not ...}
-    return {"type": "Webhook", "name": "hook", "webhook": given}
+    fields = {key: value for key, value in (base | change).items() if value is not ...}
+    return {"type": "Webhook", "name": "hook", "webhook": fields}
 
 
 def load(directory: Path, *authorizers: Any) -> tuple[configuration.AuthorizerSettings, ...]:
@@ -32,14 +32,14 @@ def load(directory: Path, *authorizers: Any) -> tuple[configuration.AuthorizerSe
 
 def test_authorizers_keep_their_order_and_settings(tmp_path: Path) -> None:
     (tmp_path / "hook.conf").write_text("")
-    given = webhook(
+    entry = webhook(
         tmp_path / "hook.conf",
         unauthorizedTTL="1m",
         cacheAuthorizedRequests=False,
         matchConditions=[{"expression": "has(request.resourceAttributes)"}],
         matchConditionSubjectAccessReviewVersion="v1",
     )
-    hook, rbac = load(tmp_path, given, RBAC)
+    hook, rbac = load(tmp_path, entry, RBAC)
     assert (hook.kind, rbac.kind) == ("Webhook", "RBAC")
     assert hook.webhook is not None
     assert hook.webhook.timeout == 3.0

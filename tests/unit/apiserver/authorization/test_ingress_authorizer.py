@@ -13,8 +13,8 @@ from tests.fakes.object_store import FakeObjects
 
 
 def ingress(name: str, secret: str, ingress_class: str = "hanse", **annotations: str) -> Object:
-    given = {f"nginx.ingress.kubernetes.io/{key.replace('_', '-')}": value for key, value in annotations.items()}
-    metadata = {"name": name, "namespace": "shop", "annotations": given}
+    prefixed = {f"nginx.ingress.kubernetes.io/{key.replace('_', '-')}": value for key, value in annotations.items()}
+    metadata = {"name": name, "namespace": "shop", "annotations": prefixed}
     tls = [{"hosts": ["a.example"], "secretName": secret}, {"hosts": ["b.example"]}]
     spec = {"ingressClassName": ingress_class, "tls": tls}
     return {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec}

@@ -97,9 +97,9 @@ async def test_rule_for_resources(given: dict[str, Any], asked: tuple[str, str, 
 async def test_rule_for_urls(pattern: str, path: str, allowed: bool) -> None:
     requested = Attributes(BOB, "get", path=path)
 
-    found = await authorizer({"verbs": ["get"], "nonResourceURLs": [pattern]}).authorize(requested)
+    result = await authorizer({"verbs": ["get"], "nonResourceURLs": [pattern]}).authorize(requested)
 
-    assert found.allowed is allowed
+    assert result.allowed is allowed
 
 
 @pytest.mark.parametrize(

@@ -48,12 +48,12 @@ def test_aggregated_discovery_is_served_if_preferred_in_accept(accept: str, aggr
 
 
 def test_aggregated_response_has_the_aggregated_content_type() -> None:
-    found = api_groups.serve(
+    response = api_groups.serve(
         "/apis", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList", resources.ALL
     )
 
-    assert found is not None
-    assert found.content_type == "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+    assert response is not None
+    assert response.content_type == "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
 
 def test_preferred_version_comes_first() -> None:
@@ -91,16 +91,16 @@ def test_subresources_are_nested_in_aggregated_discovery() -> None:
 
 
 def test_custom_resources_appear_after_the_built_in_groups() -> None:
-    found = served(SHIP)
+    discovery = served(SHIP)
 
-    assert content(found.groups)["groups"][-1]["name"] == "g.example.com"
-    last = content(found.groups_aggregated)["items"][-1]
+    assert content(discovery.groups)["groups"][-1]["name"] == "g.example.com"
+    last = content(discovery.groups_aggregated)["items"][-1]
     assert last["versions"][0]["resources"][0]["responseKind"] == {
         "group": "g.example.com",
         "version": "v1beta1",
         "kind": "Ship",
     }
-    names = [entry["name"] for entry in content(found.group_version("g.example.com", "v1beta1"))["resources"]]
+    names = [entry["name"] for entry in content(discovery.group_version("g.example.com", "v1beta1"))["resources"]]
     assert names == ["ships", "ships/status", "ships/scale"]
 
 

@@ -32,9 +32,9 @@ SHIP_SCHEMA = {
 
 
 def document(path: str) -> Any:
-    found = openapi.serve(f"/openapi/v3/{path}", "application/json", resources.ALL)
-    assert found is not None
-    return json.loads(found.body)
+    response = openapi.serve(f"/openapi/v3/{path}", "application/json", resources.ALL)
+    assert response is not None
+    return json.loads(response.body)
 
 
 @pytest.fixture(scope="module")
@@ -54,12 +54,12 @@ def test_index_links_to_every_document() -> None:
 
 def test_document_etag_is_its_index_hash() -> None:
     index = openapi.serve("/openapi/v3", "", resources.ALL)
-    found = openapi.serve("/openapi/v3/apis/apps/v1", "", resources.ALL)
+    response = openapi.serve("/openapi/v3/apis/apps/v1", "", resources.ALL)
     assert index is not None
-    assert found is not None
+    assert response is not None
 
     hashed = json.loads(index.body)["paths"]["apis/apps/v1"]["serverRelativeURL"].partition("hash=")[2]
-    assert found.etag == f'"{hashed}"'
+    assert response.etag == f'"{hashed}"'
 
 
 def test_patch_operation_has_kind_media_types_and_field_validation() -> None:
@@ -98,9 +98,9 @@ def test_schemas_keep_their_kinds_and_patch_keys() -> None:
 
 
 def test_custom_resources_are_described_and_have_no_strategic_merge(with_ships: OpenApi) -> None:
-    found = with_ships.document("apis/g.example.com/v1")
-    assert found is not None
-    described = json.loads(found.body)
+    ships_document = with_ships.document("apis/g.example.com/v1")
+    assert ships_document is not None
+    described = json.loads(ships_document.body)
 
     assert "com.example.g.v1.Ship" in described["components"]["schemas"]
     assert "com.example.g.v1.ShipList" in described["components"]["schemas"]

@@ -11,9 +11,9 @@ HEAD = b"GET /api/v1/pods?limit=1 HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer t
 
 
 def test_simple_head_is_parsed() -> None:
-    found = split(HEAD)
-    assert found == (b"/api/v1/pods?limit=1", b"Host: a\r\nAuthorization: Bearer tok\r\n\r\n")
-    head = read_headers(found[1])
+    parts = split(HEAD)
+    assert parts == (b"/api/v1/pods?limit=1", b"Host: a\r\nAuthorization: Bearer tok\r\n\r\n")
+    head = read_headers(parts[1])
     assert head is not None
     assert head.token == hashlib.sha256(b"tok").digest()
 
@@ -136,11 +136,11 @@ WRITE = b"POST /api/v1/pods HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\nUser-Age
 
 def test_write_head_is_parsed_while_its_body_is_incomplete() -> None:
     for data in (WRITE, WRITE[:-1], WRITE[:-4]):
-        found = split_write(data, 10)
-        assert found is not None
-        assert (found.method, found.target, found.length) == ("POST", b"/api/v1/pods", 4)
-        assert WRITE[found.end :] == b"body"
-        assert found.block == b"Host: a\r\nUser-Agent: u/1\r\n\r\n"
+        parts = split_write(data, 10)
+        assert parts is not None
+        assert (parts.method, parts.target, parts.length) == ("POST", b"/api/v1/pods", 4)
+        assert WRITE[parts.end :] == b"body"
+        assert parts.block == b"Host: a\r\nUser-Agent: u/1\r\n\r\n"
     without = split_write(b"DELETE /api/v1/pods/x HTTP/1.1\r\nHost: a\r\n\r\n", 10)
     assert without is not None
     assert (without.block, without.length) == (b"Host: a\r\n\r\n", 0)
@@ -165,5 +165,5 @@ def test_other_writes_fall_back(data: bytes) -> None:
 
 def test_duplicate_length_chunked_and_expect_fall_back() -> None:
     for line in (b"Content-Length: 4\r\n", b"Transfer-Encoding: chunked\r\n", b"Expect: 100-continue\r\n"):
-        found = split_write(WRITE.replace(b"Host: a\r\n", b"Host: a\r\n" + line), 100)
-        assert found is None or read_headers(found.block) is None
+        parts = split_write(WRITE.replace(b"Host: a\r\n", b"Host: a\r\n" + line), 100)
+        assert parts is None or read_headers(parts.block) is None

@@ -16,13 +16,13 @@ DEFAULTS = [
 
 
 def test_default_levels_get_the_same_seats_as_upstream() -> None:
-    found = divide_seats(600, DEFAULTS)
-    assert {name: seats.nominal for name, seats in found.items()} == {
+    seats_by_level = divide_seats(600, DEFAULTS)
+    assert {name: seats.nominal for name, seats in seats_by_level.items()} == {
         "leader-election": 25, "node-high": 98, "system": 74, "workload-high": 98, "workload-low": 245,
         "global-default": 49, "catch-all": 13,
     }  # fmt: skip
-    assert (found["workload-low"].minimum, found["node-high"].minimum) == (245 - 220, 98 - 24)
-    assert found["global-default"].maximum == 600
+    assert (seats_by_level["workload-low"].minimum, seats_by_level["node-high"].minimum) == (245 - 220, 98 - 24)
+    assert seats_by_level["global-default"].maximum == 600
 
 
 def test_borrowing_limit_caps_a_level() -> None:
@@ -54,8 +54,8 @@ def test_levels_keep_their_minimum_and_the_total_stays_near_the_server_limit(
 ) -> None:
     levels = [level(str(at), share, lendable) for at, (share, lendable) in enumerate(shares)]
     seats = divide_seats(server, levels)
-    wanted = {str(at): Demand(amount, 0, amount, amount) for at, amount in enumerate(demand[: len(levels)])}
-    present = adjust(server, seats, frozenset(), wanted)
+    demands = {str(at): Demand(amount, 0, amount, amount) for at, amount in enumerate(demand[: len(levels)])}
+    present = adjust(server, seats, frozenset(), demands)
     assert all(present[name] >= seats[name].minimum for name in seats)
-    nominal = sum(one.nominal for one in seats.values())
+    nominal = sum(level_seats.nominal for level_seats in seats.values())
     assert sum(present.values()) <= max(server, nominal) + len(levels)

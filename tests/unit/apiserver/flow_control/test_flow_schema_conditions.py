@@ -8,9 +8,9 @@ def schema(*conditions: dict[str, Any]) -> dict[str, Any]:
 
 
 def test_new_schema_gets_a_dangling_condition() -> None:
-    found = missing_condition(schema(), exists=True)
-    assert found is not None
-    assert (found["type"], found["status"], found["reason"]) == ("Dangling", "False", "Found")
+    condition = missing_condition(schema(), exists=True)
+    assert condition is not None
+    assert (condition["type"], condition["status"], condition["reason"]) == ("Dangling", "False", "Found")
     missing = missing_condition(schema(), exists=False)
     assert missing is not None
     assert (missing["status"], missing["reason"]) == ("True", "NotFound")

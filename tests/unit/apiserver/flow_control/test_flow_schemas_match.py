@@ -50,8 +50,8 @@ CASES = [
 
 @pytest.mark.parametrize(("asked", "schema", "flow"), [case[1:] for case in CASES], ids=[case[0] for case in CASES])
 def test_a_request_belongs_to_the_first_schema_that_matches(asked: Attributes, schema: str, flow: str) -> None:
-    found = next(one for one in schemas.in_order(FLOW_SCHEMAS, LEVELS) if one.matches(asked))
-    assert (found.name, found.flow_of(asked)) == (schema, flow)
+    matched = next(candidate for candidate in schemas.in_order(FLOW_SCHEMAS, LEVELS) if candidate.matches(asked))
+    assert (matched.name, matched.flow_of(asked)) == (schema, flow)
 
 
 def test_mandatory_schemas_apply_without_objects() -> None:
@@ -61,4 +61,4 @@ def test_mandatory_schemas_apply_without_objects() -> None:
 def test_schema_with_a_missing_level_is_skipped() -> None:
     ordered = schemas.in_order(FLOW_SCHEMAS, [level for level in LEVELS if level != "global-default"])
     requested = request(ALICE, "get", "pods")
-    assert next(one for one in ordered if one.matches(requested)).name == "catch-all"
+    assert next(schema for schema in ordered if schema.matches(requested)).name == "catch-all"

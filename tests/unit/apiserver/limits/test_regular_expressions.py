@@ -34,6 +34,6 @@ def test_pattern_runs_in_linear_time(module: str, name: str, searches: bool) -> 
     def prepare(size: int) -> Callable[[], object]:
         texts = [prefix + unit * (size // len(unit)) + "\0" for prefix in _PREFIXES for unit in _REPEATED]
         inputs = [text.encode() if isinstance(pattern.pattern, bytes) else text for text in texts]
-        return lambda: [scan(one) for one in inputs]
+        return lambda: [scan(text) for text in inputs]
 
     assert grows_linearly(prepare, 256)

@@ -45,13 +45,13 @@ def test_invalid_expressions_and_duplicate_names_are_rejected() -> None:
             {"name": "_", "expression": "1 +"},
         ]
     }
-    found = [str(error).split("\n")[0] for error in validate_match_conditions("matchConditions", holder)]
-    assert found[0] == "matchConditions[1].expression: Required value"
-    assert found[1] == 'matchConditions[1].name: Duplicate value: "a"'
-    assert found[2].startswith(
+    errors = [str(error).split("\n")[0] for error in validate_match_conditions("matchConditions", holder)]
+    assert errors[0] == "matchConditions[1].expression: Required value"
+    assert errors[1] == 'matchConditions[1].name: Duplicate value: "a"'
+    assert errors[2].startswith(
         'matchConditions[2].expression: Invalid value: "nope": compilation failed: ERROR: <input>:1:1: '
         "undeclared reference to 'nope' (in container '')"
     )
-    assert found[3] == "matchConditions[2].name: Required value"
-    assert found[4].startswith('matchConditions[3].expression: Invalid value: "1 +": compilation failed: ERROR')
-    assert found[5].startswith('matchConditions[3].name: Invalid value: "_": name part must consist')
+    assert errors[3] == "matchConditions[2].name: Required value"
+    assert errors[4].startswith('matchConditions[3].expression: Invalid value: "1 +": compilation failed: ERROR')
+    assert errors[5].startswith('matchConditions[3].name: Invalid value: "_": name part must consist')

@@ -24,13 +24,13 @@ def request(
     old: Object | None = None,
 ) -> AdmissionRequest:
     obj = {"metadata": {"labels": labels or {}}}
-    found = resources.named(resource)
-    return AdmissionRequest(operation, found, subresource, namespace, name, obj, old, USER)
+    definition = resources.named(resource)
+    return AdmissionRequest(operation, definition, subresource, namespace, name, obj, old, USER)
 
 
-def rule(**given: Any) -> Rule:
+def rule(**fields: Any) -> Rule:
     everything = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]}
-    return Rule.of(everything | given)
+    return Rule.of(everything | fields)
 
 
 @pytest.mark.parametrize(

@@ -74,9 +74,9 @@ def test_failed_scrape_hides_usage_until_the_next_success() -> None:
 
 
 def test_samples_without_a_timestamp_use_the_scrape_time() -> None:
-    found = read("node_cpu_usage_seconds_total 5\nnode_memory_working_set_bytes 7\n", 42.0)
-    assert found.node is not None
-    assert found.node.at == 42.0
+    points = read("node_cpu_usage_seconds_total 5\nnode_memory_working_set_bytes 7\n", 42.0)
+    assert points.node is not None
+    assert points.node.at == 42.0
 
 
 @pytest.mark.parametrize(

@@ -32,17 +32,17 @@ async def test_unresponsive_nodes_do_not_affect_other_nodes(tmp_path: Path, monk
     async with server, kubelet.running(tmp_path):
         ports = {"well": kubelet.port, "silent": server.sockets[0].getsockname()[1]}
         nodes = [{"metadata": {"name": name}, "status": where(1)} for name in ("lost", "silent", "well")]
-        found = Scraper(Addresses(ports), lambda: nodes)
-        running = asyncio.ensure_future(found.run())
+        running_scraper = Scraper(Addresses(ports), lambda: nodes)
+        running = asyncio.ensure_future(running_scraper.run())
         try:
             async with asyncio.timeout(TIMEOUT):
                 await hung.wait()
-                while "well" not in found.points or found.points["well"].node is None:
-                    await found.fresh()
+                while "well" not in running_scraper.points or running_scraper.points["well"].node is None:
+                    await running_scraper.fresh()
                     await asyncio.sleep(0.05)
-            assert found.points["silent"].node is None
-            assert found.points["lost"].node is None
-            assert found.points["well"].pods["default", "web"]["main"].cpu > 0
+            assert running_scraper.points["silent"].node is None
+            assert running_scraper.points["lost"].node is None
+            assert running_scraper.points["well"].pods["default", "web"]["main"].cpu > 0
         finally:
             running.cancel()
             with contextlib.suppress(asyncio.CancelledError):

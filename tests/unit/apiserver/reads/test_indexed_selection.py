@@ -45,8 +45,8 @@ def test_indexed_selection_equals_a_scan(text):
             node, phase = chance.choice(["", "n1", "n2"]), chance.choice(["Running", "Failed"])
             cache.put(f"{namespace}/{name}", pod(namespace, name, node, revision, phase))
         scope, after = chance.choice(["", "a"]), chance.choice(["", "a/p1", "b/p0"])
-        found = filter(matches, selection.candidates(cache, scope, matches, after))
-        assert list(found) == list(filter(selected, cache.entries(scope, after)))
+        matching = filter(matches, selection.candidates(cache, scope, matches, after))
+        assert list(matching) == list(filter(selected, cache.entries(scope, after)))
     relevant = [change for change in changes if selected(change.entry) or selected(change.old)]
     assert [change for change in offered if change in relevant] == relevant
     assert resets == [1]
@@ -55,7 +55,7 @@ def test_indexed_selection_equals_a_scan(text):
 def test_a_node_is_offered_only_its_own_pods_until_it_stops_watching():
     cache, offered = WatchCache("pods"), []
     selectors = [selection.build(PODS, "", f"spec.nodeName=n{at}") for at in range(50)]
-    stops = [selection.subscribe(cache, one, offered.append, lambda: None) for one in selectors]
+    stops = [selection.subscribe(cache, selector, offered.append, lambda: None) for selector in selectors]
     for at in range(200):
         cache.put(f"a/p{at}", pod("a", f"p{at}", f"n{at % 50}", at + 2))
     assert len(offered) == 200

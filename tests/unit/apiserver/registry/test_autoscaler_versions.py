@@ -89,7 +89,7 @@ def test_behavior_round_trips_through_v1() -> None:
 
 
 def test_malformed_annotation_is_dropped() -> None:
-    given = autoscaler("v1", {"targetCPUUtilizationPercentage": 5}, {METRICS: "[{", "own": "x"})
-    found = converted(given, "v2")
-    assert found["metadata"]["annotations"] == {"own": "x"}
-    assert [metric["type"] for metric in found["spec"]["metrics"]] == ["Resource"]
+    original = autoscaler("v1", {"targetCPUUtilizationPercentage": 5}, {METRICS: "[{", "own": "x"})
+    result = converted(original, "v2")
+    assert result["metadata"]["annotations"] == {"own": "x"}
+    assert [metric["type"] for metric in result["spec"]["metrics"]] == ["Resource"]

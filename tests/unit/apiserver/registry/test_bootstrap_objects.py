@@ -70,8 +70,8 @@ async def test_three_concurrent_servers_create_each_object_once() -> None:
 
     await asyncio.gather(*(ensure_bootstrap_objects(objects, objects, SETTINGS) for _ in range(3)))
 
-    made = [what for operation, what in objects.writes if operation == "create"]
-    assert len(made) == len(set(made))
+    created = [what for operation, what in objects.writes if operation == "create"]
+    assert len(created) == len(set(created))
     assert FakeObjects.get(objects, CLUSTER_ROLES, "", "cluster-admin") is not None
 
 
@@ -112,8 +112,8 @@ async def test_binding_regains_missing_subjects() -> None:
 
     await ensure_bootstrap_objects(objects, objects, SETTINGS)
 
-    found = objects.get(CLUSTER_ROLE_BINDINGS, "", "cluster-admin") or {}
-    assert [s["name"] for s in found["subjects"]] == ["me", "system:masters"]
+    stored = objects.get(CLUSTER_ROLE_BINDINGS, "", "cluster-admin") or {}
+    assert [s["name"] for s in stored["subjects"]] == ["me", "system:masters"]
 
 
 @pytest.mark.parametrize(

@@ -30,9 +30,9 @@ class Cluster:
         return True
 
     async def make(self, **spec: Any) -> Object:
-        made: Object = {"metadata": {"name": "web", "namespace": "default"}, "spec": spec}
-        await self._strategy.begin_create(made, dry_run=False)
-        return made
+        service: Object = {"metadata": {"name": "web", "namespace": "default"}, "spec": spec}
+        await self._strategy.begin_create(service, dry_run=False)
+        return service
 
     async def change(self, old: Object, **spec: Any) -> Object:
         new: Object = {"metadata": old["metadata"], "spec": {**old["spec"], **spec}}
@@ -58,16 +58,16 @@ def families(service: Object) -> list[str]:
     ],
 )
 async def test_service_gets_the_requested_ip_families(spec: Object, wanted: list[str]) -> None:
-    made = await Cluster().make(**spec)
+    service = await Cluster().make(**spec)
 
-    assert made["spec"]["ipFamilies"] == families(made) == wanted
-    assert made["spec"]["clusterIP"] == made["spec"]["clusterIPs"][0]
+    assert service["spec"]["ipFamilies"] == families(service) == wanted
+    assert service["spec"]["clusterIP"] == service["spec"]["clusterIPs"][0]
 
 
 async def test_headless_service_without_selector_is_dual_stack() -> None:
-    made = await Cluster().make(clusterIP="None")
+    service = await Cluster().make(clusterIP="None")
 
-    assert (made["spec"]["ipFamilyPolicy"], made["spec"]["ipFamilies"]) == ("RequireDualStack", BOTH)
+    assert (service["spec"]["ipFamilyPolicy"], service["spec"]["ipFamilies"]) == ("RequireDualStack", BOTH)
 
 
 async def test_policy_change_adds_and_removes_the_second_ip_family() -> None:

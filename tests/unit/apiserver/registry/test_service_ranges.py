@@ -16,13 +16,13 @@ def service_cidr(cidr: str, ready: str = "True", **metadata: str) -> Object:
 
 
 def allocator(*service_cidrs: Object) -> Allocator:
-    given: set[str] = set()
+    allocated: set[str] = set()
 
     async def create(_: Resource, obj: Object) -> Object:
         name = obj["metadata"]["name"]
-        if name in given:
+        if name in allocated:
             raise AlreadyExists(name)
-        given.add(name)
+        allocated.add(name)
         return obj
 
     async def delete(*_: Any) -> bool:
@@ -32,17 +32,17 @@ def allocator(*service_cidrs: Object) -> Allocator:
     return Allocator(nothing, create, delete, "10.96.0.0/30", (30000, 32767), lambda: service_cidrs)
 
 
-async def take(found: Allocator, wanted: str = "") -> str:
-    return await found.allocate_address(wanted, "default", "web", [], dry_run=False)
+async def take(addresses: Allocator, requested: str = "") -> str:
+    return await addresses.allocate_address(requested, "default", "web", [], dry_run=False)
 
 
 async def test_additional_range_serves_requested_ips_and_overflow() -> None:
-    found = allocator(service_cidr("203.0.113.0/30"), service_cidr("2001:db8::/64"))
+    addresses = allocator(service_cidr("203.0.113.0/30"), service_cidr("2001:db8::/64"))
 
-    assert await take(found, "203.0.113.1") == "203.0.113.1"
-    assert {await take(found) for _ in range(3)} == {"10.96.0.1", "10.96.0.2", "203.0.113.2"}
+    assert await take(addresses, "203.0.113.1") == "203.0.113.1"
+    assert {await take(addresses) for _ in range(3)} == {"10.96.0.1", "10.96.0.2", "203.0.113.2"}
     with pytest.raises(RangeIsFull):
-        await take(found)
+        await take(addresses)
 
 
 @pytest.mark.parametrize(

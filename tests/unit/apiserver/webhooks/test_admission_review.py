@@ -42,7 +42,7 @@ def test_review_uses_own_name_for_a_namespace_and_scale_kind_for_scale() -> None
 
 
 def test_patch_warnings_and_annotations_are_parsed() -> None:
-    given = answer(
+    reply = answer(
         allowed=True,
         patch=encoded('[{"op":"remove","path":"/a"}]'),
         patchType="JSONPatch",
@@ -50,15 +50,15 @@ def test_patch_warnings_and_annotations_are_parsed() -> None:
         auditAnnotations={"a": "b", "c": 1},
     )
 
-    found = parse_response(given, "v1", "u", mutating=True)
+    response = parse_response(reply, "v1", "u", mutating=True)
 
-    assert found == AdmissionResponse(True, {}, [{"op": "remove", "path": "/a"}], ("w",), {"a": "b"})
+    assert response == AdmissionResponse(True, {}, [{"op": "remove", "path": "/a"}], ("w",), {"a": "b"})
 
 
 def test_v1beta1_response_needs_neither_uid_nor_patch_type() -> None:
-    given = {"response": {"allowed": True, "patch": encoded("[]")}}
+    reply = {"response": {"allowed": True, "patch": encoded("[]")}}
 
-    assert parse_response(given, "v1beta1", "u", mutating=True) == AdmissionResponse(True)
+    assert parse_response(reply, "v1beta1", "u", mutating=True) == AdmissionResponse(True)
 
 
 @pytest.mark.parametrize(

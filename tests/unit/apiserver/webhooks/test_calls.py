@@ -33,9 +33,9 @@ class OneVersion:
 
 @pytest.fixture
 async def client() -> AsyncIterator[WebhookClient]:
-    found = WebhookClient(ServiceResolver(FakeObjects()))
-    yield found
-    await found.close()
+    webhook_client = WebhookClient(ServiceResolver(FakeObjects()))
+    yield webhook_client
+    await webhook_client.close()
 
 
 def caller(client: WebhookClient, counts: WebhookMetrics | None = None) -> WebhookCaller:

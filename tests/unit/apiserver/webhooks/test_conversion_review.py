@@ -38,10 +38,10 @@ def test_request_specifies_the_desired_version() -> None:
 def test_metadata_other_than_labels_and_annotations_is_restored() -> None:
     changed = after(annotations={"by": "hook"}, generation=9, ownerReferences=[{}], finalizers=["x.example.com/y"])
 
-    [found] = converted(answer(changed), "v1", "r", [BEFORE], "e.com/v2")
+    [obj] = converted(answer(changed), "v1", "r", [BEFORE], "e.com/v2")
 
-    assert found["spec"] == {"new": 1}
-    assert found["metadata"] == {
+    assert obj["spec"] == {"new": 1}
+    assert obj["metadata"] == {
         "name": "a", "namespace": "ns", "uid": "u", "generation": 3, "annotations": {"by": "hook"},
     }  # fmt: skip
 

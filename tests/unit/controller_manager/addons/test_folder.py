@@ -18,10 +18,10 @@ def test_invalid_file_does_not_affect_the_others(tmp_path: Path) -> None:
     write(tmp_path, a="a: [", b=CONFIG_MAP.format(name="b"), c=CONFIG_MAP.format(name="b"))
     (tmp_path / ".b.yaml.swp.yaml").write_text("half")
     (tmp_path / "notes.txt").write_text("not a manifest")
-    found = read_folder(tmp_path)
-    assert [str(key) for key in found.addons] == ["ConfigMap default/b"]
-    assert found.broken.keys() == {"a.yaml", "c.yaml"}
-    assert found.broken["c.yaml"] == "ConfigMap default/b is already defined in b.yaml"
+    folder = read_folder(tmp_path)
+    assert [str(key) for key in folder.addons] == ["ConfigMap default/b"]
+    assert folder.broken.keys() == {"a.yaml", "c.yaml"}
+    assert folder.broken["c.yaml"] == "ConfigMap default/b is already defined in b.yaml"
 
 
 def test_namespaces_and_crds_are_applied_first_and_webhooks_last(tmp_path: Path) -> None:

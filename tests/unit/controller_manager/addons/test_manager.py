@@ -38,8 +38,8 @@ class ApplyingClient(MemoryClient):
             return await self.get(resource, obj["metadata"]["name"], namespace=obj["metadata"].get("namespace", ""))
 
 
-async def run_inline(call: Any, *given: Any) -> Any:
-    return call(*given)
+async def run_inline(call: Any, *arguments: Any) -> Any:
+    return call(*arguments)
 
 
 def test_other_kinds_are_applied_when_one_cannot_be_listed(
@@ -59,7 +59,7 @@ def test_other_kinds_are_applied_when_one_cannot_be_listed(
         running = asyncio.create_task(AddonManager(context).run())
         await asyncio.sleep(600)
         running.cancel()
-        return [one["metadata"]["name"] for one in api.list(resources.CONFIG_MAPS, "default")]
+        return [config_map["metadata"]["name"] for config_map in api.list(resources.CONFIG_MAPS, "default")]
 
     assert virtual_time.run(play()) == ["wanted"]
     applied = [line.message for line in caplog.records if "applied" in line.message]
@@ -81,7 +81,7 @@ items:
 """)
 
     async def play() -> list[list[str]]:
-        api, found = MemoryApi(), []
+        api, states = MemoryApi(), []
         client = ApplyingClient(api)
         context = Context(client, SharedInformers(client), ManagerSettings(addons_dir=tmp_path))
         running = asyncio.create_task(AddonManager(context).run())
@@ -89,10 +89,10 @@ items:
             change()
             await asyncio.sleep(120)
             objects = [*api.list(resources.NAMESPACES), *api.list(resources.SECRETS)]
-            live = [one["metadata"] for one in objects if not one["metadata"].get("deletionTimestamp")]
-            found.append(sorted(one["name"] for one in live if one["name"].startswith("shop")))
+            live = [obj["metadata"] for obj in objects if not obj["metadata"].get("deletionTimestamp")]
+            states.append(sorted(metadata["name"] for metadata in live if metadata["name"].startswith("shop")))
         running.cancel()
-        return found
+        return states
 
     everything = ["shop", "shop-key", "shop-test"]
     assert virtual_time.run(play()) == [everything, everything, ["shop"]]

@@ -41,16 +41,16 @@ class Client(MemoryClient):
     async def get(self, resource: Resource, name: str, *, namespace: str = "", subresource: str = "") -> Object:
         if subresource != "scale":
             return await super().get(resource, name, namespace=namespace, subresource=subresource)
-        found = self.api.get(resource, namespace, name)
-        if found is None:
+        obj = self.api.get(resource, namespace, name)
+        if obj is None:
             raise NotFound(f'{resource.qualified} "{name}" not found')
-        selector = ",".join(f"{key}={value}" for key, value in found["spec"]["selector"]["matchLabels"].items())
+        selector = ",".join(f"{key}={value}" for key, value in obj["spec"]["selector"]["matchLabels"].items())
         return {
             "apiVersion": "autoscaling/v1",
             "kind": "Scale",
             "metadata": {"name": name, "namespace": namespace},
-            "spec": {"replicas": found["spec"]["replicas"]},
-            "status": {"replicas": (found.get("status") or {}).get("replicas", 0), "selector": selector},
+            "spec": {"replicas": obj["spec"]["replicas"]},
+            "status": {"replicas": (obj.get("status") or {}).get("replicas", 0), "selector": selector},
         }
 
     async def update(self, resource: Resource, obj: Object, *, subresource: str = "") -> Object:
@@ -66,7 +66,7 @@ class Client(MemoryClient):
         if resource != POD_METRICS:
             return await super().list(resource, namespace=namespace, label_selector=label_selector, **more)
         matches = Selector.parse(label_selector).matches
-        pods = [one for one in self.api.list(resources.PODS, namespace) if matches(one["metadata"].get("labels"))]
+        pods = [pod for pod in self.api.list(resources.PODS, namespace) if matches(pod["metadata"].get("labels"))]
         running = [pod for pod in pods if pod["status"]["phase"] == "Running"] if self.load is not None else []
         measured = {"timestamp": format_time(dt.datetime.now(dt.UTC)), "window": "15s"}
         usage = {"cpu": f"{(self.load or 0) // max(len(running), 1)}m", "memory": "64Mi"}
@@ -101,9 +101,9 @@ async def scaled(*metrics: Object, replicas: int = 1, **spec: Any) -> AsyncItera
     metadata = {"name": "web", "namespace": "default"}
     deployment = {"metadata": metadata, "spec": {"replicas": replicas, "selector": selector, "template": template}}
     await api.create(resources.DEPLOYMENTS, deployment)
-    wanted = "deployment,replicaset,horizontalpodautoscaling"
+    controllers = "deployment,replicaset,horizontalpodautoscaling"
     running = asyncio.ensure_future(
-        run_controllers(client, ManagerSettings(), wanted=wanted, own_accounts=False)  # type: ignore[arg-type]
+        run_controllers(client, ManagerSettings(), wanted=controllers, own_accounts=False)  # type: ignore[arg-type]
     )
     await asyncio.sleep(3600)
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
@@ -119,9 +119,9 @@ async def scaled(*metrics: Object, replicas: int = 1, **spec: Any) -> AsyncItera
 
 
 def replicas(client: Client) -> int:
-    found = client.api.get(resources.DEPLOYMENTS, "default", "web")
-    assert found is not None
-    return int(found["spec"]["replicas"])
+    obj = client.api.get(resources.DEPLOYMENTS, "default", "web")
+    assert obj is not None
+    return int(obj["spec"]["replicas"])
 
 
 async def seconds_until_not(client: Client, number: int) -> float:
@@ -132,14 +132,17 @@ async def seconds_until_not(client: Client, number: int) -> float:
 
 
 def status(client: Client) -> Object:
-    found = client.api.get(AUTOSCALERS, "default", "web")
-    assert found is not None
-    message: Object = found["status"]
+    obj = client.api.get(AUTOSCALERS, "default", "web")
+    assert obj is not None
+    message: Object = obj["status"]
     return message
 
 
 def conditions(client: Client) -> dict[str, tuple[str, str, str]]:
-    return {one["type"]: (one["status"], one["reason"], one["message"]) for one in status(client)["conditions"]}
+    return {
+        condition["type"]: (condition["status"], condition["reason"], condition["message"])
+        for condition in status(client)["conditions"]
+    }
 
 
 def events(client: Client) -> set[tuple[str, str, str]]:
@@ -323,15 +326,15 @@ def test_unavailable_metrics_block_scale_down_but_not_scale_up() -> None:
             await asyncio.sleep(400)
             assert replicas(client) == 2
             custom = "no custom metrics API (custom.metrics.k8s.io) registered"
-            found = {reason: text for _, reason, text in events(client)}
-            assert found["FailedGetPodsMetric"] == (
+            messages = {reason: text for _, reason, text in events(client)}
+            assert messages["FailedGetPodsMetric"] == (
                 f"unable to get metric hits: unable to fetch metrics from custom metrics API: {custom}"
             )
-            assert found["FailedGetObjectMetric"] == (
+            assert messages["FailedGetObjectMetric"] == (
                 f"unable to get metric requests: unable to fetch metrics from custom metrics API: {custom} "
                 "on Ingress default/gate"
             )
-            assert found["FailedGetExternalMetric"] == (
+            assert messages["FailedGetExternalMetric"] == (
                 "unable to get external metric default/queue/nil: unable to fetch metrics from external metrics API: "
                 "the server could not find the requested resource (get queue.external.metrics.k8s.io)"
             )

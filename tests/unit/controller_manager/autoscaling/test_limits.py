@@ -18,26 +18,26 @@ def spec(least: int = 1, most: int = 1000, **behavior: Any) -> Object:
         "spec": {"minReplicas": least, "maxReplicas": most, **({"behavior": behavior} if behavior else {})},
     }
     defaults.apply_defaults(AUTOSCALERS, autoscaler)
-    found: Object = autoscaler["spec"]
-    return found
+    autoscaler_spec: Object = autoscaler["spec"]
+    return autoscaler_spec
 
 
-def decided(past: ScalingHistory, wanted_spec: Object, current: int, wanted: int, now: float) -> tuple[int, str, str]:
+def decided(past: ScalingHistory, wanted_spec: Object, current: int, proposed: int, now: float) -> tuple[int, str, str]:
     """Run one decision and record any scale event. Return the replicas and the two condition reasons."""
-    found = limited(past, wanted_spec, current, wanted, now)
-    if found.replicas != current:
-        past.rescaled(wanted_spec.get("behavior"), current, found.replicas, now)
-    able, limit = found.conditions
+    decision = limited(past, wanted_spec, current, proposed, now)
+    if decision.replicas != current:
+        past.rescaled(wanted_spec.get("behavior"), current, decision.replicas, now)
+    able, limit = decision.conditions
     assert (able.type, able.status, limit.type) == ("AbleToScale", "True", "ScalingLimited")
     assert (limit.status == "False") == (limit.reason == "DesiredWithinRange")
-    return found.replicas, able.reason, limit.reason
+    return decision.replicas, able.reason, limit.reason
 
 
 DOWN_NOW = {"stabilizationWindowSeconds": 0}
 
 
-def policies(*given: tuple[str, int, int], select: str = "Max") -> Object:
-    listed = [{"type": kind, "value": value, "periodSeconds": period} for kind, value, period in given]
+def policies(*rows: tuple[str, int, int], select: str = "Max") -> Object:
+    listed = [{"type": kind, "value": value, "periodSeconds": period} for kind, value, period in rows]
     return {**DOWN_NOW, "selectPolicy": select, "policies": listed}
 
 

@@ -42,8 +42,8 @@ PodCase = int | str | tuple[int, str]
 def world(*message: PodCase) -> tuple[list[dict[str, Any]], dict[str, Sample]]:
     """Return Pods and samples, one per argument: a usage, a state, or both."""
     pods, samples = [], {}
-    for number, one in enumerate(message):
-        usage, state = one if isinstance(one, tuple) else (one, "") if isinstance(one, int) else (None, one)
+    for number, entry in enumerate(message):
+        usage, state = entry if isinstance(entry, tuple) else (entry, "") if isinstance(entry, int) else (None, entry)
         pods.append(pod(f"pod-{number}", state))
         if usage is not None:
             samples[f"pod-{number}"] = Sample(usage, NOW)
@@ -130,8 +130,8 @@ def test_startup_cpu_is_ignored(age: int, ready: str, since: int, counts: bool) 
     changed = format_time(NOW - dt.timedelta(seconds=since))
     young["status"]["conditions"] = [{"type": "Ready", "status": ready, "lastTransitionTime": changed}]
     other, samples = pod("pod-1"), {"pod-0": Sample(2000, NOW), "pod-1": Sample(500, NOW)}
-    found = utilization_proposal(2, 50, "cpu", [young, other], samples, NOW)
-    assert found.utilization == (125 if counts else 50)
+    proposal = utilization_proposal(2, 50, "cpu", [young, other], samples, NOW)
+    assert proposal.utilization == (125 if counts else 50)
 
 
 def test_every_container_and_sidecar_needs_a_request() -> None:

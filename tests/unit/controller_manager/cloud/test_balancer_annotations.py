@@ -38,14 +38,14 @@ def test_only_ready_included_nodes_are_targets() -> None:
 
 
 def test_default_balancer_is_public_and_checks_kube_proxy() -> None:
-    found = read()
+    balancer = read()
 
-    assert [(port.port, port.node_port, port.protocol) for port in found.ports] == [
+    assert [(port.port, port.node_port, port.protocol) for port in balancer.ports] == [
         (80, 30080, "TCP"),
         (443, 30443, "TCP"),
     ]
-    assert (found.is_internal, found.sources) == (False, ("0.0.0.0/0",))
-    assert (found.health.protocol, found.health.port, found.health.path) == ("HTTP", "10256", "/healthz")
+    assert (balancer.is_internal, balancer.sources) == (False, ("0.0.0.0/0",))
+    assert (balancer.health.protocol, balancer.health.port, balancer.health.path) == ("HTTP", "10256", "/healthz")
 
 
 def test_only_ipv4_source_ranges_are_used() -> None:
@@ -58,9 +58,9 @@ def test_local_policy_uses_the_health_check_node_port() -> None:
 
 
 def test_tls_terminates_on_the_listed_ports() -> None:
-    found = read({"ssl-cert": "arn:x", "ssl-ports": "safe", "backend-protocol": "ssl"})
+    balancer = read({"ssl-cert": "arn:x", "ssl-ports": "safe", "backend-protocol": "ssl"})
 
-    assert [(port.protocol, port.encrypts) for port in found.ports] == [("TCP", False), ("TLS", True)]
+    assert [(port.protocol, port.encrypts) for port in balancer.ports] == [("TCP", False), ("TLS", True)]
 
 
 def test_internal_balancer_does_not_preserve_client_ips_by_default() -> None:

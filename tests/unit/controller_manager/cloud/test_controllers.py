@@ -31,22 +31,22 @@ class FakeCloud:
         self.calls = 0
 
     def states(self, provider_ids: Collection[str]) -> Mapping[str, str]:
-        return {one: self.machines[one] for one in provider_ids if one in self.machines}
+        return {provider_id: self.machines[provider_id] for provider_id in provider_ids if provider_id in self.machines}
 
-    def ensure_balancer(self, wanted: Balancer) -> str:
+    def ensure_balancer(self, balancer: Balancer) -> str:
         self.calls += 1
         if self.refuses:
             raise CloudError("quota")
-        self.balancers[wanted.uid] = wanted
+        self.balancers[balancer.uid] = balancer
         return "web.example.com"
 
     def remove_balancer(self, uid: str) -> None:
         self.balancers.pop(uid, None)
 
 
-async def run_inline(call: Callable[..., Any], *given: Any) -> Any:
+async def run_inline(call: Callable[..., Any], *arguments: Any) -> Any:
     """Replace asyncio.to_thread, because virtual time does not wait for threads."""
-    return call(*given)
+    return call(*arguments)
 
 
 @contextlib.contextmanager
@@ -72,21 +72,21 @@ def test_node_of_terminated_instance_is_deleted_and_of_stopped_instance_tainted(
     cloud.machines = {"here:///z/a": "running", "here:///z/b": "stopped", "here:///z/c": "gone"}
 
     async def play() -> list[Any]:
-        api, found = MemoryApi(), []
+        api, states = MemoryApi(), []
 
         def state() -> dict[str, list[str]]:
             nodes = api.list(resources.NODES)
-            return {one["metadata"]["name"]: [t["key"] for t in one["spec"].get("taints") or ()] for one in nodes}
+            return {obj["metadata"]["name"]: [t["key"] for t in obj["spec"].get("taints") or ()] for obj in nodes}
 
         async with managed(api, "cloud-node-lifecycle-controller", settings=SETTINGS):
             for name in ("a", "b", "c", "unknown"):
                 await api.create(resources.NODES, node(name, ready="False" if name == "unknown" else "True"))
             await asyncio.sleep(60)
-            found.append(state())
+            states.append(state())
             cloud.machines["here:///z/b"] = "running"
             await asyncio.sleep(600)
-            found.append(state())
-            return found
+            states.append(state())
+            return states
 
     with inside(cloud):
         assert virtual_time.run(play()) == [{"a": [], "b": [SHUTDOWN], "unknown": []}, {"a": [], "b": []}]
@@ -110,14 +110,16 @@ def test_pods_of_an_interrupted_instance_are_evicted() -> None:
             for name in ("a", "b"):
                 await api.create(resources.NODES, node(name))
             owner = {"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "d", "uid": "1", "controller": True}
-            for one in (pod("a-web"), pod("a-agent", ownerReferences=[owner]), pod("b-web")):
-                await api.create(resources.PODS, one)
+            for obj in (pod("a-web"), pod("a-agent", ownerReferences=[owner]), pod("b-web")):
+                await api.create(resources.PODS, obj)
             await asyncio.sleep(60)
             cloud.machines["here:///z/a"] = "interrupted"
             await asyncio.sleep(25)
-            cordoned = {one["metadata"]["name"]: one["spec"].get("unschedulable") for one in api.list(resources.NODES)}
-            staying = [one for one in api.list(resources.PODS) if not one["metadata"].get("deletionTimestamp")]
-            return [cordoned, {one["metadata"]["name"] for one in staying}]
+            cordoned = {
+                entry["metadata"]["name"]: entry["spec"].get("unschedulable") for entry in api.list(resources.NODES)
+            }
+            staying = [entry for entry in api.list(resources.PODS) if not entry["metadata"].get("deletionTimestamp")]
+            return [cordoned, {entry["metadata"]["name"] for entry in staying}]
 
     with inside(cloud):
         assert virtual_time.run(play()) == [{"a": True, "b": None}, {"a-agent", "b-web"}]
@@ -166,7 +168,7 @@ def test_load_balancer_exists_until_the_service_is_deleted() -> None:
     cloud.refuses = True
 
     async def play() -> list[Any]:
-        api, found = MemoryApi(), []
+        api, states = MemoryApi(), []
 
         def state() -> Any:
             services = api.list(resources.SERVICES)
@@ -180,10 +182,10 @@ def test_load_balancer_exists_until_the_service_is_deleted() -> None:
             spec = {"type": "LoadBalancer", "ports": [{"port": 80, "nodePort": 30080}]}
             await api.create(resources.SERVICES, {"metadata": {"name": "web", "namespace": "default"}, "spec": spec})
             await asyncio.sleep(5)
-            found.append(state())
+            states.append(state())
             cloud.refuses = False
             await asyncio.sleep(60)
-            found.append(state())
+            states.append(state())
             calls = cloud.calls
             await asyncio.sleep(300)
             assert cloud.calls == calls
@@ -193,8 +195,8 @@ def test_load_balancer_exists_until_the_service_is_deleted() -> None:
             assert balancer.nodes == {"here:///z/a", "here:///z/b"}
             await api.delete(resources.SERVICES, "default", "web")
             await asyncio.sleep(60)
-            found.append(state())
-            return found
+            states.append(state())
+            return states
 
     with inside(cloud):
         assert virtual_time.run(play()) == [
@@ -209,9 +211,9 @@ async def test_other_finalizers_are_preserved() -> None:
 
     class Client(MemoryClient):
         async def get(self, resource: Resource, name: str, **more: Any) -> Object:
-            found = await super().get(resource, name, **more)
-            found["metadata"]["finalizers"].append("example.com/mine")
-            return await self.api.update(resource, found)
+            obj = await super().get(resource, name, **more)
+            obj["metadata"]["finalizers"].append("example.com/mine")
+            return await self.api.update(resource, obj)
 
     api = MemoryApi()
     spec = {"type": "LoadBalancer", "ports": [{"port": 80, "nodePort": 30080}]}

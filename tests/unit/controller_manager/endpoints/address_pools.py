@@ -18,5 +18,5 @@ def pool(*texts: str) -> Object:
 
 
 def assigned(api: MemoryApi) -> dict[str, str]:
-    balancers = {one["metadata"]["name"]: one["status"]["loadBalancer"] for one in api.list(resources.SERVICES)}
-    return {name: one["ingress"][0]["ip"] for name, one in balancers.items() if one.get("ingress")}
+    balancers = {obj["metadata"]["name"]: obj["status"]["loadBalancer"] for obj in api.list(resources.SERVICES)}
+    return {name: balancer["ingress"][0]["ip"] for name, balancer in balancers.items() if balancer.get("ingress")}

@@ -25,9 +25,9 @@ PORTS = [{"port": 80}]
 async def put(api: MemoryApi, resource: Resource, name: str, spec: Object, status: Object | None = None) -> None:
     namespace = {"namespace": SERVICE.namespace if name == SERVICE.name else "shop"} if resource.namespaced else {}
     labels = {"hanse.io/gateway": ""} if name.startswith("gate") else {}
-    made = await api.create(resource, {"metadata": {"name": name, **namespace, "labels": labels}, "spec": spec})
+    created = await api.create(resource, {"metadata": {"name": name, **namespace, "labels": labels}, "spec": spec})
     if status:
-        await api.update(resource, {**made, "status": status}, subresource="status")
+        await api.update(resource, {**created, "status": status}, subresource="status")
 
 
 async def fill(api: MemoryApi) -> None:
@@ -44,7 +44,7 @@ async def fill(api: MemoryApi) -> None:
 
 
 def statuses(api: MemoryApi, resource: Resource) -> dict[str, Any]:
-    return {one["metadata"]["name"]: one.get("status") for one in api.list(resource)}
+    return {obj["metadata"]["name"]: obj.get("status") for obj in api.list(resource)}
 
 
 def test_cleanup_removes_own_addresses_and_keeps_others() -> None:
@@ -58,9 +58,9 @@ def test_cleanup_removes_own_addresses_and_keeps_others() -> None:
             await api.delete(resources.SERVICES, SERVICE.namespace, SERVICE.name)
             await settle(api)
         assert statuses(api, INGRESSES) == {"hanse": {"loadBalancer": {}}, "other": ADDRESSES}
-        assert [one["metadata"]["name"] for one in api.list(resources.SERVICES)] == ["web"]
+        assert [service["metadata"]["name"] for service in api.list(resources.SERVICES)] == ["web"]
         gateways = statuses(api, kinds.GATEWAYS)
-        assert [one["status"] for one in gateways["hanse"].pop("conditions")] == ["Unknown", "Unknown"]
+        assert [condition["status"] for condition in gateways["hanse"].pop("conditions")] == ["Unknown", "Unknown"]
         assert gateways["hanse"] == {}
         assert gateways["other"]["addresses"] == [{"value": "192.0.2.8"}]
         assert statuses(api, kinds.HTTP_ROUTES) == {"page": {"parents": PARENTS[1:]}}

@@ -46,10 +46,10 @@ def test_service_gets_the_requested_address_or_a_free_one(
     wants: Object, taken: dict[str, list[Object]], chosen: str
 ) -> None:
     try:
-        found = choose_address(wants, read_pool(pool("192.0.2.1-192.0.2.3")), taken, {"192.0.2.1"})
+        outcome = choose_address(wants, read_pool(pool("192.0.2.1-192.0.2.3")), taken, {"192.0.2.1"})
     except NoAddress as rejection:
-        found = str(rejection)
-    assert chosen in found
+        outcome = str(rejection)
+    assert chosen in outcome
 
 
 def test_service_gets_an_address_of_the_requested_family() -> None:
@@ -69,30 +69,30 @@ def test_subnet_router_anycast_address_is_skipped(text: str, first: str) -> None
 
 def test_addresses_are_assigned_until_exhausted_and_released() -> None:
     async def play() -> list[Any]:
-        api, found = MemoryApi(), []
+        api, states = MemoryApi(), []
 
         def state() -> dict[str, Any]:
             reported = {}
-            for each in api.list(resources.SERVICES):
-                status = each.get("status") or {}
+            for obj in api.list(resources.SERVICES):
+                status = obj.get("status") or {}
                 (condition,) = status.get("conditions") or [{"status": None}]
                 ingress = (status.get("loadBalancer") or {}).get("ingress") or [{}]
-                reported[each["metadata"]["name"]] = (condition["status"], ingress[0].get("ip"))
+                reported[obj["metadata"]["name"]] = (condition["status"], ingress[0].get("ip"))
             return reported
 
         async with managed(api, "service-lb-controller"):
             await api.create(resources.SERVICES, service("one"))
             await settle(api)
-            found.append(state())  # no pool: the controller does nothing
+            states.append(state())  # no pool: the controller does nothing
             await api.create(resources.CONFIG_MAPS, pool("192.0.2.7"))
             await settle(api)
             await api.create(resources.SERVICES, service("two"))
             await settle(api)
-            found.append(state())
+            states.append(state())
             await api.delete(resources.SERVICES, "default", "one")
             await settle(api)
-            found.append(state())
-            return found
+            states.append(state())
+            return states
 
     assert virtual_time.run(play()) == [
         {"one": (None, None)},
@@ -110,13 +110,13 @@ def test_exhausted_second_family_does_not_block_the_first() -> None:
                 both = {"ipFamilyPolicy": policy, "ipFamilies": ["IPv4", "IPv6"]}
                 await api.create(resources.SERVICES, service(name, **both))
                 await settle(api)
-            found = [addresses(one) for one in api.list(resources.SERVICES)]
+            before = [addresses(obj) for obj in api.list(resources.SERVICES)]
             await api.delete(resources.SERVICES, "default", "a")
             await settle(api)
-            return [found, [addresses(one) for one in api.list(resources.SERVICES)]]
+            return [before, [addresses(obj) for obj in api.list(resources.SERVICES)]]
 
-    def addresses(one: Object) -> list[str]:
-        return [each["ip"] for each in one["status"]["loadBalancer"].get("ingress") or ()]
+    def addresses(obj: Object) -> list[str]:
+        return [entry["ip"] for entry in obj["status"]["loadBalancer"].get("ingress") or ()]
 
     assert virtual_time.run(play()) == [
         [["192.0.2.1", "fd00::50"], ["192.0.2.2"], []],
@@ -130,7 +130,7 @@ def test_range_may_have_spaces_around_its_dash() -> None:
 
 def test_invalid_pool_moves_no_address_and_a_freed_address_is_reused() -> None:
     async def play() -> list[dict[str, str]]:
-        api, found = MemoryApi(), []
+        api, states = MemoryApi(), []
         client = MemoryClient(api)
         async with managed(api, "service-lb-controller"):
             await api.create(resources.CONFIG_MAPS, pool("192.0.2.1-192.0.2.2"))
@@ -140,10 +140,10 @@ def test_invalid_pool_moves_no_address_and_a_freed_address_is_reused() -> None:
             for text in ("192.0.2.1-192.0.2,2", "192.0.2.1-192.0.2.2"):
                 await client.patch(resources.CONFIG_MAPS, "office", {"data": {"part-0": text}}, namespace="kube-system")
                 await settle(api)
-                found.append(assigned(api))
+                states.append(assigned(api))
             await client.patch(resources.SERVICES, "b", {"spec": {"type": "NodePort"}}, namespace="default")
             await settle(api)
-            return [*found, assigned(api)]
+            return [*states, assigned(api)]
 
     before = {"b": "192.0.2.1", "a": "192.0.2.2"}
     assert virtual_time.run(play()) == [before, before, {"waiting": "192.0.2.1", "a": "192.0.2.2"}]

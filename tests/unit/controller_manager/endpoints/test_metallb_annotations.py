@@ -49,11 +49,11 @@ def test_annotation_works_or_is_reported(prefix, annotations, spec, new, existin
             await api.create(resources.CONFIG_MAPS, pool("192.0.2.1-192.0.2.9", "192.0.2.100"))
             await api.create(resources.SERVICES, service("dns", 53, {"metallb.io/allow-shared-ip": "dns"}))
             await settle(api)
-            given = {f"{prefix}/{name}": value for name, value in annotations.items()}
-            wanted = service("web", 80, given, **{"ipFamilies": ["IPv4"], **spec})
-            await api.create(resources.SERVICES, service("web") if exists else wanted)
+            prefixed = {f"{prefix}/{name}": value for name, value in annotations.items()}
+            annotated = service("web", 80, prefixed, **{"ipFamilies": ["IPv4"], **spec})
+            await api.create(resources.SERVICES, service("web") if exists else annotated)
             await settle(api)
-            await MemoryClient(api).patch(resources.SERVICES, "web", wanted, namespace="default")
+            await MemoryClient(api).patch(resources.SERVICES, "web", annotated, namespace="default")
             await settle(api)
             return assigned(api).get("web"), warnings(api)
 

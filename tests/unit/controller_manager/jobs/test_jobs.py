@@ -46,16 +46,16 @@ class Exits:
         return None if self._given[uid] == "run" else self._given[uid]
 
 
-def settled_status(wanted: Object, exits: Exits) -> tuple[Object, list[Object]]:
+def settled_status(manifest: Object, exits: Exits) -> tuple[Object, list[Object]]:
     async def play() -> tuple[Object, list[Object]]:
         api = MemoryApi()
         await HollowCluster(api, script=exits).start()
         async with managed(api, "job-controller"):
-            await api.create(JOBS, wanted)
+            await api.create(JOBS, manifest)
             await settle(api)
-        found = api.get(JOBS, "default", wanted["metadata"]["name"])
-        assert found is not None
-        return found["status"], api.list(resources.PODS)
+        stored = api.get(JOBS, "default", manifest["metadata"]["name"])
+        assert stored is not None
+        return stored["status"], api.list(resources.PODS)
 
     return virtual_time.run(play())
 
@@ -130,16 +130,16 @@ def test_a_pod_that_lost_its_owner_is_readopted_and_one_that_lost_its_label_is_r
             labels = dict.fromkeys(stray["metadata"]["labels"])
             await api.patch(resources.PODS, "default", stray["metadata"]["name"], {"metadata": {"labels": labels}})
             await settle(api)
-            found = {pod["metadata"]["name"]: pod for pod in api.list(resources.PODS)}
-            return [found.pop(orphan["metadata"]["name"]), found.pop(stray["metadata"]["name"]), *found.values()]
+            pods = {pod["metadata"]["name"]: pod for pod in api.list(resources.PODS)}
+            return [pods.pop(orphan["metadata"]["name"]), pods.pop(stray["metadata"]["name"]), *pods.values()]
 
-    adopted, released, *made = virtual_time.run(play())
+    adopted, released, *created = virtual_time.run(play())
 
     assert adopted["metadata"]["ownerReferences"][0]["name"] == "work"
     assert adopted["metadata"]["finalizers"] == [FINALIZER]
     assert "ownerReferences" not in released["metadata"]
     assert "finalizers" not in released["metadata"], "nothing else would remove the finalizer"
-    assert len(made) == 1
+    assert len(created) == 1
 
 
 def test_pods_of_a_job_that_was_deleted_without_them_can_be_deleted() -> None:
@@ -275,9 +275,9 @@ def test_out_of_range_and_malformed_indexes_are_ignored() -> None:
 
 def ended(second: int) -> Object:
     stamp = f"2026-01-01T11:59:{second:02d}Z"
-    found = pod()
-    found["status"]["containerStatuses"][0]["state"] = {"terminated": {"finishedAt": stamp}}
-    return found
+    obj = pod()
+    obj["status"]["containerStatuses"][0]["state"] = {"terminated": {"finishedAt": stamp}}
+    return obj
 
 
 def test_backoff_doubles_per_failure_and_resets_on_success() -> None:

@@ -38,8 +38,8 @@ def pod(cpu: str, phase: str = "Running", **spec: Any) -> dict[str, Any]:
 
 def test_terminated_pods_count_only_as_objects() -> None:
     quota = {"spec": {"hard": {"pods": "10", "requests.cpu": "2", "count/pods": "10", "configmaps": "1"}}}
-    found = {"pods": [pod("500m"), pod("0.75"), pod("1", "Succeeded")], "configmaps": [{"metadata": {}}]}
-    assert used_of(quota, found) == {"pods": "2", "requests.cpu": "1250m", "count/pods": "3", "configmaps": "1"}
+    objects = {"pods": [pod("500m"), pod("0.75"), pod("1", "Succeeded")], "configmaps": [{"metadata": {}}]}
+    assert used_of(quota, objects) == {"pods": "2", "requests.cpu": "1250m", "count/pods": "3", "configmaps": "1"}
 
 
 def test_scope_excludes_other_pods() -> None:
@@ -77,8 +77,8 @@ def test_devices_are_counted_by_class_at_their_maximum() -> None:
     claim = {"spec": {"devices": {"requests": requests}}}
 
     assert counted_kinds([gpus]) == {"resourceclaims.resource.k8s.io"}
-    found = used_of({"spec": {"hard": {gpus: "9", tpus: "99"}}}, {"resourceclaims.resource.k8s.io": [claim]})
-    assert found == {gpus: "4", tpus: "32"}
+    used = used_of({"spec": {"hard": {gpus: "9", tpus: "99"}}}, {"resourceclaims.resource.k8s.io": [claim]})
+    assert used == {gpus: "4", tpus: "32"}
 
 
 def test_pods_stuck_terminating_release_their_quota() -> None:

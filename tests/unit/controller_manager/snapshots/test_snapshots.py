@@ -38,14 +38,14 @@ async def install(api: MemoryApi) -> None:
 
 
 async def take(api: MemoryApi, name: str, of: str, **spec: Any) -> None:
-    wanted = {"source": {"persistentVolumeClaimName": of}, **spec}
-    await api.create(kinds.SNAPSHOTS, {"metadata": {"name": name, "namespace": "default"}, "spec": wanted})
+    snapshot_spec = {"source": {"persistentVolumeClaimName": of}, **spec}
+    await api.create(kinds.SNAPSHOTS, {"metadata": {"name": name, "namespace": "default"}, "spec": snapshot_spec})
 
 
 def snapshot(api: MemoryApi, name: str) -> Object:
-    found = api.get(kinds.SNAPSHOTS, "default", name)
-    assert found is not None
-    return found
+    obj = api.get(kinds.SNAPSHOTS, "default", name)
+    assert obj is not None
+    return obj
 
 
 def source(kind: str, name: str) -> Object:
@@ -104,8 +104,8 @@ def test_final_state_is_the_same_after_a_crash_at_any_write() -> None:
     assert {phase for phase, _ in expected["bound"].values()} == {"Bound"}
     assert expected["left"] == []
     for dies_after in range(1, writes + 1, 1 if LONG else SHARE):
-        found, _ = run_story([Faults(dies_after=dies_after), Faults()])
-        assert found == expected, f"after write {dies_after}"
+        outcome, _ = run_story([Faults(dies_after=dies_after), Faults()])
+        assert outcome == expected, f"after write {dies_after}"
 
 
 def test_volume_in_use_is_copied_after_its_pod_exits_or_if_the_class_allows() -> None:
@@ -139,10 +139,10 @@ def test_content_for_a_csi_driver_matches_upstream(policy: str) -> None:
     async def play() -> None:
         api = MemoryApi()
         await install(api)
-        made = {"metadata": {"name": "fast"}, "driver": "csi.example.com", "deletionPolicy": policy}
+        snapshot_class = {"metadata": {"name": "fast"}, "driver": "csi.example.com", "deletionPolicy": policy}
         secret = {"snapshotter-secret-name": "${volumesnapshot.name}", "snapshotter-secret-namespace": "storage"}
         parameters = {f"csi.storage.k8s.io/{name}": value for name, value in secret.items()}
-        await api.create(kinds.CLASSES, {**made, "parameters": parameters})
+        await api.create(kinds.CLASSES, {**snapshot_class, "parameters": parameters})
         bound = {"volumeName": "disk", "storageClassName": "", "accessModes": ["ReadWriteOnce"]}
         size = {"requests": {"storage": "1Gi"}}
         metadata = {"name": "data", "namespace": "default"}
@@ -222,13 +222,13 @@ async def test_uncached_content_is_deleted_with_its_snapshot() -> None:
     client = MemoryClient(api)
     await install(api)
     await take(api, "short", "data")
-    wanted = snapshot(api, "short")
-    name = content_name(wanted)
-    about = {"name": "short", "namespace": "default", "uid": wanted["metadata"]["uid"]}
+    obj = snapshot(api, "short")
+    name = content_name(obj)
+    about = {"name": "short", "namespace": "default", "uid": obj["metadata"]["uid"]}
     spec = {"deletionPolicy": "Delete", "driver": "example.com", "source": {}, "volumeSnapshotRef": about}
     await api.create(kinds.CONTENTS, {"metadata": {"name": name}, "spec": spec})
     nothing = [Informer(client, kind) for kind in (CLAIMS, VOLUMES)]
-    await Snapshots(client, EventRecorder(client, "test"), *nothing)._finalize(wanted)
+    await Snapshots(client, EventRecorder(client, "test"), *nothing)._finalize(obj)
     assert api.list(kinds.CONTENTS) == []
 
 
@@ -237,8 +237,8 @@ async def test_claim_is_protected_while_any_snapshot_is_in_progress() -> None:
     api = MemoryApi()
     client = MemoryClient(api)
     await install(api)
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    await api.create(CLAIMS, {"metadata": {"name": "data", "namespace": "default"}, "spec": wanted})
+    claim_spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    await api.create(CLAIMS, {"metadata": {"name": "data", "namespace": "default"}, "spec": claim_spec})
     await take(api, "new", "data")
     taken = snapshot(api, "new")
     about = {"name": "new", "namespace": "default", "uid": taken["metadata"]["uid"]}

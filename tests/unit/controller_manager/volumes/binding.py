@@ -11,8 +11,8 @@ BINDER = "persistentvolume-binder-controller"
 
 
 def claim(name: str = "data", size: str = "1Gi", **spec: Any) -> Object:
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
-    return {"metadata": {"name": name, "namespace": "default"}, "spec": wanted}
+    claim_spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
+    return {"metadata": {"name": name, "namespace": "default"}, "spec": claim_spec}
 
 
 def volume(name: str, size: str = "1Gi", **spec: Any) -> Object:

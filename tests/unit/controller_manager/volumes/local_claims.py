@@ -24,9 +24,9 @@ async def add_node(api: MemoryApi, name: str, *, port: int = 10250) -> None:
 
 async def ask(api: MemoryApi, name: str, node: str, size: str = "1Gi", **spec: Any) -> None:
     """Create a claim with `node` as its selected Node."""
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
+    claim_spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
     metadata = {"name": name, "namespace": "default", "finalizers": [GUARDS["persistentvolumeclaims"]]}
-    await api.create(CLAIMS, {"metadata": metadata, "spec": {"storageClassName": "local", **wanted}})
+    await api.create(CLAIMS, {"metadata": metadata, "spec": {"storageClassName": "local", **claim_spec}})
     await select(api, name, node)
 
 
@@ -35,12 +35,12 @@ async def select(api: MemoryApi, name: str, node: str) -> None:
 
 
 def claim(api: MemoryApi, name: str) -> Object:
-    found = api.get(CLAIMS, "default", name)
-    assert found is not None
-    return found
+    obj = api.get(CLAIMS, "default", name)
+    assert obj is not None
+    return obj
 
 
 def volume_of(api: MemoryApi, name: str) -> Object:
-    found = api.get(VOLUMES, "", claim(api, name)["spec"]["volumeName"])
-    assert found is not None
-    return found
+    volume = api.get(VOLUMES, "", claim(api, name)["spec"]["volumeName"])
+    assert volume is not None
+    return volume

@@ -104,9 +104,9 @@ def attached_to(api: MemoryApi) -> list[str]:
 
 
 def may_mount(api: MemoryApi, node: str) -> list[str]:
-    found = api.get(resources.NODES, "", node)
-    assert found is not None
-    return [volume["name"] for volume in found["status"].get("volumesAttached") or ()]
+    obj = api.get(resources.NODES, "", node)
+    assert obj is not None
+    return [volume["name"] for volume in obj["status"].get("volumesAttached") or ()]
 
 
 def events(api: MemoryApi) -> list[tuple[str, str]]:

@@ -251,13 +251,13 @@ def test_in_tree_cloud_class_is_provisioned_and_deleted_by_its_csi_driver() -> N
             old["metadata"]["annotations"] = {annotations.PROVISIONED_BY: "kubernetes.io/aws-ebs"}
             await api.create(VOLUMES, old)
             await settle(api)
-        waiting, made = api.get(CLAIMS, "default", "data"), api.get(VOLUMES, "", "old")
+        waiting, stored_volume = api.get(CLAIMS, "default", "data"), api.get(VOLUMES, "", "old")
         assert waiting is not None
-        assert made is not None
+        assert stored_volume is not None
         assert waiting["metadata"]["annotations"][annotations.STORAGE_PROVISIONER] == "ebs.csi.aws.com"
         assert "external provisioner 'ebs.csi.aws.com'" in events(api)["ExternalProvisioning"]
-        assert made["metadata"]["annotations"][annotations.MIGRATED_TO] == "ebs.csi.aws.com"
-        assert made["status"]["phase"] == "Available"
+        assert stored_volume["metadata"]["annotations"][annotations.MIGRATED_TO] == "ebs.csi.aws.com"
+        assert stored_volume["status"]["phase"] == "Available"
 
     virtual_time.run(play())
 
@@ -273,11 +273,11 @@ def test_ephemeral_volume_gets_a_claim_owned_by_its_pod() -> None:
             for name in ("db", "other"):
                 await api.create(resources.PODS, {"metadata": {"name": name, "namespace": "default"}, "spec": pod})
             await settle(api)
-            made, owner = api.get(CLAIMS, "default", "db-scratch"), api.get(resources.PODS, "default", "db")
-            assert made is not None
+            stored_claim, owner = api.get(CLAIMS, "default", "db-scratch"), api.get(resources.PODS, "default", "db")
+            assert stored_claim is not None
             assert owner is not None
-            assert made["metadata"]["labels"] == {"tier": "scratch"}
-            assert made["metadata"]["ownerReferences"][0]["uid"] == owner["metadata"]["uid"]
+            assert stored_claim["metadata"]["labels"] == {"tier": "scratch"}
+            assert stored_claim["metadata"]["ownerReferences"][0]["uid"] == owner["metadata"]["uid"]
             assert "was not created for pod default/other (pod is not owner)" in events(api)["FailedBinding"]
             await api.delete(CLAIMS, "default", "other-scratch")
             await settle(api)

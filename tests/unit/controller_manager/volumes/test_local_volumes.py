@@ -85,8 +85,8 @@ def test_final_state_is_the_same_after_a_crash_at_any_write() -> None:
     assert expected["volumes"].keys() == {"one"}
     assert not expected["lost"]
     for dies_after in range(1, writes + 1):
-        found, _ = run_story([Faults(dies_after=dies_after), Faults()])
-        assert found == expected, f"after write {dies_after}"
+        outcome, _ = run_story([Faults(dies_after=dies_after), Faults()])
+        assert outcome == expected, f"after write {dies_after}"
 
 
 def test_volume_is_created_on_the_selected_node() -> None:
@@ -156,8 +156,8 @@ def test_image_backed_class_creates_images(mode: str) -> None:
         await add_node(api, "n1")
         async with managed(api, CONTROLLERS):
             await settle(api)
-            [made] = api.list(STORAGE_CLASSES)
-            exact = {**made, "metadata": {"name": "exact"}, "parameters": {"backing": "image"}}
+            [storage_class] = api.list(STORAGE_CLASSES)
+            exact = {**storage_class, "metadata": {"name": "exact"}, "parameters": {"backing": "image"}}
             await api.create(STORAGE_CLASSES, exact)
             await ask(api, "data", "n1", storageClassName="exact", volumeMode=mode)
             await settle(api)
@@ -282,9 +282,11 @@ def test_user_changes_to_the_class_are_not_reverted() -> None:
         await api.create(STORAGE_CLASSES, {**own, "provisioner": "disks.example.com", "reclaimPolicy": "Delete"})
         async with managed(api, CONTROLLERS):
             await asyncio.sleep(10)
-        made = api.get(STORAGE_CLASSES, "", "local")
-        assert made is not None
-        assert made["metadata"]["annotations"][annotations.DEFAULT_CLASS] == "false", "there was a default already"
+        storage_class = api.get(STORAGE_CLASSES, "", "local")
+        assert storage_class is not None
+        assert storage_class["metadata"]["annotations"][annotations.DEFAULT_CLASS] == "false", (
+            "there was a default already"
+        )
         await api.delete(STORAGE_CLASSES, "", "local")
         await api.delete(DRIVERS, "", LOCAL_PROVISIONER)
         async with managed(api, CONTROLLERS):
@@ -356,7 +358,7 @@ def test_claim_says_what_it_waits_for_and_which_class_fields_apply() -> None:
             await asyncio.sleep(60)
             status = claim(api, "data")["status"]
             assert status["allocatedResourceStatuses"] == {"storage": "NodeResizePending"}
-            assert [one["type"] for one in status["conditions"]] == ["FileSystemResizePending"]
+            assert [condition["type"] for condition in status["conditions"]] == ["FileSystemResizePending"]
             assert "when its Pods are restarted" in events(api)["FileSystemResizeRequired"]
             assert "the copy starts when it ends" in events(api)["WaitingForSource"]
             assert not {"ProvisioningFailed", "VolumeResizeFailed"} & events(api).keys()

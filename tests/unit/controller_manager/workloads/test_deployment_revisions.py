@@ -53,9 +53,9 @@ def test_rollback_annotation_restores_an_earlier_revision(asked: str, template: 
             await asyncio.sleep(60)
             await api.patch(DEPLOYMENTS, "default", "web", {"metadata": {"annotations": {ROLLBACK_TO: asked}}})
             await settle(api)
-        found = api.get(DEPLOYMENTS, "default", "web")
-        assert found is not None
-        return found, [event["reason"] for event in api.list(resources.EVENTS)]
+        stored = api.get(DEPLOYMENTS, "default", "web")
+        assert stored is not None
+        return stored, [event["reason"] for event in api.list(resources.EVENTS)]
 
     deployment, reasons = virtual_time.run(play())
 
@@ -70,8 +70,8 @@ def test_constantly_changed_deployment_eventually_completes(seed: int) -> None:
     chance = random.Random(seed)
 
     def scale(deployment: Object) -> None:
-        wanted = deployment["spec"]["replicas"] + chance.choice([-1, 0, 1])
-        deployment["spec"]["replicas"] = max(wanted, 1)
+        count = deployment["spec"]["replicas"] + chance.choice([-1, 0, 1])
+        deployment["spec"]["replicas"] = max(count, 1)
 
     def roll_out(deployment: Object) -> None:
         name = f"A{chance.randrange(10**6)}"
@@ -108,9 +108,9 @@ def test_constantly_changed_deployment_eventually_completes(seed: int) -> None:
                 await (delete_some(api) if how is None else change(api, how))
             await change(api, lambda deployment: deployment["spec"].update(paused=False))
             await settle(api)
-        found = api.get(DEPLOYMENTS, "default", "web")
-        assert found is not None
-        return found
+        stored = api.get(DEPLOYMENTS, "default", "web")
+        assert stored is not None
+        return stored
 
     deployment = virtual_time.run(play())
 

@@ -21,14 +21,14 @@ SCENARIOS = read_yaml(pathlib.Path(__file__).parents[3] / "scenarios" / "rollout
 
 
 def shares(case: dict[str, Any]) -> tuple[ReplicaSetScale, list[ReplicaSetScale]]:
-    made = [
+    scales = [
         (
             ReplicaSetScale(s["name"], s["replicas"], s.get("available", 0), s["replicas"], s.get("created", "")),
             s.get("new"),
         )
         for s in case["sets"]
     ]
-    return next(s for s, new in made if new), [s for s, new in made if not new]
+    return next(s for s, new in scales if new), [s for s, new in scales if not new]
 
 
 @pytest.mark.parametrize("case", SCENARIOS, ids=lambda case: case["name"].replace(" ", "_"))

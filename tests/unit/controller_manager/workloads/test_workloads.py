@@ -39,9 +39,9 @@ def names(objects: list[Object]) -> list[str]:
 
 
 def stored(api: MemoryApi, resource: Resource, name: str) -> Object:
-    found = api.get(resource, "default", name)
-    assert found is not None
-    return found
+    obj = api.get(resource, "default", name)
+    assert obj is not None
+    return obj
 
 
 # --- garbage collection ------------------------------------------------------------------------------------------
@@ -49,8 +49,13 @@ def stored(api: MemoryApi, resource: Resource, name: str) -> Object:
 
 def reference(owner: Object, *, blocks: bool = False, **wrong: str) -> Object:
     metadata = owner["metadata"]
-    found = {"apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": metadata["name"], "uid": metadata["uid"]}
-    return {**found, "blockOwnerDeletion": blocks, **wrong}
+    owner_reference = {
+        "apiVersion": owner["apiVersion"],
+        "kind": owner["kind"],
+        "name": metadata["name"],
+        "uid": metadata["uid"],
+    }
+    return {**owner_reference, "blockOwnerDeletion": blocks, **wrong}
 
 
 async def config_map(api: MemoryApi, name: str, *owners: Object, namespace: str = "default") -> Object:
@@ -61,9 +66,9 @@ async def config_map(api: MemoryApi, name: str, *owners: Object, namespace: str 
 def test_cycle_of_blocking_owners_is_deleted() -> None:
     async def play() -> list[Object]:
         api = MemoryApi()
-        made = [await config_map(api, name) for name in ("one", "two", "three")]
+        created = [await config_map(api, name) for name in ("one", "two", "three")]
         async with managed(api, "garbage-collector-controller"):
-            for owned, owner in zip(made, [made[2], made[0], made[1]], strict=True):
+            for owned, owner in zip(created, [created[2], created[0], created[1]], strict=True):
                 change = {"metadata": {"ownerReferences": [reference(owner, blocks=True)]}}
                 await api.patch(resources.CONFIG_MAPS, "default", owned["metadata"]["name"], change)
             await settle(api)
@@ -166,10 +171,10 @@ def test_claim_owners_follow_the_retention_policy(deleted: str, scaled: str, sur
     owner["metadata"]["uid"] = "set"
     pod = {"kind": "Pod", **member(0)}
 
-    wanted = wanted_owners({"metadata": {}}, owner, pod, surplus=surplus)
+    references = wanted_owners({"metadata": {}}, owner, pod, surplus=surplus)
 
-    assert [o["kind"] for o in wanted or ()] == owners
-    settled = {"metadata": {"ownerReferences": list(wanted or ())}}
+    assert [o["kind"] for o in references or ()] == owners
+    settled = {"metadata": {"ownerReferences": list(references or ())}}
     assert wanted_owners(settled, owner, pod, surplus=surplus) is None
 
 
@@ -181,10 +186,10 @@ def test_claims_are_deleted_on_scale_down_and_recreated_on_scale_up() -> None:
     async def play() -> tuple[list[str], list[str], bool]:
         api = MemoryApi()
         await HollowCluster(api).start()
-        wanted = workload("db", replicas=2, serviceName="db", volumeClaimTemplates=[claim])
-        wanted["spec"]["persistentVolumeClaimRetentionPolicy"] = policy
+        manifest = workload("db", replicas=2, serviceName="db", volumeClaimTemplates=[claim])
+        manifest["spec"]["persistentVolumeClaimRetentionPolicy"] = policy
         async with managed(api, "statefulset-controller,garbage-collector-controller"):
-            await api.create(STATEFUL_SETS, wanted)
+            await api.create(STATEFUL_SETS, manifest)
             await settle(api)
             first = stored(api, CLAIMS, "data-db-1")["metadata"]["uid"]
             await api.patch(STATEFUL_SETS, "default", "db", {"spec": {"replicas": 1}})
@@ -218,18 +223,18 @@ def test_pod_name_label_is_restored() -> None:
 def test_failing_daemon_pod_is_retried_with_backoff() -> None:
     async def play() -> int:
         api = MemoryApi()
-        made = 0
+        created = 0
 
         def count(change: Any) -> None:
-            nonlocal made
-            made += change.place == "pods" and change.type == "ADDED"
+            nonlocal created
+            created += change.place == "pods" and change.type == "ADDED"
 
         api.store.listeners.append(count)
         await HollowCluster(api, nodes=1, script=lambda pod: 1).start()
         async with managed(api, "daemonset-controller"):
             await api.create(resources.DAEMON_SETS, workload("agent"))
             await asyncio.sleep(3600)
-        return made
+        return created
 
     assert 10 <= virtual_time.run(play()) <= 15  # 1 s, 2 s, 4 s … 15 min
 
@@ -338,9 +343,9 @@ def test_progressing_condition(before: str, counts: tuple[int, int, int], told: 
     owner["status"] |= {"replicas": 3, "updatedReplicas": 1, "readyReplicas": 1, "availableReplicas": 1}
     status = {"replicas": replicas, "updatedReplicas": updated, "availableReplicas": available}
 
-    found = progressing_condition(owner, {"metadata": {"name": "web-1"}}, status, NOW)
+    condition = progressing_condition(owner, {"metadata": {"name": "web-1"}}, status, NOW)
 
-    assert (found and (found["status"], found["reason"])) == told
+    assert (condition and (condition["status"], condition["reason"])) == told
 
 
 def test_rejected_replica_set_is_reported() -> None:

@@ -30,8 +30,8 @@ SHOP = "shop"
 @functools.cache
 def custom_resources() -> dict[str, CustomResource]:
     """Return the v1 resources, keyed by kind."""
-    found = [resource for one in definitions() for resource in served(established(one))]
-    return {one.kind: one for one in found if one.version == "v1"}
+    all_versions = [resource for definition in definitions() for resource in served(established(definition))]
+    return {resource.kind: resource for resource in all_versions if resource.version == "v1"}
 
 
 @functools.cache
@@ -83,8 +83,8 @@ class Cluster:
         self.objects[("Service", Key(namespace, name))] = {"spec": {"ports": ports}}
 
     def secret(self, name: str, namespace: str = SHOP, data: dict[str, str] | None = None) -> None:
-        found = certificate_data("www.example.com") if data is None else data
-        self.objects[("Secret", Key(namespace, name))] = {"data": found}
+        content = certificate_data("www.example.com") if data is None else data
+        self.objects[("Secret", Key(namespace, name))] = {"data": content}
 
     def _of(self, *kinds: str) -> Sequence[Object]:
         return [obj for (kind, _), obj in self.objects.items() if kind in kinds]
@@ -102,11 +102,11 @@ class Cluster:
                 secret=lambda key: self.objects.get(("Secret", key)),
                 labels=lambda namespace: self.labels.get(namespace, {}),
                 bindings={
-                    key_of(one): ServiceBinding(
+                    key_of(gateway): ServiceBinding(
                         (f"192.0.2.{number}",),
-                        {spec["port"]: number * 100_000 + spec["port"] for spec in one["spec"]["listeners"]},
+                        {spec["port"]: number * 100_000 + spec["port"] for spec in gateway["spec"]["listeners"]},
                     )
-                    for number, one in enumerate(gateways, 1)
+                    for number, gateway in enumerate(gateways, 1)
                 },
             )
         )
@@ -118,7 +118,7 @@ class Cluster:
         scheme, _, rest = url.partition("://")
         host, _, path = rest.partition("/")
         path, _, query = path.partition("?")
-        names = [one["metadata"]["name"] for one in self._of("Gateway")]
+        names = [obj["metadata"]["name"] for obj in self._of("Gateway")]
         number = names.index(gateway) + 1 if gateway else 1
         name, _, port = host.partition(":")
         request = Request(
@@ -136,9 +136,9 @@ class Cluster:
         route = self.route(url, **more)
         if route is None:
             return 404
-        for one in route.filters:
-            if isinstance(one, Redirect):
-                return one.status
+        for route_filter in route.filters:
+            if isinstance(route_filter, Redirect):
+                return route_filter.status
         target = route.shares[0].target
         if isinstance(target, FixedResponse):
             return target.status
@@ -149,13 +149,13 @@ class Cluster:
 
     def gateway(self, name: str = "web") -> Object:
         """Compute, store and return a Gateway's status."""
-        translated = next(one for one in self.translated().gateways if one.gateway["metadata"]["name"] == name)
+        translated = next(entry for entry in self.translated().gateways if entry.gateway["metadata"]["name"] == name)
         translated.gateway["status"] = status = gateway_status(translated, NOW)
         return status
 
     def listener(self, name: str, gateway: str = "web") -> Object:
-        found: Object = next(one for one in self.gateway(gateway)["listeners"] if one["name"] == name)
-        return found
+        status: Object = next(entry for entry in self.gateway(gateway)["listeners"] if entry["name"] == name)
+        return status
 
     def parents(self, name: str) -> list[Object]:
         """Compute and store a route's status, and return its parents."""
@@ -168,4 +168,4 @@ class Cluster:
 
 def conditions_of(holder: Object) -> dict[str, str]:
     """Return the conditions by type, as strings such as `True Accepted`."""
-    return {one["type"]: f"{one['status']} {one['reason']}" for one in holder["conditions"]}
+    return {condition["type"]: f"{condition['status']} {condition['reason']}" for condition in holder["conditions"]}

@@ -17,7 +17,7 @@ spec: {parentRefs: [{name: web}], rules: [{backendRefs: [{name: v1, port: 8080}]
 
 
 def gateway(*listeners: str, more: str = "") -> str:
-    lines = "\n".join(f"  - {one}" for one in listeners)
+    lines = "\n".join(f"  - {listener}" for listener in listeners)
     return f"kind: Gateway\nmetadata: {{name: web}}\nspec:\n  gatewayClassName: hanse\n  {more}\n  listeners:\n{lines}"
 
 
@@ -39,11 +39,14 @@ def test_gatewayclass_observed_generation_bump() -> None:
 
 def test_gateway_observed_generation_bump() -> None:
     cluster = Cluster(gateway(HTTP))
-    assert {one["observedGeneration"] for one in cluster.gateway()["conditions"]} == {1}
+    assert {condition["observedGeneration"] for condition in cluster.gateway()["conditions"]} == {1}
     cluster.apply(gateway(HTTP, "{name: other, port: 80, protocol: HTTP, hostname: foo.example.com}"))
     status = cluster.gateway()
-    every = [*status["conditions"], *(one for each in status["listeners"] for one in each["conditions"])]
-    assert {one["observedGeneration"] for one in every} == {2}
+    every = [
+        *status["conditions"],
+        *(condition for status_entry in status["listeners"] for condition in status_entry["conditions"]),
+    ]
+    assert {condition["observedGeneration"] for condition in every} == {2}
     assert conditions_of(status) == {"Accepted": "True Accepted", "Programmed": "True Programmed"}
 
 
@@ -62,7 +65,7 @@ def test_gateway_invalid_route_kind() -> None:
     cluster.apply(gateway(both) + "\n---" + ROUTE)
     status = cluster.listener("http")
     assert conditions_of(status)["ResolvedRefs"] == "False InvalidRouteKinds"
-    assert [one["kind"] for one in status["supportedKinds"]] == ["HTTPRoute"]
+    assert [kind["kind"] for kind in status["supportedKinds"]] == ["HTTPRoute"]
     assert cluster.get("http://www.example.com/") == "v1"
 
 
@@ -76,7 +79,7 @@ def test_gateway_invalid_tls_configuration(reference: str) -> None:
     status = cluster.listener("https")
     assert conditions_of(status)["ResolvedRefs"] == "False InvalidCertificateRef"
     assert conditions_of(status)["Programmed"] == "False Invalid"
-    assert "HTTPRoute" in [one["kind"] for one in status["supportedKinds"]]
+    assert "HTTPRoute" in [kind["kind"] for kind in status["supportedKinds"]]
 
 
 def test_certificate_with_mismatched_key_is_rejected() -> None:
@@ -102,10 +105,10 @@ def test_gateway_modify_listeners() -> None:
     cluster.secret("cert")
     assert cluster.get("http://www.example.com/") == 404
     cluster.apply(gateway(https("{name: cert}"), HTTP))
-    assert [one["attachedRoutes"] for one in cluster.gateway()["listeners"]] == [1, 1]
+    assert [listener["attachedRoutes"] for listener in cluster.gateway()["listeners"]] == [1, 1]
     assert cluster.get("http://www.example.com/") == cluster.get("https://www.example.com/") == "v1"
     cluster.apply(gateway(HTTP))
-    assert [one["name"] for one in cluster.gateway()["listeners"]] == ["http"]
+    assert [listener["name"] for listener in cluster.gateway()["listeners"]] == ["http"]
     assert cluster.get("https://www.example.com/") == 404
 
 
@@ -155,8 +158,8 @@ def test_gateway_secret_invalid_reference_grant(wrong: str) -> None:
 def test_gateway_secret_reference_grant(right: str) -> None:
     cluster = Cluster(f"{gateway(FOREIGN)}\n---\n{right}")
     cluster.secret("cert", "vault")
-    found = conditions_of(cluster.listener("https"))
-    assert (found["ResolvedRefs"], found["Programmed"]) == ("True ResolvedRefs", "True Programmed")
+    conditions = conditions_of(cluster.listener("https"))
+    assert (conditions["ResolvedRefs"], conditions["Programmed"]) == ("True ResolvedRefs", "True Programmed")
 
 
 def test_gateway_with_attached_routes() -> None:
@@ -185,16 +188,16 @@ def test_only_conflicting_listeners_are_rejected() -> None:
     cluster = Cluster(gateway(HTTP, https("{name: cert}").replace("443", "80"), "{name: b, port: 81, protocol: HTTP}"))
     cluster.secret("cert")
     for name in ("http", "https"):
-        found = conditions_of(cluster.listener(name))
-        assert (found["Conflicted"], found["Accepted"]) == ("True ProtocolConflict", "False ProtocolConflict")
+        conditions = conditions_of(cluster.listener(name))
+        assert (conditions["Conflicted"], conditions["Accepted"]) == ("True ProtocolConflict", "False ProtocolConflict")
     assert conditions_of(cluster.listener("b"))["Conflicted"] == "False NoConflicts"
-    assert [one.name for one in cluster.translated().traffic.listeners] == ["shop/web/b"]
+    assert [listener.name for listener in cluster.translated().traffic.listeners] == ["shop/web/b"]
 
 
 def test_listener_requiring_client_certificates_is_rejected() -> None:
     authority = "{group: '', kind: ConfigMap, name: ca}"
-    wanted = f"tls: {{frontend: {{default: {{validation: {{caCertificateRefs: [{authority}]}}}}}}}}"
-    cluster = Cluster(gateway(https("{name: cert}"), HTTP, more=wanted))
+    validation = f"tls: {{frontend: {{default: {{validation: {{caCertificateRefs: [{authority}]}}}}}}}}"
+    cluster = Cluster(gateway(https("{name: cert}"), HTTP, more=validation))
     cluster.secret("cert")
     assert conditions_of(cluster.listener("https"))["Accepted"] == "False UnsupportedValue"
     assert conditions_of(cluster.listener("http"))["Accepted"] == "True Accepted"

@@ -31,10 +31,10 @@ def test_grpcroute_exact_method_matching() -> None:
     assert cluster.get("http://a/shop.Cart/Remove", method="POST") == "v2"
     assert cluster.get("http://a/shop.Stock/Ping", method="POST") == "v3"
     assert cluster.get("http://a/shop.Stock/Add", method="POST") == 404
-    found = cluster.route("http://a/shop.Cart/Add")
-    assert found is not None
-    assert found.match == Match("/shop.Cart/Add", PathKind.EXACT)
-    assert found.options.server_protocol == "GRPC"
+    matched = cluster.route("http://a/shop.Cart/Add")
+    assert matched is not None
+    assert matched.match == Match("/shop.Cart/Add", PathKind.EXACT)
+    assert matched.options.server_protocol == "GRPC"
 
 
 def test_grpcroute_header_matching() -> None:

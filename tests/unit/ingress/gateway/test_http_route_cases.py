@@ -28,8 +28,8 @@ def path(kind: str, value: str) -> str:
 
 
 def headers(**values: str) -> str:
-    found = ", ".join(f"{{name: {name}, value: {value}}}" for name, value in values.items())
-    return f"{{headers: [{found}]}}"
+    entries = ", ".join(f"{{name: {name}, value: {value}}}" for name, value in values.items())
+    return f"{{headers: [{entries}]}}"
 
 
 def answers(cluster: Cluster, expected: dict[str, str | int]) -> None:
@@ -90,7 +90,7 @@ def test_httproute_exact_path_matching() -> None:
 
 
 def test_httproute_path_match_order() -> None:
-    wanted = [
+    rules = [
         ("Exact", "/m", V1),
         ("Exact", "/m/exact", V2),
         ("Exact", "/m/exact/one", V3),
@@ -106,7 +106,7 @@ def test_httproute_path_match_order() -> None:
         "a/m/prefix/any": "v1",
         "a/m/any": "v3",
     }
-    for order in (wanted, wanted[::-1]):
+    for order in (rules, rules[::-1]):
         answers(Cluster(WEB + route(*(f"matches: [{path(kind, at)}], {to}" for kind, at, to in order))), expected)
 
 
@@ -121,7 +121,7 @@ def test_httproute_header_matching() -> None:
             f"matches: [{headers(Color='red')}, {headers(color='yellow')}], {V2}",
         )
     )
-    for given, expected in [
+    for request_headers, expected in [
         ({"Version": "one"}, "v1"),
         ({"Version": "two"}, "v2"),
         ({"Version": "two", "Color": "orange"}, "v1"),
@@ -131,7 +131,7 @@ def test_httproute_header_matching() -> None:
         ({"Color": "orange"}, 404),
         ({"Other": "one"}, 404),
     ]:
-        assert cluster.get("http://a/", **given) == expected, given
+        assert cluster.get("http://a/", **request_headers) == expected, request_headers
 
 
 MATCHING = (
@@ -158,10 +158,10 @@ def test_httproute_matching_across_routes() -> None:
 
 
 def listeners(**hosts: str) -> str:
-    made = "\n".join(
+    text = "\n".join(
         f"  - {{name: {name}, port: 80, protocol: HTTP, hostname: '{host}'}}" for name, host in hosts.items()
     )
-    return f"kind: Gateway\nmetadata: {{name: web}}\nspec:\n  gatewayClassName: hanse\n  listeners:\n{made}\n---\n"
+    return f"kind: Gateway\nmetadata: {{name: web}}\nspec:\n  gatewayClassName: hanse\n  listeners:\n{text}\n---\n"
 
 
 def test_httproute_listener_hostname_matching() -> None:
@@ -218,7 +218,7 @@ def test_httproute_hostname_intersection() -> None:
         },
     )
     assert accepted(cluster, "r5") == "False NoMatchingListenerHostname"
-    assert [one["attachedRoutes"] for one in cluster.gateway()["listeners"]] == [2, 1, 1]
+    assert [listener["attachedRoutes"] for listener in cluster.gateway()["listeners"]] == [2, 1, 1]
 
 
 def test_httproute_https_listener() -> None:
@@ -344,9 +344,9 @@ def test_httproute_redirect_host_and_status() -> None:
         )
     )
     answers(cluster, {"a/host": 302, "a/both": 301})
-    found = cluster.route("http://a/host")
-    assert found is not None
-    assert found.filters == (Redirect(host="example.org"),)
+    matched = cluster.route("http://a/host")
+    assert matched is not None
+    assert matched.filters == (Redirect(host="example.org"),)
 
 
 def test_httproute_request_header_modifier() -> None:
@@ -354,9 +354,9 @@ def test_httproute_request_header_modifier() -> None:
     cluster = Cluster(
         WEB + route(f"filters: [{{type: RequestHeaderModifier, requestHeaderModifier: {{{changes}}}}}], {V1}")
     )
-    found = cluster.route("http://a/")
-    assert found is not None
-    assert found.filters == (
+    matched = cluster.route("http://a/")
+    assert matched is not None
+    assert matched.filters == (
         HeaderFilter(set=(Header("X-Set", "a"),), add=(Header("X-Add", "b"),), remove=("X-Gone",)),
     )
 
@@ -364,9 +364,9 @@ def test_httproute_request_header_modifier() -> None:
 def test_httproute_weight() -> None:
     weights = ", ".join(f"{{name: v{number}, port: 8080, weight: {of}}}" for number, of in ((1, 70), (2, 30), (3, 0)))
     cluster = Cluster(WEB + route(f"backendRefs: [{weights}]"))
-    found = cluster.route("http://a/")
-    assert found is not None
-    assert [(one.target, one.weight) for one in found.shares] == [
+    matched = cluster.route("http://a/")
+    assert matched is not None
+    assert [(share.target, share.weight) for share in matched.shares] == [
         (ServicePort("shop", "v1", "8080"), 70),
         (ServicePort("shop", "v2", "8080"), 30),
     ]
@@ -374,9 +374,9 @@ def test_httproute_weight() -> None:
 
 def test_missing_backend_fails_only_its_share() -> None:
     cluster = Cluster(WEB + route("backendRefs: [{name: v1, port: 8080, weight: 9}, {name: none, port: 1}]"))
-    found = cluster.route("http://a/")
-    assert found is not None
-    assert [(one.target, one.weight) for one in found.shares] == [
+    matched = cluster.route("http://a/")
+    assert matched is not None
+    assert [(share.target, share.weight) for share in matched.shares] == [
         (ServicePort("shop", "v1", "8080"), 9),
         (FixedResponse(500), 1),
     ]
@@ -387,7 +387,7 @@ def test_httproute_observed_generation_bump() -> None:
     assert accepted(cluster) == "True Accepted"
     cluster.apply(route(V2))
     (parent,) = cluster.parents("route")
-    assert {one["observedGeneration"] for one in parent["conditions"]} == {2}
+    assert {condition["observedGeneration"] for condition in parent["conditions"]} == {2}
 
 
 def test_httproute_service_types() -> None:
@@ -427,8 +427,8 @@ spec:
 
 def test_requests_are_mirrored_only_to_existing_services() -> None:
     def copying(name: str) -> str:
-        wanted = f"{{backendRef: {{name: {name}, port: 8080}}, percent: 20}}"
-        return route(f"filters: [{{type: RequestMirror, requestMirror: {wanted}}}], {V1}")
+        mirror = f"{{backendRef: {{name: {name}, port: 8080}}, percent: 20}}"
+        return route(f"filters: [{{type: RequestMirror, requestMirror: {mirror}}}], {V1}")
 
     cluster = Cluster(WEB + copying("v2"))
     (mirrored, *_) = cluster.translated().traffic.routes
@@ -448,7 +448,7 @@ def test_route_rejected_by_haproxy_reports_it_in_status() -> None:
 def test_entries_of_other_controllers_stay_in_the_status() -> None:
     cluster = Cluster(WEB + route(V1))
     foreign = {"parentRef": {"name": "theirs"}, "controllerName": "example.com/other", "conditions": []}
-    found = next(obj for (kind, _), obj in cluster.objects.items() if kind == "HTTPRoute")
-    found["status"] = {"parents": [foreign]}
+    http_route = next(obj for (kind, _), obj in cluster.objects.items() if kind == "HTTPRoute")
+    http_route["status"] = {"parents": [foreign]}
     assert cluster.parents("route")[0] == foreign
     assert len(cluster.parents("route")) == 2

@@ -38,11 +38,11 @@ def test_rejected_gateway_service_does_not_block_others() -> None:
             await api.create(kinds.GATEWAYS, {"metadata": {"name": "web", "namespace": namespace}, "spec": spec})
         services, slices = (Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES))
         source = GatewaySource(client, Node("n1", ("192.0.2.1",)), SharedState(services, slices, lambda _: None))
-        running = [asyncio.create_task(one.run()) for one in (services, slices, source)]
+        running = [asyncio.create_task(component.run()) for component in (services, slices, source)]
         await asyncio.sleep(60)
-        assert [one["metadata"]["namespace"] for one in api.list(resources.SERVICES)] == ["shop"]
-        statuses = {one["metadata"]["namespace"]: one.get("status") for one in api.list(kinds.GATEWAYS)}
-        assert [one["type"] for one in statuses["full"]["conditions"]] == ["Accepted", "Programmed"]
+        assert [service["metadata"]["namespace"] for service in api.list(resources.SERVICES)] == ["shop"]
+        statuses = {gateway["metadata"]["namespace"]: gateway.get("status") for gateway in api.list(kinds.GATEWAYS)}
+        assert [condition["type"] for condition in statuses["full"]["conditions"]] == ["Accepted", "Programmed"]
         for task in running:
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)

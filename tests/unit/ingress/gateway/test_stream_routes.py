@@ -30,18 +30,18 @@ def conditions(cluster: Cluster) -> dict[str, str]:
 
 def test_a_tls_route_serves_the_names_that_it_shares_with_the_listener() -> None:
     cluster = Cluster(GATEWAY + route("TLSRoute", hosts="a.b.example.com, example.org"))
-    (found,) = cluster.translated().traffic.routes
-    assert (found.table, found.host) == ("shop/web/tls", Host("a.b.example.com"))
-    assert found.shares == (Share(ServicePort(SHOP, "v1", "8080")),)
+    (stream,) = cluster.translated().traffic.routes
+    assert (stream.table, stream.host) == ("shop/web/tls", Host("a.b.example.com"))
+    assert stream.shares == (Share(ServicePort(SHOP, "v1", "8080")),)
     assert conditions(cluster) == {"Accepted": "True Accepted", "ResolvedRefs": "True ResolvedRefs"}
-    assert [one.protocol for one in cluster.translated().traffic.listeners] == [Protocol.TLS, Protocol.TCP]
+    assert [listener.protocol for listener in cluster.translated().traffic.listeners] == [Protocol.TLS, Protocol.TCP]
 
 
 def test_tcp_route_attaches_only_to_tcp_listeners() -> None:
     cluster = Cluster(GATEWAY + route("TCPRoute"))
-    (found,) = cluster.translated().traffic.routes
-    assert (found.table, found.host) == ("shop/web/tcp", Host("", Labels.MANY))
-    assert [one["attachedRoutes"] for one in cluster.gateway()["listeners"]] == [0, 1]
+    (stream,) = cluster.translated().traffic.routes
+    assert (stream.table, stream.host) == ("shop/web/tcp", Host("", Labels.MANY))
+    assert [listener["attachedRoutes"] for listener in cluster.gateway()["listeners"]] == [0, 1]
 
 
 @pytest.mark.parametrize(
@@ -66,8 +66,8 @@ def test_unattached_routes_report_the_reason(kind: str, more: dict[str, str], re
     ],
 )
 def test_unresolvable_services_are_reported(to: str, reason: str) -> None:
-    found = conditions(Cluster(GATEWAY + route("TCPRoute", to=to)))
-    assert found == {"Accepted": "True Accepted", "ResolvedRefs": f"False {reason}"}
+    actual = conditions(Cluster(GATEWAY + route("TCPRoute", to=to)))
+    assert actual == {"Accepted": "True Accepted", "ResolvedRefs": f"False {reason}"}
 
 
 def test_tls_listener_in_terminate_mode_is_rejected() -> None:

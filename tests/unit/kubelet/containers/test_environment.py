@@ -71,15 +71,15 @@ def test_env_wins_over_env_from_and_both_over_services() -> None:
         "envFrom": [{"prefix": "P_", "configMapRef": {"name": "cm"}}],
         "env": [{"name": "P_A", "value": "mine"}, {"name": "X", "value": "$(P_B)-$(S)"}],
     }
-    found = environment(container, {"data": {"A": "theirs", "B": "b"}})
-    assert found == {"S": "svc", "P_A": "mine", "P_B": "b", "X": "b-svc"}
+    variables = environment(container, {"data": {"A": "theirs", "B": "b"}})
+    assert variables == {"S": "svc", "P_A": "mine", "P_B": "b", "X": "b-svc"}
 
 
 @pytest.mark.parametrize("prefix", ["", "p-", "1-", "$_-", "#@!"])
 def test_a_variable_may_have_any_name(prefix: str) -> None:
     container: Object = {"name": "c", "envFrom": [{"prefix": prefix, "configMapRef": {"name": "cm"}}]}
-    found = environment(container, {"data": {"1st": "a", "server.port": "b", "data-1": "c"}})
-    assert found == {"S": "svc", f"{prefix}1st": "a", f"{prefix}server.port": "b", f"{prefix}data-1": "c"}
+    variables = environment(container, {"data": {"1st": "a", "server.port": "b", "data-1": "c"}})
+    assert variables == {"S": "svc", f"{prefix}1st": "a", f"{prefix}server.port": "b", f"{prefix}data-1": "c"}
 
 
 def test_a_secret_is_decoded() -> None:
@@ -105,15 +105,15 @@ def service(name: str, namespace: str = "ns", address: str = "10.96.0.7") -> Obj
 
 
 def test_service_variables_use_docker_link_format() -> None:
-    found = service_variables([service("my-redis")], "ns", links=True)
-    assert found["MY_REDIS_SERVICE_HOST"] == "10.96.0.7"
-    assert found["MY_REDIS_SERVICE_PORT_DNS_UDP"] == "53"
-    assert found["MY_REDIS_PORT_53_UDP"] == "udp://10.96.0.7:53"
-    assert found["MY_REDIS_PORT"] == "tcp://10.96.0.7:80"
+    variables = service_variables([service("my-redis")], "ns", links=True)
+    assert variables["MY_REDIS_SERVICE_HOST"] == "10.96.0.7"
+    assert variables["MY_REDIS_SERVICE_PORT_DNS_UDP"] == "53"
+    assert variables["MY_REDIS_PORT_53_UDP"] == "udp://10.96.0.7:53"
+    assert variables["MY_REDIS_PORT"] == "tcp://10.96.0.7:80"
 
 
 def test_only_kubernetes_service_is_set_without_service_links() -> None:
     services = [service("a"), service("kubernetes", "default", "10.96.0.1"), service("h", address="None")]
-    found = service_variables(services, "ns", links=False)
-    assert found["KUBERNETES_SERVICE_HOST"] == "10.96.0.1"
-    assert not any(name.startswith(("A_", "H_")) for name in found)
+    variables = service_variables(services, "ns", links=False)
+    assert variables["KUBERNETES_SERVICE_HOST"] == "10.96.0.1"
+    assert not any(name.startswith(("A_", "H_")) for name in variables)

@@ -19,8 +19,8 @@ def left(root: Path) -> list[Path]:
 @pytest.mark.parametrize("method", ["NodeUnpublishVolume", "NodeUnstageVolume"])
 async def test_teardown_succeeds_when_driver_returns_not_found(method: str) -> None:
     api = Api()
-    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
-        root = Path(made)
+    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
+        root = Path(temporary)
         async with DirectoryDriver(root, mounts=False).running() as driver, kubelet(root, api, driver) as service:
             await service.volumes.claimed(pod("p1"), claim("Filesystem"))
             driver.failures[method] = grpc.StatusCode.INTERNAL
@@ -37,8 +37,8 @@ async def test_teardown_succeeds_when_driver_returns_not_found(method: str) -> N
 @pytest.mark.parametrize("code", [grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.INVALID_ARGUMENT])
 async def test_volume_is_staged_again_after_a_failed_unstage(code: grpc.StatusCode) -> None:
     api = Api()
-    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
-        root = Path(made)
+    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
+        root = Path(temporary)
         async with DirectoryDriver(root, mounts=False).running() as driver, kubelet(root, api, driver) as service:
             await service.volumes.claimed(pod("p1"), claim("Filesystem"))
             driver.failures["NodeUnstageVolume"] = code

@@ -22,17 +22,17 @@ POD: Any = {
 
 
 async def test_in_tree_disk_is_attached_staged_published_and_torn_down() -> None:
-    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
-        root, api = Path(made), Api()
+    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
+        root, api = Path(temporary), Api()
         async with DirectoryDriver(root, mounts=False).running() as driver, kubelet(root, api, driver) as service:
             await service.drivers.register(DRIVER, str(driver.socket), ["1.0.0"])
             volumes = Volumes(root / "pods", ApiObjects(api), csi=service.volumes)  # type: ignore[arg-type]
-            found = (await volumes.set_up(POD, None, {}))["data"]  # type: ignore[arg-type]
+            mounted = (await volumes.set_up(POD, None, {}))["data"]  # type: ignore[arg-type]
             assert api.in_use == [f"kubernetes.io/csi/{DRIVER}^{DISK}"]
             stage, publish = driver.requests
             assert (stage.volume_id, stage.volume_capability.mount.fs_type) == (DISK, "ext4")
-            assert publish.target_path == str(found.path)
-            folder = found.path.parent
+            assert publish.target_path == str(mounted.path)
+            folder = mounted.path.parent
             assert folder == root / "pods/p1/volumes/kubernetes.io~csi" / DISK.replace("/", "~"), "as upstream names it"
             await volumes.tear_down("p1")
         assert driver.calls == ["Stage", "Publish", "Unpublish", "Unstage"]

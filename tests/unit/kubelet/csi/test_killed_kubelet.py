@@ -46,21 +46,21 @@ class Steps:
 @pytest.fixture
 def directory() -> Iterator[Path]:
     """A short temporary path, because socket paths are limited to 107 characters."""
-    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
-        yield Path(made)
+    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
+        yield Path(temporary)
 
 
 async def _until_killed(work: asyncio.Task[None], steps: Steps) -> bool:
     """Return whether the work reached the step at which the kubelet is killed."""
     killed = asyncio.create_task(steps.killed.wait())
     await asyncio.wait({work, killed}, return_when=asyncio.FIRST_COMPLETED)
-    found = steps.killed.is_set()
+    was_killed = steps.killed.is_set()
     for task in (work, killed):
         task.cancel()
     results = await asyncio.gather(work, killed, return_exceptions=True)
-    if not found and isinstance(results[0], BaseException):
+    if not was_killed and isinstance(results[0], BaseException):
         raise results[0]
-    return found
+    return was_killed
 
 
 @pytest.mark.timeout(300)

@@ -39,11 +39,11 @@ class Api:
 
 async def test_changed_driver_replaces_previous_entry() -> None:
     api = Api()
-    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
+    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
         drivers = CsiDrivers(api, "n1")  # type: ignore[arg-type]
-        registry = PluginRegistry(Path(made, "plugins_registry"), {"CSIPlugin": drivers})
+        registry = PluginRegistry(Path(temporary, "plugins_registry"), {"CSIPlugin": drivers})
         for rack in ("rack", "shelf"):
-            async with DirectoryDriver(Path(made), mounts=False, place=rack).running() as driver:
+            async with DirectoryDriver(Path(temporary), mounts=False, place=rack).running() as driver:
                 await registry.scan()
                 assert driver.told == [""]
                 assert [entry["topologyKeys"] for entry in api.drivers] == [[f"topology.{NAME}/{rack}"]]

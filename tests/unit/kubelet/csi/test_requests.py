@@ -38,11 +38,11 @@ def test_sources_of_claims_and_inline_volumes():
         "nodeStageSecretRef": {"name": "s", "namespace": "kube-system"},
     }  # fmt: skip
     volume = {"metadata": {"name": "pv"}, "spec": {"csi": csi, "mountOptions": ["noatime"], "volumeMode": "Block"}}
-    found = of_claim(BoundVolume(volume, {}, True))
-    assert (found.handle, found.read_only, found.stage_secret) == ("vol-1", True, ("kube-system", "s"))
-    assert capability(found, fine_modes=False).HasField("block")
+    request = of_claim(BoundVolume(volume, {}, True))
+    assert (request.handle, request.read_only, request.stage_secret) == ("vol-1", True, ("kube-system", "s"))
+    assert capability(request, fine_modes=False).HasField("block")
     pod = {"metadata": {"uid": "u1", "namespace": "lab"}}
     own = {"name": "keys", "csi": {"driver": "secrets", "nodePublishSecretRef": {"name": "s"}}}
-    found = of_pod_volume(pod, own)
-    assert (found.publish_secret, found.is_ephemeral) == (("lab", "s"), True)
-    assert found.handle == "csi-c3bf8f942d626a59b873384df4051b4d37059545688ebe376d260bd35cb13540"
+    request = of_pod_volume(pod, own)
+    assert (request.publish_secret, request.is_ephemeral) == (("lab", "s"), True)
+    assert request.handle == "csi-c3bf8f942d626a59b873384df4051b4d37059545688ebe376d260bd35cb13540"

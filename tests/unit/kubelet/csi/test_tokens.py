@@ -39,15 +39,15 @@ class ApiWithTokens(Api):
 @pytest.fixture
 def directory() -> Iterator[Path]:
     """A short temporary path, because socket paths are limited to 107 characters."""
-    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
-        yield Path(made)
+    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
+        yield Path(temporary)
 
 
 def published_tokens(driver: DirectoryDriver) -> list[dict[str, str]]:
     """Return the tokens, by audience, of each publish request."""
     published = [request for request in driver.requests if type(request).__name__ == "PublishRequest"]
     contexts = [{**request.volume_context, **request.secrets} for request in published]
-    return [{name: one["token"] for name, one in orjson.loads(found[TOKENS]).items()} for found in contexts]
+    return [{name: entry["token"] for name, entry in orjson.loads(context[TOKENS]).items()} for context in contexts]
 
 
 async def test_mounted_volume_is_republished(directory: Path) -> None:

@@ -26,8 +26,8 @@ from tests.waiting import cancel_and_wait, until
 @pytest.fixture
 def directory() -> Iterator[Path]:
     """A short temporary path, because socket paths are limited to 107 characters."""
-    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
-        yield Path(made)
+    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
+        yield Path(temporary)
 
 
 async def test_other_plugins_register_meanwhile(directory):
@@ -88,7 +88,7 @@ async def test_other_volumes_are_refreshed_when_republishing_fails(directory):
     sources = [{"name": "inline", "csi": {"driver": NAME}}, {"name": "settings", "configMap": {"name": "settings"}}]
     container = {
         "name": "main",
-        "volumeMounts": [{"name": each["name"], "mountPath": f"/{each['name']}"} for each in sources],
+        "volumeMounts": [{"name": source["name"], "mountPath": f"/{source['name']}"} for source in sources],
     }
     user = {**pod("p1"), "spec": {"volumes": sources, "containers": [container]}}
     reference, facts, events = Reference(resources.CONFIG_MAPS, "lab", "settings"), PodFacts((), (), "n1", {}), []

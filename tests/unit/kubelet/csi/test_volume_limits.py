@@ -65,9 +65,9 @@ class ApiWithLimits(Api):
         [entry] = self.drivers
         return (entry.get("allocatable") or {}).get("count")
 
-    async def until_limit(self, wanted: int | None) -> None:
+    async def until_limit(self, expected: int | None) -> None:
         async with asyncio.timeout(TIMEOUT):
-            while self.limit != wanted:
+            while self.limit != expected:
                 self._updated.clear()
                 await self._updated.wait()
 
@@ -75,8 +75,8 @@ class ApiWithLimits(Api):
 @pytest.fixture
 def directory() -> Iterator[Path]:
     """A short temporary path, because socket paths are limited to 107 characters."""
-    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
-        yield Path(made)
+    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
+        yield Path(temporary)
 
 
 async def test_limit_is_refreshed_at_the_configured_period(directory: Path) -> None:

@@ -122,12 +122,12 @@ async def test_a_plugin_may_act_for_the_service_account(folder: Path) -> None:
     }
 
     rejected = await providers(folder, Accounts(), tokenAttributes=token).logins(POD, "r.example.com/team/web")
-    given = await providers(folder, Accounts(**{"example.com/role": "pull"}), tokenAttributes=token).logins(
+    logins = await providers(folder, Accounts(**{"example.com/role": "pull"}), tokenAttributes=token).logins(
         POD, "r.example.com/team/web"
     )
 
     assert rejected == []
-    assert [login.source for login in given] == [CredentialSource("ServiceAccount", "ns", "builder", "account")]
+    assert [login.source for login in logins] == [CredentialSource("ServiceAccount", "ns", "builder", "account")]
     [[request, _, _]] = asked(folder)
     assert request["serviceAccountToken"] == "token for registry"
     assert request["serviceAccountAnnotations"] == {"example.com/role": "pull"}

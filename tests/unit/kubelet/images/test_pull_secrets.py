@@ -21,7 +21,7 @@ def secret(auths: Any, key: str = ".dockerconfigjson") -> dict[str, Any]:
 
 
 def users(image: str, *secrets: dict[str, Any]) -> list[str]:
-    return [one.username for one in credentials_for(image, secrets)]
+    return [credential.username for credential in credentials_for(image, secrets)]
 
 
 ECR = "123456789012.dkr.ecr.eu-west-1.amazonaws.com"

@@ -52,8 +52,11 @@ def test_configuration_selects_certificates_to_renew(client: ApiClient) -> None:
     served = {"tlsCertFile": "/pki/kubelet-server.crt", "tlsPrivateKeyFile": "/pki/kubelet-server.key"}
 
     def names(**configuration: bool) -> list[str]:
-        given = from_configuration({**served, **configuration})
-        return [one.name for one in managed_certificates(KubeletSettings(node_name="n1", **given), client, ())]
+        configured = from_configuration({**served, **configuration})
+        return [
+            certificate.name
+            for certificate in managed_certificates(KubeletSettings(node_name="n1", **configured), client, ())
+        ]
 
     assert names() == []
     assert names(rotateCertificates=True) == ["kubelet-client", "kube-proxy"]

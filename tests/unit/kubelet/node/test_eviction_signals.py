@@ -39,9 +39,12 @@ def test_by_default_memory_disk_and_inodes_are_kept_free() -> None:
 def test_memory_is_reclaimed_before_disk() -> None:
     pressures = Pressures(thresholds_of({"nodefs.available": "10%", "memory.available": "100"}, {}, {}, {}))
 
-    found = pressures.evaluate(seen(NODEFS=99, MEMORY=99), 0)
+    shortages = pressures.evaluate(seen(NODEFS=99, MEMORY=99), 0)
 
-    assert [(s.resource, s.available, s.wanted) for s in found] == [("memory", 99, 100), ("ephemeral-storage", 99, 100)]
+    assert [(s.resource, s.available, s.wanted) for s in shortages] == [
+        ("memory", 99, 100),
+        ("ephemeral-storage", 99, 100),
+    ]
     assert set(pressures.conditions) == {"MemoryPressure", "DiskPressure"}
 
 
@@ -130,8 +133,8 @@ def test_a_configuration_adds_to_the_defaults() -> None:
 
     settings = KubeletSettings(node_name="n", **from_configuration(document))
 
-    found = {(t.signal.value, t.grace): (t.amount, t.reclaim) for t in settings.eviction_thresholds}
-    assert found == {
+    thresholds = {(t.signal.value, t.grace): (t.amount, t.reclaim) for t in settings.eviction_thresholds}
+    assert thresholds == {
         ("memory.available", 0.0): ("200Mi", ""),
         ("nodefs.available", 0.0): ("10%", "1Gi"),
         ("nodefs.inodesFree", 0.0): ("5%", ""),

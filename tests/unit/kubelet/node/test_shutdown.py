@@ -22,8 +22,8 @@ class Worker:
         self.has_ended = True
 
 
-def periods(**given: Any) -> tuple[tuple[int, int], ...]:
-    return cast("tuple[tuple[int, int], ...]", from_configuration(given).get("shutdown_periods", ()))
+def periods(**configuration: Any) -> tuple[tuple[int, int], ...]:
+    return cast("tuple[tuple[int, int], ...]", from_configuration(configuration).get("shutdown_periods", ()))
 
 
 async def test_critical_pods_stop_last() -> None:
@@ -31,8 +31,8 @@ async def test_critical_pods_stop_last() -> None:
     workers = {
         n: Worker(reported, n, p, g) for n, p, g in (("dns", 2_000_000_000, 30), ("web", 0, 30), ("quick", 5, 1))
     }
-    found = periods(shutdownGracePeriod="30s", shutdownGracePeriodCriticalPods="10s")
-    shutdown = NodeShutdown(found, cast("dict[str, PodWorker]", workers))
+    grace_periods = periods(shutdownGracePeriod="30s", shutdownGracePeriodCriticalPods="10s")
+    shutdown = NodeShutdown(grace_periods, cast("dict[str, PodWorker]", workers))
     assert shutdown.refusal() is None
     await shutdown.end_pods()
     assert reported == [("web", 20), ("quick", 1), ("dns", 10)]

@@ -19,13 +19,13 @@ def pod(*names: str, init: tuple[Object, ...] = (), **spec: Any) -> Object:
 
 
 def sandbox(**changes: Any) -> Sandbox:
-    given: dict[str, Any] = {"ready": True, "attempt": 0, "ips": ("10.0.0.1",), **changes}
-    return Sandbox(id="s", name="p", namespace="ns", uid="u", created_at=1, **given)
+    fields: dict[str, Any] = {"ready": True, "attempt": 0, "ips": ("10.0.0.1",), **changes}
+    return Sandbox(id="s", name="p", namespace="ns", uid="u", created_at=1, **fields)
 
 
 def run(name: str, state: ContainerState = ContainerState.RUNNING, code: int = 0, **changes: Any) -> Container:
-    given: dict[str, Any] = {"attempt": 0, "sandbox_id": "s", "finished_at": int(NOW * 1e9), **changes}
-    return Container(id=f"{name}-id", name=name, state=state, exit_code=code, created_at=5, **given)
+    fields: dict[str, Any] = {"attempt": 0, "sandbox_id": "s", "finished_at": int(NOW * 1e9), **changes}
+    return Container(id=f"{name}-id", name=name, state=state, exit_code=code, created_at=5, **fields)
 
 
 def plan(

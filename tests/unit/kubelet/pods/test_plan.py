@@ -109,7 +109,7 @@ def test_exit_of_a_replaced_container_is_not_reported_if_it_would_be_final() -> 
     result = plan(p, run("main"), probes=ProbeResults(failed={"main-id": "liveness"}))
     assert started(result) == [("main", 1)]
     runs = (run("main"), run("main", EXITED, 0), run("main", EXITED, 1))
-    assert [has_misleading_exit(p, result, observe([], [each])) for each in runs] == [False, True, False]
+    assert [has_misleading_exit(p, result, observe([], [container])) for container in runs] == [False, True, False]
 
 
 def test_lost_instance_from_an_earlier_sandbox_does_not_skip_init_containers() -> None:

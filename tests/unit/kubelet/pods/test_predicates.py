@@ -26,8 +26,8 @@ def pod(cpu: str = "100m", port: int = 0, **spec: Any) -> Object:
 
 
 def reason(p: Object, others: tuple[Object, ...] = (), node: Object = NODE) -> str:
-    found = refusals(p, others, node)
-    return found[0].reason if found else ""
+    refused = refusals(p, others, node)
+    return refused[0].reason if refused else ""
 
 
 def affinity(operator: str, *values: str, key: str = "disk") -> Object:
@@ -73,8 +73,8 @@ def test_extended_resources_come_from_node_object() -> None:
     ],
 )
 def test_unsupported_features_are_rejected(spec: Object, wanted: str) -> None:
-    found = capability_refusal(pod(**spec), NodeCapabilities(unsafe_sysctls=("net.core.*",)))
-    assert (found.reason if found else "") == wanted
+    refusal = capability_refusal(pod(**spec), NodeCapabilities(unsafe_sysctls=("net.core.*",)))
+    assert (refusal.reason if refusal else "") == wanted
 
 
 async def admit(asking: Object, known: Object, current: Object, others: tuple[Object, ...] = ()) -> Refusal | None:

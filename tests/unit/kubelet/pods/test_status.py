@@ -37,8 +37,8 @@ def seen(*runs: Container) -> Observation:
     return observe([Sandbox("s", "p", "ns", "u", 0, True, 1, ("10.0.0.9",))], runs)
 
 
-def status(p: Object, observed: Observation, **given: Any) -> Object:
-    return build_status(p, observed, StatusInputs(now=NOW, host_ips=("192.0.2.1",), **given))
+def status(p: Object, observed: Observation, **fields: Any) -> Object:
+    return build_status(p, observed, StatusInputs(now=NOW, host_ips=("192.0.2.1",), **fields))
 
 
 def condition(built: Object, kind: str) -> Object:

@@ -49,8 +49,8 @@ async def test_pod_can_reference_objects_of_several_kinds() -> None:
         {"name": "B", "valueFrom": {"secretKeyRef": {"name": "x", "key": "k"}}},
     ]
     named = pod(containers=[{"name": "main", "env": env}])
-    found = await ApiObjects(cast(ApiClient, Nothing())).snapshot(named)
-    assert {(r.resource.plural, r.name): v for r, v in found.items()} == {
+    snapshot = await ApiObjects(cast(ApiClient, Nothing())).snapshot(named)
+    assert {(r.resource.plural, r.name): v for r, v in snapshot.items()} == {
         ("configmaps", "x"): None,
         ("secrets", "x"): None,
     }
@@ -62,7 +62,7 @@ async def test_eviction_fails_pod_with_reason(tmp_path: Path) -> None:
     assert evicted.is_ending
     await evicted._step()
     assert (evicted.last_status["phase"], evicted.last_status["reason"]) == ("Failed", "Evicted")
-    (condition,) = [each for each in evicted.last_status["conditions"] if each["type"] == "DisruptionTarget"]
+    (condition,) = [entry for entry in evicted.last_status["conditions"] if entry["type"] == "DisruptionTarget"]
     assert (condition["type"], condition["reason"]) == ("DisruptionTarget", "TerminationByKubelet")
 
 
@@ -87,6 +87,6 @@ async def test_pod_over_volume_limit_fails(tmp_path: Path, monkeypatch: pytest.M
 async def test_restarted_kubelet_keeps_status_of_terminal_pod(tmp_path: Path) -> None:
     """A rejected pod never ran, so its status lists no containers and must not gain any."""
     rejected = {"phase": "Failed", "reason": "SysctlForbidden", "startTime": "2026-01-01T00:00:00Z"}
-    found = worker(tmp_path, status=rejected)
-    assert await found._end_pod() is None
-    assert found.last_status == rejected
+    pod_worker = worker(tmp_path, status=rejected)
+    assert await pod_worker._end_pod() is None
+    assert pod_worker.last_status == rejected

@@ -57,9 +57,9 @@ class Plugin:
             )
 
 
-async def allocate(plugins, wanted, nodes=None):
-    for item in app_containers(wanted):
-        await plugins.allocate(wanted, item, nodes)
+async def allocate(plugins, pod, nodes=None):
+    for item in app_containers(pod):
+        await plugins.allocate(pod, item, nodes)
 
 
 @contextlib.asynccontextmanager

@@ -35,6 +35,6 @@ def exclusive(
     return ExclusiveResources((cpus(folder, **options), memory), policy, scope, lambda: active)
 
 
-def admit(given: ExclusiveResources, wanted: Object) -> None:
-    for _ in given.place(wanted):
+def admit(managers: ExclusiveResources, candidate: Object) -> None:
+    for _ in managers.place(candidate):
         pass

@@ -69,9 +69,9 @@ def test_resources_are_aligned_on_fewest_nodes(
 
 
 def test_a_set_is_preferred_when_no_smaller_one_would_do_on_an_empty_machine() -> None:
-    found = hints_for(BOTH, lambda chosen: True, lambda chosen: chosen != A)
+    hints = hints_for(BOTH, lambda chosen: True, lambda chosen: chosen != A)
 
-    assert found == [Hint(B, True), Hint(BOTH, False)]
+    assert hints == [Hint(B, True), Hint(BOTH, False)]
 
 
 def test_topology_is_read_from_sysfs(tmp_path: Path) -> None:

@@ -22,12 +22,12 @@ from tests.waiting import until
     ],
 )
 def test_which_devices_a_container_gets(healthy, in_use, reusable, preferred, chosen):
-    given = (healthy if healthy is None else set(healthy), frozenset(in_use), frozenset(reusable), set(preferred))
+    arguments = (healthy if healthy is None else set(healthy), frozenset(in_use), frozenset(reusable), set(preferred))
     if len(chosen) == 2:
-        assert choose(GPU, 2, *given) == set(chosen)
+        assert choose(GPU, 2, *arguments) == set(chosen)
     else:
         with pytest.raises(DevicesUnavailable, match=chosen):
-            choose(GPU, 2, *given)
+            choose(GPU, 2, *arguments)
 
 
 @pytest.mark.parametrize(
@@ -66,9 +66,9 @@ async def test_plugin_devices_are_allocated_and_survive_restart(tmp_path):
         await until(lambda: plugins.capacity() == {GPU: (3, 2)})
         await allocate(plugins, pod("p2"), frozenset({1}))
         await allocate(plugins, pod("p1"))
-        given = await plugins.given(pod("p2"), "train")
-        assert given.devices == (Device("/dev/gpu2", "/dev/gpu2", "rw"),)
-        assert given.env == {"GPUS": "gpu2"}
+        allocation = await plugins.given(pod("p2"), "train")
+        assert allocation.devices == (Device("/dev/gpu2", "/dev/gpu2", "rw"),)
+        assert allocation.env == {"GPUS": "gpu2"}
         assert plugin.readied == ["gpu2"]
         with pytest.raises(DevicesUnavailable, match="Requested: 1, Available: 0"):
             await allocate(plugins, pod("p3"))

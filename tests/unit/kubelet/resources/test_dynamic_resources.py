@@ -14,8 +14,8 @@ from tests.unit.kubelet.resources.dra_driver import DRIVER, Api, Driver, kubelet
 @pytest.fixture
 def directory() -> Iterator[Path]:
     """A short temporary path, because socket paths are limited to 107 characters."""
-    with tempfile.TemporaryDirectory(prefix="hanse-") as made:
-        yield Path(made)
+    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
+        yield Path(temporary)
 
 
 async def test_claim_is_prepared_once_and_unprepared_after_last_pod(directory: Path) -> None:

@@ -15,37 +15,37 @@ from tests.unit.kubelet.resources.numa_node import GI, TOPOLOGY, admit, containe
 
 
 def test_guaranteed_pods_with_integer_cpus_get_exclusive_cpus(tmp_path: Path) -> None:
-    given = exclusive(tmp_path)
-    admit(given, pod("alone", container("a", "2"), container("half", "500m")))
-    admit(given, pod("burst", container("a", "2"), quality="Burstable"))
+    managers = exclusive(tmp_path)
+    admit(managers, pod("alone", container("a", "2"), container("half", "500m")))
+    admit(managers, pod("burst", container("a", "2"), quality="Burstable"))
 
-    assert given.placement("alone", "a")[0] == "1,5"
-    assert given.placement("alone", "half")[0] == given.placement("burst", "a")[0] == "0,2-4,6-7"
+    assert managers.placement("alone", "a")[0] == "1,5"
+    assert managers.placement("alone", "half")[0] == managers.placement("burst", "a")[0] == "0,2-4,6-7"
 
 
 def test_init_container_cpus_are_reused(tmp_path: Path) -> None:
-    given = exclusive(tmp_path)
+    managers = exclusive(tmp_path)
     init = (container("sidecar", "1", restartPolicy="Always"), container("first", "4"))
 
-    admit(given, pod("p", container("a", "3"), init=init))
+    admit(managers, pod("p", container("a", "3"), init=init))
 
-    placed = [given.placement("p", name)[0] for name in ("sidecar", "first", "a")]
+    placed = [managers.placement("p", name)[0] for name in ("sidecar", "first", "a")]
     assert placed == ["4", "2-3,6-7", "2-3,6"]
-    admit(given, pod("q", container("a", "2")))
-    assert given.placement("q", "a")[0] == "1,5"
+    admit(managers, pod("q", container("a", "2")))
+    assert managers.placement("q", "a")[0] == "1,5"
 
 
 def test_pod_is_rejected_without_free_cpus_until_they_are_released(tmp_path: Path) -> None:
     active = {"first"}
-    given = exclusive(tmp_path, active=active)
-    admit(given, pod("first", container("a", "5")))
+    managers = exclusive(tmp_path, active=active)
+    admit(managers, pod("first", container("a", "5")))
 
     with pytest.raises(ResourcesRefused, match="request: requested=3, available=2"):
-        admit(given, pod("second", container("a", "3")))
+        admit(managers, pod("second", container("a", "3")))
     active.clear()
-    admit(given, pod("second", container("a", "3")))
+    admit(managers, pod("second", container("a", "3")))
 
-    assert given.placement("first", "a")[0] == given.placement("others", "x")[0]
+    assert managers.placement("first", "a")[0] == managers.placement("others", "x")[0]
 
 
 @pytest.mark.parametrize(("count", "why"), [("3", "not multiple cpus per core = 2"), ("8", "CPUs = 6, requested CPUs")])
@@ -71,34 +71,36 @@ def test_full_pcpus_only_rejects_partial_cores(tmp_path: Path, count: str, why: 
 def test_cpus_and_memory_are_aligned(
     tmp_path: Path, policy: str, cpu: str, memory: str, placed: tuple[str, str] | None
 ) -> None:
-    given = exclusive(tmp_path, policy)
-    wanted = pod("p", container("a", cpu, memory))
+    managers = exclusive(tmp_path, policy)
+    candidate = pod("p", container("a", cpu, memory))
     if placed is None:
         with pytest.raises(ResourcesRefused, match="cannot be allocated with Topology locality"):
-            admit(given, wanted)
+            admit(managers, candidate)
     else:
-        admit(given, wanted)
-        assert given.placement("p", "a") == placed
+        admit(managers, candidate)
+        assert managers.placement("p", "a") == placed
 
 
 @pytest.mark.parametrize("policy", ["none", "best-effort", "restricted", "single-numa-node"])
 def test_cpus_are_aligned_with_devices(tmp_path: Path, policy: str) -> None:
     hints = [Hint(frozenset({1}), True), Hint(frozenset({0, 1}), False)]
     managers = (CpuManager(TOPOLOGY, frozenset({0}), tmp_path / "cpus"), None)
-    given = ExclusiveResources(managers, policy, "container", lambda: None, lambda _pod, _item: [hints])
+    exclusive_resources = ExclusiveResources(managers, policy, "container", lambda: None, lambda _pod, _item: [hints])
 
-    [(_, nodes)] = given.place(pod("p", container("a", "2")))
+    [(_, nodes)] = exclusive_resources.place(pod("p", container("a", "2")))
 
-    assert (nodes, given.placement("p", "a")[0]) == ((None, "1,5") if policy == "none" else ({1}, "2,6"))
+    assert (nodes, exclusive_resources.placement("p", "a")[0]) == ((None, "1,5") if policy == "none" else ({1}, "2,6"))
 
 
 @pytest.mark.parametrize(("hints", "nodes"), [([], None), ([None], None), ([[Hint(frozenset({1}), True)]], {1})])
 def test_devices_are_aligned_without_cpu_or_memory_manager(
     hints: list[list[Hint] | None], nodes: set[int] | None
 ) -> None:
-    given = ExclusiveResources((None, None), "restricted", "container", lambda: None, lambda _pod, _item: hints)
+    exclusive_resources = ExclusiveResources(
+        (None, None), "restricted", "container", lambda: None, lambda _pod, _item: hints
+    )
 
-    assert [found for _, found in given.place(pod("p", container("a", "2")))] == [nodes]
+    assert [placement for _, placement in exclusive_resources.place(pod("p", container("a", "2")))] == [nodes]
 
 
 def test_pod_scope_aligns_all_containers(tmp_path: Path) -> None:
@@ -150,12 +152,12 @@ def test_upstream_configuration_is_accepted() -> None:
         "topologyManagerScope": "pod",
     }
 
-    found = KubeletSettings(node_name="n", **from_configuration(document))
+    settings = KubeletSettings(node_name="n", **from_configuration(document))
 
-    assert (found.cpu_policy, found.cpu_options, found.reserved_cpus) == ("static", {"full-pcpus-only"}, "0-1")
-    assert (found.system_reserved, found.kube_reserved) == ({"cpu": "2"}, {"memory": "1Gi"})
-    assert (found.memory_policy, found.reserved_memory) == ("Static", {0: GI})
-    assert (found.topology_policy, found.topology_scope) == ("restricted", "pod")
+    assert (settings.cpu_policy, settings.cpu_options, settings.reserved_cpus) == ("static", {"full-pcpus-only"}, "0-1")
+    assert (settings.system_reserved, settings.kube_reserved) == ({"cpu": "2"}, {"memory": "1Gi"})
+    assert (settings.memory_policy, settings.reserved_memory) == ("Static", {0: GI})
+    assert (settings.topology_policy, settings.topology_scope) == ("restricted", "pod")
 
 
 @pytest.mark.parametrize(

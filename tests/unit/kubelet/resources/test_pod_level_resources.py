@@ -14,18 +14,18 @@ NONE = ""
 
 def resources(text):
     """`50/100 30/60`: requests and limits of CPU (m) and memory (Mi); a gap is not set."""
-    found = {"requests": {}, "limits": {}}
+    requirements = {"requests": {}, "limits": {}}
     for name, unit, part in zip(("cpu", "memory"), ("m", "Mi"), text.split(), strict=False):
         for kind, amount in zip(("requests", "limits"), part.split("/"), strict=True):
             if amount:
-                found[kind][name] = amount + unit
-    return {kind: amounts for kind, amounts in found.items() if amounts}
+                requirements[kind][name] = amount + unit
+    return {kind: amounts for kind, amounts in requirements.items() if amounts}
 
 
 def amounts(text):
     return {
-        kind: {n: int(a.rstrip("mMi")) * (1 if n == "cpu" else 1 << 20) for n, a in given.items()}
-        for kind, given in ({"requests": {}, "limits": {}} | resources(text)).items()
+        kind: {n: int(a.rstrip("mMi")) * (1 if n == "cpu" else 1 << 20) for n, a in values.items()}
+        for kind, values in ({"requests": {}, "limits": {}} | resources(text)).items()
     }
 
 

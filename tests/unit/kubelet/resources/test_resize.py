@@ -83,7 +83,10 @@ def test_condition_is_removed_after_resize() -> None:
     patch = status_patch(shown, {"conditions": [{"type": "Ready", "status": "True"}]})
     merged = strategic_merge.apply(resources.PODS, shown, patch)
     # The apiserver drops nulls when it stores the object.
-    shown = [{key: value for key, value in one.items() if value is not None} for one in merged["status"]["conditions"]]
+    shown = [
+        {key: value for key, value in condition.items() if value is not None}
+        for condition in merged["status"]["conditions"]
+    ]
     assert shown == [{"type": "Ready", "status": "True"}]
 
 
@@ -91,5 +94,5 @@ def test_pod_level_limits_apply_to_pod_cgroup_and_containers() -> None:
     pod_level = {"limits": {"cpu": "2", "memory": "1Gi"}, "requests": {"cpu": "1", "memory": "1Gi"}}
     bare: Object = {"metadata": pod()["metadata"], "spec": {"resources": pod_level, "containers": [{"name": "main"}]}}
     assert pod_limits(bare) == {"cpu": 2000, "memory": 1 << 30}
-    found = container_resources(bare, bare["spec"]["containers"][0], 4 << 30)
-    assert (found.cpu_quota, found.memory_limit, found.oom_score_adj) == (200_000, 1 << 30, 750)
+    limits = container_resources(bare, bare["spec"]["containers"][0], 4 << 30)
+    assert (limits.cpu_quota, limits.memory_limit, limits.oom_score_adj) == (200_000, 1 << 30, 750)

@@ -18,8 +18,12 @@ def claim(status, **metadata):
     return {"metadata": {"namespace": "shop", "name": "gpu", "uid": "c1", **metadata}, "status": status}
 
 
-def pod(wanted, statuses=()):
-    return {**POD, "spec": {"resourceClaims": [{"name": "a", **wanted}]}, "status": {"resourceClaimStatuses": statuses}}
+def pod(requested, statuses=()):
+    return {
+        **POD,
+        "spec": {"resourceClaims": [{"name": "a", **requested}]},
+        "status": {"resourceClaimStatuses": statuses},
+    }
 
 
 @pytest.mark.parametrize(

@@ -41,15 +41,15 @@ async def test_container_has_its_devices_cpus_and_memory():
     train = container("train", "2")
     train["resources"]["limits"] = {**train["resources"]["limits"], devices.GPU: "1"}
     init = (container("first", "1"), container("sidecar", "500m", restartPolicy="Always"))
-    wanted = pod("p", train, init=init)
-    async with serving([wanted]) as (call, folder, plugins, managers, _):
+    trainer = pod("p", train, init=init)
+    async with serving([trainer]) as (call, folder, plugins, managers, _):
         await until((folder / "devices" / "kubelet.sock").exists)
         plugin = devices.Plugin(folder / "devices")
         await plugin.server.start()
         await plugin.register()
         await until(lambda: plugins.capacity() == {devices.GPU: (3, 2)})
-        await devices.allocate(plugins, wanted, frozenset({1}))
-        admit(managers, wanted)
+        await devices.allocate(plugins, trainer, frozenset({1}))
+        admit(managers, trainer)
         (listed,) = (await call("List", api.ListResponse)).pod_resources
         got = await call("Get", api.GetResponse, api.GetRequest(pod_name="p", pod_namespace="n").SerializeToString())
         free = await call("GetAllocatableResources", api.AllocatableResponse)
@@ -61,9 +61,9 @@ async def test_container_has_its_devices_cpus_and_memory():
     assert (sidecar.name, list(sidecar.cpu_ids), len(main.cpu_ids)) == ("sidecar", [], 2)
     near = api.Topology(nodes=[api.NumaNode(id=1)])
     assert list(main.devices) == [api.Devices(resource_name=devices.GPU, device_ids=["gpu2"], topology=near)]
-    assert [(one.memory_type, one.size) for one in main.memory] == [("memory", GI)]
-    assert [one.device_ids[0] for one in free.devices] == ["gpu1", "gpu2"]
-    assert (list(free.cpu_ids), [one.size for one in free.memory]) == ([1, 2, 3, 4, 5, 6, 7], [4 * GI, 4 * GI])
+    assert [(block.memory_type, block.size) for block in main.memory] == [("memory", GI)]
+    assert [device.device_ids[0] for device in free.devices] == ["gpu1", "gpu2"]
+    assert (list(free.cpu_ids), [block.size for block in free.memory]) == ([1, 2, 3, 4, 5, 6, 7], [4 * GI, 4 * GI])
 
 
 async def test_container_has_its_claims_once_they_are_prepared():

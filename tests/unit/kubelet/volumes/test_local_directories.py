@@ -21,9 +21,9 @@ MIB, GIB = 2**20, 2**30
 @pytest.fixture
 def disk(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     """100 GiB, of which 50 are free."""
-    found = SimpleNamespace(f_blocks=100 * 2**18, f_bavail=50 * 2**18, f_frsize=4096)
-    monkeypatch.setattr(os, "statvfs", lambda _: found)
-    return found
+    statistics = SimpleNamespace(f_blocks=100 * 2**18, f_bavail=50 * 2**18, f_frsize=4096)
+    monkeypatch.setattr(os, "statvfs", lambda _: statistics)
+    return statistics
 
 
 async def test_volume_is_reserved_and_created_once(tmp_path: Path, disk: SimpleNamespace) -> None:

@@ -27,8 +27,8 @@ def volume(tmp_path: Path) -> Path:
 
 
 def _seen(path: Path) -> tuple[int, int]:
-    found = path.lstat()
-    return found.st_gid, stat.S_IMODE(found.st_mode)
+    status = path.lstat()
+    return status.st_gid, stat.S_IMODE(status.st_mode)
 
 
 def test_group_is_applied_to_files_directories_and_links(volume):

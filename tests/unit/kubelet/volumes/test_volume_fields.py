@@ -12,7 +12,7 @@ MIB = 2**20
 
 
 def pod(*limits, **spec):
-    return {"spec": {"containers": [{"name": "c", "resources": {"limits": one}} for one in limits], **spec}}
+    return {"spec": {"containers": [{"name": "c", "resources": {"limits": limit}} for limit in limits], **spec}}
 
 
 @pytest.mark.parametrize(

@@ -10,13 +10,13 @@ from cluster.net.grpc.errors import GrpcError
 @given(st.lists(st.binary(max_size=200), max_size=8), st.lists(st.integers(1, 50), min_size=1, max_size=20))
 def test_messages_round_trip_with_any_split(messages: list[bytes], cuts: list[int]) -> None:
     data = b"".join(framed(message) for message in messages)
-    reader, found, at, turn = MessageReader(1000), [], 0, 0
+    reader, received, at, turn = MessageReader(1000), [], 0, 0
     while at < len(data):
         size = cuts[turn % len(cuts)]
-        found += reader.feed(data[at : at + size])
+        received += reader.feed(data[at : at + size])
         at, turn = at + size, turn + 1
 
-    assert found == messages
+    assert received == messages
     assert not reader.unfinished
 
 

@@ -26,9 +26,9 @@ async def server(tmp_path: Path) -> AsyncIterator[PeerServer]:
 
 @pytest.fixture
 async def channel(server: PeerServer) -> AsyncIterator[Channel]:
-    made = Channel(server.target)
-    yield made
-    await made.close()
+    opened = Channel(server.target)
+    yield opened
+    await opened.close()
 
 
 async def begin(channel: Channel, server: PeerServer, request: bytes = b"?") -> tuple["asyncio.Task[bytes]", Peer]:

@@ -16,14 +16,14 @@ _FRAMES = st.lists(
 
 @given(_FRAMES, st.lists(st.integers(1, 40), min_size=1, max_size=30))
 def test_frames_round_trip_with_any_split(given_frames: list[frames.Frame], cuts: list[int]) -> None:
-    data = b"".join(frames.frame(*each) for each in given_frames)
-    reader, found, at, turn = frames.FrameReader(), [], 0, 0
+    data = b"".join(frames.frame(*fields) for fields in given_frames)
+    reader, received, at, turn = frames.FrameReader(), [], 0, 0
     while at < len(data):
         size = cuts[turn % len(cuts)]
-        found += reader.feed(data[at : at + size])
+        received += reader.feed(data[at : at + size])
         at, turn = at + size, turn + 1
 
-    assert found == given_frames
+    assert received == given_frames
 
 
 @given(st.lists(st.binary(max_size=60), max_size=20))

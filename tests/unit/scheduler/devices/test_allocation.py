@@ -36,20 +36,23 @@ def cel(expression: str) -> list[Object]:
 
 
 def allocate(slices: list[Object], *claims: Object, in_use: str = "", node: str = "n1") -> list[Object] | None:
-    wanted = [alternatives_of(one, {"gpu": CLASS}.get) for one in claims]
+    alternatives = [alternatives_of(obj, {"gpu": CLASS}.get) for obj in claims]
     used = {DeviceId(DRIVER, "n1", name) for name in in_use.split()}
 
-    def means(expression: str, found: Any) -> bool:
-        return selects(expression, found.id.driver, found.spec)
+    def means(expression: str, selector: Any) -> bool:
+        return selects(expression, selector.id.driver, selector.spec)
 
-    return solve(claims, wanted, Inventory(slices), used, means, (node, {"zone": "north"}))
+    return solve(claims, alternatives, Inventory(slices), used, means, (node, {"zone": "north"}))
 
 
-def given(found: list[Object] | None) -> list[str] | None:
+def given(allocations: list[Object] | None) -> list[str] | None:
     """Return each claim's requests with their allocated devices."""
-    if found is None:
+    if allocations is None:
         return None
-    return [" ".join(f"{r['request']}={r['device']}" for r in one["devices"]["results"]) for one in found]
+    return [
+        " ".join(f"{r['request']}={r['device']}" for r in allocation["devices"]["results"])
+        for allocation in allocations
+    ]
 
 
 FOUR = [sliced(device("g0"), device("g1", numa=1), device("g2", model="large"), device("g3", model="large", numa=1))]
@@ -125,9 +128,9 @@ def test_a_pool_of_a_zone_binds_the_pod_to_that_zone() -> None:
     term = {"matchExpressions": [{"key": "zone", "operator": "In", "values": ["north"]}]}
     slices = [sliced(device("g0"), nodeSelector={"nodeSelectorTerms": [term]})]
 
-    [found] = allocate(slices, claim(exactly())) or [{}]
+    [allocation] = allocate(slices, claim(exactly())) or [{}]
 
-    assert found["nodeSelector"] == {"nodeSelectorTerms": [term]}
+    assert allocation["nodeSelector"] == {"nodeSelectorTerms": [term]}
     [local] = allocate(FOUR, claim(exactly())) or [{}]
     assert local["nodeSelector"]["nodeSelectorTerms"][0]["matchFields"][0]["values"] == ["n1"]
 
@@ -150,17 +153,17 @@ def test_device_partitions_share_counters() -> None:
 
 def test_allocation_includes_class_and_claim_configuration() -> None:
     opaque = {"opaque": {"driver": DRIVER, "parameters": {"mode": "shared"}}}
-    wanted = claim(exactly("a"), exactly("b"), config=[{"requests": ["b"], **opaque}, {"requests": ["c"], **opaque}])
+    obj = claim(exactly("a"), exactly("b"), config=[{"requests": ["b"], **opaque}, {"requests": ["c"], **opaque}])
     configured = {**CLASS, "spec": {**CLASS["spec"], "config": [opaque]}}  # type: ignore[dict-item]
 
-    ways = [alternatives_of(wanted, {"gpu": configured}.get)]
-    [found] = solve([wanted], ways, Inventory(FOUR), set(), lambda *_: True, ("n1", {})) or [{}]
+    ways = [alternatives_of(obj, {"gpu": configured}.get)]
+    [allocation] = solve([obj], ways, Inventory(FOUR), set(), lambda *_: True, ("n1", {})) or [{}]
 
-    assert found["devices"]["config"] == [
+    assert allocation["devices"]["config"] == [
         {"source": "FromClass", "requests": ["a", "b"], **opaque},
         {"source": "FromClaim", "requests": ["b"], **opaque},
     ]
-    assert [found.name for found in allocated_devices({"status": {"allocation": found}})] == ["g0", "g1"]
+    assert [entry.name for entry in allocated_devices({"status": {"allocation": allocation}})] == ["g0", "g1"]
 
 
 @pytest.mark.parametrize(

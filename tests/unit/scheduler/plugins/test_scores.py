@@ -92,9 +92,9 @@ def test_balanced_allocation(allocatable: Any, used: Any, wanted: Any, points: i
     if used:
         state.set_pod(pod(*used, on="a"))
 
-    found = scores.balanced_allocation(pod(*(wanted or ())).shape, state.nodes["a"], (*CPU_AND_MEMORY, GPU))
+    score = scores.balanced_allocation(pod(*(wanted or ())).shape, state.nodes["a"], (*CPU_AND_MEMORY, GPU))
 
-    assert found == points
+    assert score == points
 
 
 def test_fast_path_equals_the_sum_of_the_plugins() -> None:
@@ -134,6 +134,6 @@ def test_image_locality(images: list[dict[str, int]], wanted: list[str], points:
     state = state_of(*[(1000, 1000, 0)] * len(images), images=images)
     shape = pod(images=wanted).shape
 
-    found = [scores.image_locality(shape, node, state.image_nodes, len(images)) for node in state.ready.values()]
+    actual = [scores.image_locality(shape, node, state.image_nodes, len(images)) for node in state.ready.values()]
 
-    assert found == points
+    assert actual == points

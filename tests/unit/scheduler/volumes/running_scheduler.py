@@ -32,9 +32,9 @@ async def scheduler_of(api: MemoryApi, faults: Faults | None = None) -> AsyncIte
 
 
 async def make_claim(api: MemoryApi, name: str, class_name: str, **spec: Any) -> None:
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, **spec}
+    claim_spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, **spec}
     metadata = {"name": name, "namespace": "default"}
-    await api.create(CLAIMS, {"metadata": metadata, "spec": {"storageClassName": class_name, **wanted}})
+    await api.create(CLAIMS, {"metadata": metadata, "spec": {"storageClassName": class_name, **claim_spec}})
 
 
 async def make_pod(api: MemoryApi, name: str, *claims: str) -> None:

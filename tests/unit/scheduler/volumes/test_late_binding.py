@@ -42,7 +42,7 @@ async def cluster_of(*nodes: str) -> MemoryApi:
 
 async def make_volume(api: MemoryApi, name: str, class_name: str, node: str, **spec: Any) -> None:
     term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}
-    wanted = {
+    volume_spec = {
         "storageClassName": class_name,
         "accessModes": ["ReadWriteOnce"],
         "capacity": {"storage": "1Gi"},
@@ -50,7 +50,7 @@ async def make_volume(api: MemoryApi, name: str, class_name: str, node: str, **s
         "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
         **spec,
     }
-    volume = await api.create(VOLUMES, {"metadata": {"name": name}, "spec": wanted})
+    volume = await api.create(VOLUMES, {"metadata": {"name": name}, "spec": volume_spec})
     volume["status"] = {"phase": "Available"}
     await api.update(VOLUMES, volume, "status")
 
@@ -233,8 +233,10 @@ class Provisioner:
             return
         claim = change.entry.decode()
         notes, name = claim["metadata"].get("annotations") or {}, claim["metadata"]["name"]
-        wanted = notes.get("volume.kubernetes.io/storage-provisioner") == "disks.example.com" and notes.get(SELECTED)
-        if wanted and name not in self._made:
+        is_requested = notes.get("volume.kubernetes.io/storage-provisioner") == "disks.example.com" and notes.get(
+            SELECTED
+        )
+        if is_requested and name not in self._made:
             self._made.add(name)
             holder = {"kind": "PersistentVolumeClaim", "namespace": "default", "name": name}
             holder["uid"] = claim["metadata"]["uid"]

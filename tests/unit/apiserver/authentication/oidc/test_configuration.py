@@ -68,9 +68,9 @@ CLAIMS = {
 def test_claims_are_mapped_to_a_user(
     tmp_path: Path, mappings: dict[str, Any], user: tuple[str, tuple[str, ...], str]
 ) -> None:
-    found = user_of(issuer(tmp_path, claimMappings=mappings), CLAIMS)
-    assert (found.name, found.groups, found.uid) == user
-    assert found.extra == {"authentication.kubernetes.io/credential-id": ("JTI=7",)}
+    actual = user_of(issuer(tmp_path, claimMappings=mappings), CLAIMS)
+    assert (actual.name, actual.groups, actual.uid) == user
+    assert actual.extra == {"authentication.kubernetes.io/credential-id": ("JTI=7",)}
 
 
 def test_extras_are_computed_by_expressions(tmp_path: Path) -> None:
@@ -80,8 +80,8 @@ def test_extras_are_computed_by_expressions(tmp_path: Path) -> None:
         {"key": "example.com/none", "valueExpression": "''"},
     ]
     settings = issuer(tmp_path, claimMappings={"username": PLAIN, "extra": extra})
-    found = user_of(settings, {"sub": "a", "team": "red", "groups": ["x", "y"]})
-    assert found.extra == {"example.com/team": ("red",), "example.com/groups": ("x", "y")}
+    user = user_of(settings, {"sub": "a", "team": "red", "groups": ["x", "y"]})
+    assert user.extra == {"example.com/team": ("red",), "example.com/groups": ("x", "y")}
 
 
 @pytest.mark.parametrize(
@@ -222,9 +222,9 @@ def test_duplicate_issuer_is_rejected(tmp_path: Path) -> None:
     ],
 )
 def test_anonymous_settings(tmp_path: Path, anonymous: dict[str, Any], expected: tuple[bool, tuple[str, ...]]) -> None:
-    found = load(tmp_path, anonymous=anonymous).anonymous
-    assert found is not None
-    assert (found.enabled, found.paths) == expected
+    anonymous_settings = load(tmp_path, anonymous=anonymous).anonymous
+    assert anonymous_settings is not None
+    assert (anonymous_settings.enabled, anonymous_settings.paths) == expected
 
 
 def test_anonymous_conditions_require_enabled(tmp_path: Path) -> None:
@@ -257,6 +257,6 @@ def test_flags_determine_the_user_name(change: dict[str, Any], name: str) -> Non
     ],
 )
 def test_invalid_flags_are_rejected(change: dict[str, Any], told: str) -> None:
-    given: dict[str, Any] = {"issuer_url": ISSUER, "client_id": "apiserver"}
+    defaults: dict[str, Any] = {"issuer_url": ISSUER, "client_id": "apiserver"}
     with pytest.raises(ValueError, match=re.escape(told)):
-        configuration.from_flags(OidcFlags(**(given | change)), "")
+        configuration.from_flags(OidcFlags(**(defaults | change)), "")
