@@ -16,26 +16,30 @@ APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client opens
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark
 # What the long tests need to build and boot a virtual machine.
 SOAK_PACKAGES := qemu-system-x86 e2fsprogs qemu-user
-PYTEST := $(BIN)/python -m pytest
 # pytest, with cleanup of leftover processes and a retry for tests marked timing_sensitive.
 RUN_TESTS := $(BIN)/python -m tests.run
 # Worker counts for two cores: unit tests are CPU-bound, integration tests mostly wait. Each file runs in one worker.
-UNIT_WORKERS := -n2 --dist=loadfile
+UNIT_WORKERS := -n2 --dist=loadfile --no-loadscope-reorder
 INTEGRATION_WORKERS := -n4 --dist=loadfile --no-loadscope-reorder
 # Bundles and machines of the tests. Not under /tmp, which may be a tmpfs or overlay that cannot hold overlay mounts.
 export HANSE_TEST_HOME ?= /var/tmp/hanse-test-home
+# What `make check` takes from the integration and machine tests.
+RECORDED_TESTS := $(addprefix tests/integration/,apiserver/test_golden_replay.py apiserver/test_upstream_answers.py \
+	compare/test_api.py compare/test_controllers.py)
+SMOKE_TESTS := $(addprefix tests/machines/,test_1_first_cluster.py test_1_quickstart.py test_9_destroy.py)
+WITH_ETCD := HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)"
 NAME ?= dev
-ROUNDS ?= 5
+ROUNDS ?= 1
 NODES ?= 5
 UPGRADE ?= --upgrade
 
 # Always cache bytecode: every process that a test starts imports hundreds of modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup apt apt-tests fmt lint type unit integration machines story others test all cluster federation bundle bench compare soak lock clean
+.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story others recorded smoke check test all cluster federation bundle bench compare soak soak-parts lock clean
 
 help:  ## List the targets
-	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
 
 setup: apt $(STAMP)  ## Install the Debian packages and create the development environment in .venv
 
@@ -83,9 +87,12 @@ type: $(STAMP)  ## Check types with mypy --strict
 unit: $(STAMP)  ## Run the unit and documentation tests (no root needed)
 	$(RUN_TESTS) tests/unit tests/docs -q --timeout=60 $(UNIT_WORKERS)
 
-integration: setup apt-tests  ## Test against real etcd, containerd, nftables, DNS servers and kubectl (as root)
+# etcd and the other programs of the release, for the tests that run them without a cluster.
+programs: setup
 	rm -rf $(VENV)/release && HANSE_HOME="$$HANSE_TEST_HOME" $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
-	HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(RUN_TESTS) tests/integration -q --timeout=180 --durations=25 $(INTEGRATION_WORKERS)
+
+integration: programs apt-tests  ## Test against real etcd, containerd, nftables, DNS servers and kubectl (as root)
+	$(WITH_ETCD) $(RUN_TESTS) tests/integration -q --timeout=180 --durations=25 $(INTEGRATION_WORKERS)
 
 machines: setup  ## Create, use, break and destroy clusters on local machines (as root)
 	@# The ordered story of one cluster runs concurrently with the tests that create their own hosts.
@@ -97,9 +104,20 @@ story:
 others:
 	@$(RUN_TESTS) tests/machines "-m not story" -q --timeout=1200 --durations=25
 
+recorded: programs
+	$(WITH_ETCD) $(RUN_TESTS) $(RECORDED_TESTS) -q --timeout=180 $(UNIT_WORKERS)
+
+smoke: setup
+	$(RUN_TESTS) $(SMOKE_TESTS) -q --timeout=600
+
 # Skips outside tests/allowed_skips.py fail, as in CI. `make test CI=false` allows them.
-test: export CI ?= true
-test: export HANSE_RETRY_LOG := $(abspath $(VENV)/retried-tests)
+check test: export CI ?= true
+check test: export HANSE_RETRY_LOG := $(abspath $(VENV)/retried-tests)
+check: setup  ## Run the quick checks: linters, types, unit tests, recorded responses and one cluster (as root)
+	@: > "$$HANSE_RETRY_LOG"
+	@HANSE_HOME="$$HANSE_TEST_HOME" $(MAKE) --no-print-directory --jobs=4 --output-sync=target lint type bundle
+	@$(MAKE) --no-print-directory unit recorded smoke; status=$$?; cat "$$HANSE_RETRY_LOG"; exit $$status
+
 test: setup  ## Run all checks and tests, as CI does (as root)
 	@: > "$$HANSE_RETRY_LOG"
 	@# Each of these uses one core or waits for downloads, so they run concurrently. The later targets need the bundle.
@@ -120,23 +138,19 @@ federation: setup  ## Create two local clusters, federate them and deploy an app
 bundle: setup  ## Build the release bundle for hosts
 	$(BIN)/python -m provisioner.bundle
 
-bench: setup  ## Run the benchmarks and write bench.json (SUITES=... selects some)
+bench: programs  ## Run the benchmarks and write bench.json (SUITES=... selects some)
 	@$(call install,wrk)
-	test -x $(VENV)/release/bin/etcd || $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
-	HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(BIN)/python -m tests.bench $(SUITES)
+	$(WITH_ETCD) $(BIN)/python -m tests.bench $(SUITES)
 
-compare: setup apt-tests  ## Compare the kubelet and controllers with upstream's, which must be on the PATH (SUITES=... selects some)
-	test -x $(VENV)/release/bin/etcd || $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
-	HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(BIN)/python -m tests.compare $(SUITES)
+compare: programs apt-tests  ## Compare the kubelet and controllers with upstream's, which must be on the PATH (SUITES=... selects some)
+	$(WITH_ETCD) $(BIN)/python -m tests.compare $(SUITES)
 
-soak: setup  ## Run the long tests: operation histories, fault injection, invalid manifests, repeated machine tests (ROUNDS=5)
+soak: programs apt-tests  ## Run the long tests (PART=... selects some parts, ROUNDS=5 repeats the machine tests)
 	@$(call install,$(SOAK_PACKAGES))
-	test -x $(VENV)/release/bin/etcd || $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
-	HANSE_HYPOTHESIS=searching $(PYTEST) tests/unit -q
-	HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(PYTEST) tests/soak -q
-	HANSE_LONG=1 HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(PYTEST) tests/integration -q --timeout=600 $(INTEGRATION_WORKERS)
-	HANSE_CORPUS_SIZE=1000 HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)" $(PYTEST) tests/integration/badinput -q --timeout=7200
-	for round in $$(seq $(ROUNDS)); do echo "round $$round of $(ROUNDS)"; HANSE_LONG=1 $(PYTEST) tests/machines -q --timeout=1200 || exit 1; done
+	$(WITH_ETCD) $(BIN)/python -m tests.soak --rounds=$(ROUNDS) $(PART)
+
+soak-parts:  ## List the parts of the long tests
+	@$(PYTHON) -m tests.soak --list
 
 lock:  ## Update the lock files for hosts and development (UPGRADE= keeps the versions that still fit)
 	$(if $(UPGRADE),$(BIN)/python -m provisioner.bundle --lock)

@@ -31,21 +31,6 @@ from tests.ports import free_ports
 from tests.waiting import TIMEOUT
 
 TOKEN = "integration-token"
-LONGEST = (
-    "test_clouds.py", "federation/test_runbooks.py", "test_page_tasks.py", "test_single_process.py",
-    "federation/test_agents.py", "federation/test_dns_policies.py", "kubelet/test_hooks_and_probes.py",
-    "kubelet/test_endings.py", "apiserver/test_etcd_faults.py", "federation/test_placement.py",
-    "federation/test_member_sync.py", "federation/test_zone_elsewhere.py", "federation/test_migration.py",
-    "federation/test_every_kind.py", "federation/test_agent_certificates.py", "federation/test_failover.py",
-    "badinput/test_generated_requests.py", "test_certificate_renewal.py", "federation/test_chaos.py",
-    "federation/test_members.py", "federation/test_zone_leaders.py", "apiserver/test_history.py",
-)  # fmt: skip
-"""The slowest test files run first, so that parallel workers finish at about the same time."""
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    places = {Path(__file__).parent / name: location for location, name in enumerate(LONGEST)}
-    items.sort(key=lambda item: places.get(item.path, len(places)))
 
 
 @pytest.fixture

@@ -1,0 +1,69 @@
+"""The parts of `make soak`. Each can run alone. tests/unit/gate/test_soak_parts.py checks that no test is left out."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+LONG = {"HANSE_LONG": "1"}
+WORKERS = ("-n4", "--dist=loadfile", "--no-loadscope-reorder")
+
+
+@dataclass(frozen=True)
+class Part:
+    patterns: tuple[str, ...]
+    """Test files and folders, as glob patterns relative to tests/. They run in the order of their names."""
+    options: tuple[str, ...] = ()
+    environment: Mapping[str, str] = field(default_factory=dict)
+    repeated: bool = False
+    """Whether it runs ROUNDS times."""
+
+
+def _soak(*names: str) -> Part:
+    return Part(tuple(f"soak/test_{name}.py" for name in names))
+
+
+def _machines(*names: str) -> Part:
+    return Part(tuple(f"machines/test_{name}.py" for name in names), ("--timeout=1200",), LONG, repeated=True)
+
+
+def _integration(*patterns: str) -> Part:
+    return Part(tuple(f"integration/{pattern}" for pattern in patterns), ("--timeout=600", *WORKERS), LONG)
+
+
+PARTS = {
+    "properties": Part(("unit",), ("-n2", "--dist=loadfile"), {**LONG, "HANSE_HYPOTHESIS": "searching"}),
+    "fuzzing": _soak("fuzzing"),
+    "invalid-manifests": Part(("integration/badinput",), ("--timeout=7200",), {**LONG, "HANSE_CORPUS_SIZE": "1000"}),
+    # The integration tests, including those marked long_run.
+    "apiserver": _integration("apiserver", "clients", "etcd"),
+    "node": _integration("compare", "ingress", "kubelet", "network"),
+    "federation": _integration("federation"),
+    "services": _integration("release", "test_*.py"),
+    # The machine tests, including those marked long_run. These four parts each create the five-node cluster.
+    "applications": _machines("1_*", "2_*", "3_*", "9_destroy"),
+    "host-faults": _machines("6_damaged_files", "6_diagnosis", "6_killed_storage", "6_*_faults", "6_out_of_service"),
+    "maintenance": _machines("6_certificates", "6_*snapshots", "6_nodes", "8_os_update", "8_upgrade"),
+    "runbooks": _machines("7_*"),
+    "interruptions": _machines("4_*", "5_*"),
+    "masters": _machines("6_masters", "6_zones", "8_etcd_versions"),
+    "settings": _machines("8_settings", "8_rollout", "8_tokens"),
+    "hardening": _machines("8_hardening"),
+    "teams": _machines("8_teams", "8_ansible_users", "8_guides", "8_host_keys"),
+    "clouds": _machines("8_clouds", "8_*pools"),
+    "upgrades": _machines("8_released_upgrade", "8_release_transfer", "8_mixed_hosts"),
+    "federated-hosts": _machines("6_federation", "8_federation_hosts", "8_shop"),
+    # Tests that exist only here.
+    "controller-interruptions": _soak("controller_interruptions"),
+    "api-histories": _soak("long_history"),
+    "placement-histories": _soak("placement", "placement_histories"),
+    "federation-histories": _soak("platform_histories"),
+    "federation-chaos": _soak("federation_chaos"),
+    "federation-dns": _soak("federation_dns", "federation_dns_attacks"),
+    "load": _soak("ingress_under_load", "log_shipper"),
+    "scale": _soak("scale"),
+    "memory": _soak("memory_under_churn"),
+    "kill-points": _soak("kill_points"),
+    "software": Part(("soak/software",)),
+    "postgresql": _soak("postgresql"),
+    "other-systems": _soak("project_quotas", "red_hat_tools", "virtual_machine"),
+    "installation": _soak("fresh_debian"),
+}
